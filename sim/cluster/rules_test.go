@@ -101,13 +101,13 @@ func commonMutants() []mutant {
 			"history.RuleCompactionKeepsFingerprint", foldedCachedReads,
 			ofHistory(history.RuleCompactionKeepsFingerprint), 429,
 		},
-		{"history.RuleRecentDeltas", restartsFromFiles, ofHistory(history.RuleRecentDeltas), 3},
+		{"history.RuleRecentDeltas", restartsFromFiles, ofHistory(history.RuleRecentDeltas), 1},
 		{"history.RuleExpiryOfReader", atomicOps, ofHistory(history.RuleExpiryOfReader), 2},
-		{"history.RuleConditionIsRead", atomicOps, ofHistory(history.RuleConditionIsRead), 14},
-		{"history.RuleAddMayCommit", boundedAdds, ofHistory(history.RuleAddMayCommit), 3},
+		{"history.RuleConditionIsRead", atomicOps, ofHistory(history.RuleConditionIsRead), 137},
+		{"history.RuleAddMayCommit", boundedAdds, ofHistory(history.RuleAddMayCommit), 15},
 		{"history.RuleLaterBounds", boundedAdds, ofHistory(history.RuleLaterBounds), 145},
 		{"history.RuleWholeTransactions", watchedKeys, ofHistory(history.RuleWholeTransactions), 1},
-		{"shardserver.RuleSettle", atomicOps, ofShard(shardserver.RuleSettle), 188},
+		{"shardserver.RuleSettle", atomicOps, ofShard(shardserver.RuleSettle), 446},
 	}
 }
 
@@ -145,7 +145,7 @@ func specialMutants() []mutant {
 		{"shardserver.RuleFloorInView", failovers, ofShard(shardserver.RuleFloorInView), 2},
 		{"shardserver.RuleUnknownEndsTerm", failovers, ofShard(shardserver.RuleUnknownEndsTerm), 28},
 
-		{"history.RuleDependOnAllWriters", atomicChains, ofHistory(history.RuleDependOnAllWriters), 1},
+		{"history.RuleDependOnAllWriters", atomicChains, ofHistory(history.RuleDependOnAllWriters), 50},
 		{"history.RuleVoteWaits", chains, ofHistory(history.RuleVoteWaits), 1},
 		{"history.RuleFenceWaits", chains, ofHistory(history.RuleFenceWaits), 14},
 		{"history.RuleCascade", chains, ofHistory(history.RuleCascade), 1},
@@ -177,9 +177,9 @@ func specialMutants() []mutant {
 func moveMutants() []mutant {
 	return []mutant{
 		{"history.RuleHideUnserved", movingScans, ofHistory(history.RuleHideUnserved), 7},
-		{"history.RuleExportResolved", movingChains, ofHistory(history.RuleExportResolved), 182},
+		{"history.RuleExportResolved", movingChains, ofHistory(history.RuleExportResolved), 146},
 		{"shardserver.RuleShare", movingScans, ofShard(shardserver.RuleShare), 1},
-		{"coordinator.RuleCopyReachesCut", movingChains, func(o *Omitted) { o.Coordinator = omit.Of(coordinator.RuleCopyReachesCut) }, 6},
+		{"coordinator.RuleCopyReachesCut", movingChains, func(o *Omitted) { o.Coordinator = omit.Of(coordinator.RuleCopyReachesCut) }, 18},
 	}
 }
 
