@@ -95,7 +95,7 @@ func awaitTerms(ctx context.Context, c *clerk.Clerk, at, issued txn.Timestamp) (
 			return nil, failure
 		}
 		if time.Since(began) > stallTimeout {
-			return nil, fmt.Errorf("%w: %v", errStalled, failure)
+			return nil, fmt.Errorf("%w: %s", errStalled, failure.Error())
 		}
 		if err := env.Sleep(ctx, env.Machine(), pause); err != nil {
 			return nil, err

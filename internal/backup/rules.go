@@ -10,6 +10,4 @@ const (
 	RuleVerifyAtEnd
 	// RuleWatchAgain: changes that were fetched before a new term began are fetched again.
 	RuleWatchAgain
-
-	ruleCount
 )

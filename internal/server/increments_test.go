@@ -72,8 +72,10 @@ type runningBackup struct {
 
 func incrementLayout(seed uint64, random *rand.Rand) provision.StoreLayout {
 	layout := []provision.StoreLayout{
-		{Backend: "vr", Durability: "sync"}, {Backend: "raft"},
-		{Backend: "vr", Durability: "memory"}, {Backend: "vr", Durability: "async"},
+		{Backend: "vr", Durability: "sync"},
+		{Backend: "raft"},
+		{Backend: "vr", Durability: "memory"},
+		{Backend: "vr", Durability: "async"},
 	}[seed%4]
 	layout.Shards = 1 + random.IntN(2)
 	return layout
