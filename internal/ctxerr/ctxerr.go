@@ -10,6 +10,7 @@ package ctxerr
 import (
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -40,8 +41,7 @@ func Filter(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() == nil {
 		return err
 	}
-	cause := context.Cause(ctx)
-	if !contains(cause, isOurs) || !contains(err, func(part error) bool { return same(part, cause) }) {
+	if !contains(context.Cause(ctx), isOurs) || !wrapsCause(ctx, err) {
 		return err
 	}
 	return filter(err, ctx.Err())
@@ -49,7 +49,12 @@ func Filter(ctx context.Context, err error) error {
 
 // Caused reports whether ctx has ended, and err wraps its error or its cause.
 func Caused(ctx context.Context, err error) bool {
-	return ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))
+	return ctx.Err() != nil && (errors.Is(err, ctx.Err()) || wrapsCause(ctx, err))
+}
+
+func wrapsCause(ctx context.Context, err error) bool {
+	cause := context.Cause(ctx)
+	return contains(err, func(part error) bool { return same(part, cause) })
 }
 
 func filter(cause, ended error) error {
@@ -65,8 +70,13 @@ func filter(cause, ended error) error {
 // filteredError is the error of a context that has ended with a cause.
 type filteredError struct{ cause, ended error }
 
-// Error returns the text of the cause.
-func (e *filteredError) Error() string { return e.cause.Error() }
+// Error returns the text of the cause. If that may be another call's result, it first says that the context has ended.
+func (e *filteredError) Error() string {
+	if contains(e.cause, isOurs) {
+		return fmt.Sprintf("%v, caused by: %v", e.ended, e.cause)
+	}
+	return e.cause.Error()
+}
 
 // Unwrap returns the context's error. The cause is reachable only through Is and As.
 func (e *filteredError) Unwrap() error { return e.ended }
@@ -128,10 +138,10 @@ func contains(err error, match func(error) bool) bool {
 	return match(err) || slices.ContainsFunc(wrapped, func(inner error) bool { return contains(inner, match) })
 }
 
-// same is a == b, except that it does not panic for values that are not comparable, such as slices of errors.
+// same is a == b. For values that are not comparable, such as slices of errors, it compares the types and the texts.
 func same(a, b error) bool {
 	if a == nil || b == nil || reflect.ValueOf(a).Comparable() {
 		return a == b //nolint:errorlint // the exact value
 	}
-	return reflect.DeepEqual(a, b)
+	return reflect.TypeOf(a) == reflect.TypeOf(b) && a.Error() == b.Error()
 }

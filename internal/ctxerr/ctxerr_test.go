@@ -58,7 +58,7 @@ func TestCauseMatchesOnlyTheProgramsErrors(t *testing.T) {
 	} {
 		ctx := cancelled(t.Context(), c.cause)
 		err := ctxerr.Cause(ctx)
-		assert.EqualError(t, err, context.Cause(ctx).Error(), name)
+		assert.ErrorContains(t, err, context.Cause(ctx).Error(), name)
 		assert.ErrorIs(t, err, ctxerr.Cause(ctx), name)
 		var matches []error
 		for _, target := range targets {
@@ -76,6 +76,12 @@ func TestCauseOfAContextWithoutOne(t *testing.T) {
 	expired, cancel := context.WithDeadline(t.Context(), time.Time{})
 	defer cancel()
 	require.Equal(t, context.DeadlineExceeded, ctxerr.Cause(expired))
+}
+
+func TestTextMarksTheErrorOfAnotherCall(t *testing.T) {
+	assert.EqualError(t, ctxerr.Cause(cancelled(t.Context(), io.EOF)), "EOF")
+	assert.EqualError(t, ctxerr.Cause(cancelled(t.Context(), txn.ErrWrite)),
+		"context canceled, caused by: "+txn.ErrWrite.Error())
 }
 
 func TestAsFindsOnlyTheProgramsErrors(t *testing.T) {
@@ -104,7 +110,7 @@ func TestFilterChangesOnlyErrorsThatExposeOurs(t *testing.T) {
 	ctx := cancelled(t.Context(), cause)
 	exposing := fmt.Errorf("%w: %w", io.EOF, cause)
 	filtered := ctxerr.Filter(ctx, exposing)
-	assert.EqualError(t, filtered, exposing.Error())
+	assert.EqualError(t, filtered, "context canceled, caused by: "+exposing.Error())
 	assert.NotErrorIs(t, filtered, txn.ErrWrite)
 	assert.ErrorIs(t, filtered, io.EOF)
 	assert.True(t, ctxerr.Caused(ctx, filtered))
@@ -115,4 +121,27 @@ func TestFilterChangesOnlyErrorsThatExposeOurs(t *testing.T) {
 	assert.Same(t, exposing, ctxerr.Filter(t.Context(), exposing))
 	assert.Same(t, exposing, ctxerr.Filter(cancelled(t.Context(), io.EOF), exposing))
 	assert.True(t, ctxerr.Caused(cancelled(t.Context(), io.EOF), exposing))
+}
+
+// funcError is not comparable, and not even deeply equal to itself.
+type funcError struct{ unwrap func() error }
+
+func (e funcError) Error() string { return e.unwrap().Error() }
+func (e funcError) Unwrap() error { return e.unwrap() }
+
+// valueError has a comparable type, but comparing two values may panic.
+type valueError struct{ error }
+
+func (e valueError) Unwrap() error { return e.error }
+
+func TestCausesThatAreNotComparable(t *testing.T) {
+	for _, inner := range []error{txn.ErrWrite, io.EOF} {
+		for _, cause := range []error{funcError{func() error { return inner }}, valueError{errorList{inner}}} {
+			ctx := cancelled(t.Context(), cause)
+			filtered := ctxerr.Filter(ctx, fmt.Errorf("get: %w", cause))
+			assert.NotErrorIs(t, filtered, txn.ErrWrite)
+			assert.True(t, ctxerr.Caused(ctx, filtered))
+			assert.False(t, ctxerr.Caused(ctx, valueError{errorList{fs.ErrExist}}))
+		}
+	}
 }
