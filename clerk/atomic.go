@@ -189,7 +189,7 @@ func (t *Txn) resolveLaterWrites(ctx context.Context) error {
 		first, _ := t.writes.get(oid)
 		write, err := applyWrites(Value{Present: read.present, Bytes: read.value}, first, t.laterWrites[oid])
 		if err != nil {
-			return t.validatedError(ctx, err, t.allChecks())
+			return t.validatedError(ctx, err, t.allChecks(), oid)
 		}
 		write.Until = read.expires // atomic operations keep the expiry
 		t.writes.set(oid, write)

@@ -68,7 +68,7 @@ func (t *Txn) checkBounds(ctx context.Context) error {
 	for _, writes := range t.boundsChecks {
 		read, _ := t.reads.get(writes[0].OID)
 		if _, err := applyWrites(Value{Present: read.present, Bytes: read.value}, writes[0], writes[1:]); err != nil {
-			return t.validatedError(ctx, err, t.allChecks())
+			return t.validatedError(ctx, err, t.allChecks(), writes[0].OID)
 		}
 	}
 	return nil

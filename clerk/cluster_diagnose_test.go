@@ -69,6 +69,8 @@ func TestTheSameErrorOnEveryPlacement(t *testing.T) {
 			}
 			checkFaultAfterLargeValues(t, connected)
 			checkConditionPrecedesAddWithin(t, connected)
+			clustertest.Unreachable(t, c, 2)
+			checkLaterShardsAreNotNeeded(t, connected)
 		})
 	}
 }
@@ -133,4 +135,16 @@ func checkConditionPrecedesAddWithin(t *testing.T, c *clerk.Clerk) {
 	err := c.Update(t.Context(), order)
 	require.ErrorIs(t, err, clerk.ErrCondition)
 	require.NotErrorIs(t, err, clerk.ErrBounds)
+}
+
+// Shard 2 is unreachable, and has only an operation that cannot take precedence.
+func checkLaterShardsAreNotNeeded(t *testing.T, c *clerk.Clerk) {
+	failing, other := onShard(c, 1, "a/"), onShard(c, 2, "z/")
+	require.NoError(t, c.Put(t.Context(), failing, []byte("0")))
+	for i, use := range keyUses(t) {
+		if use.want != nil {
+			err := c.Update(within(t), func(tx *clerk.Txn) error { return errors.Join(use.do(tx, failing), tx.Add(other, 1)) })
+			require.ErrorIs(t, err, use.want, "use %d", i)
+		}
+	}
 }

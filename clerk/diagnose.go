@@ -69,7 +69,8 @@ func (t *Txn) checksBefore(failure error) []valueCheck {
 }
 
 // diagnose validates the transaction's reads, and returns the first fault at a timestamp at which they were valid.
-func (t *Txn) diagnose(ctx context.Context, checks []valueCheck) (fault, err error) {
+// It begins with the checks up to that of a suspect key, so that it does not wait for the shards of later ones in vain.
+func (t *Txn) diagnose(ctx context.Context, checks []valueCheck, suspects ...string) (fault, err error) {
 	timestamp, err := t.commitReads(ctx)
 	if err == nil && timestamp == 0 && len(checks) > 0 { // the transaction has read nothing
 		timestamp, err = t.clerk.timestamp(ctx)
@@ -77,7 +78,17 @@ func (t *Txn) diagnose(ctx context.Context, checks []valueCheck) (fault, err err
 	if err != nil || len(checks) == 0 {
 		return nil, err
 	}
-	return t.firstFault(ctx, &Snapshot{clerk: t.clerk, timestamp: timestamp}, checks)
+	isSuspect := func(c valueCheck) bool { return slices.Contains(suspects, c.oid) }
+	return t.firstFaultInTwo(ctx, &Snapshot{clerk: t.clerk, timestamp: timestamp}, checks,
+		1+slices.IndexFunc(checks, isSuspect))
+}
+
+// firstFaultInTwo is firstFault, but reads the keys from checks[split] on only if the earlier checks pass.
+func (t *Txn) firstFaultInTwo(ctx context.Context, s *Snapshot, checks []valueCheck, split int) (fault, err error) {
+	if fault, err = t.firstFault(ctx, s, checks[:split]); fault != nil || err != nil {
+		return fault, err
+	}
+	return t.firstFault(ctx, s, checks[split:])
 }
 
 // firstFault evaluates checks in order. It reads those keys from the snapshot that the transaction has not read.
@@ -90,10 +101,7 @@ func (t *Txn) firstFault(ctx context.Context, snapshot *Snapshot, checks []value
 	}
 	values, err := snapshot.GetMulti(ctx, unread...)
 	if half := len(checks) / 2; half > 0 && errors.Is(err, txn.ErrLimit) { // the values exceed one response
-		if fault, err = t.firstFault(ctx, snapshot, checks[:half]); fault != nil || err != nil {
-			return fault, err
-		}
-		return t.firstFault(ctx, snapshot, checks[half:])
+		return t.firstFaultInTwo(ctx, snapshot, checks, half)
 	}
 	if err != nil {
 		return nil, err
@@ -114,7 +122,7 @@ func (t *Txn) firstFault(ctx context.Context, snapshot *Snapshot, checks []value
 // explainRejection returns the error of a commit that a shard has rejected for a condition or an atomic operation. The
 // shard used values that may never commit. If there is no fault, the result is the rejection, and a retry may succeed.
 func (t *Txn) explainRejection(ctx context.Context, rejection *AbortedError) error {
-	fault, err := t.diagnose(ctx, t.allChecks())
+	fault, err := t.diagnose(ctx, t.allChecks(), rejection.Verdict.OIDs...)
 	if fault != nil {
 		return fault
 	}
@@ -130,8 +138,8 @@ func (t *Txn) explainRejection(ctx context.Context, rejection *AbortedError) err
 
 // validatedError confirms a failure that the clerk has derived from the transaction's reads. It returns the conflict if
 // those were not valid, and otherwise the first fault of the checks, or else the failure.
-func (t *Txn) validatedError(ctx context.Context, failure error, checks []valueCheck) error {
-	fault, err := t.diagnose(ctx, checks)
+func (t *Txn) validatedError(ctx context.Context, failure error, checks []valueCheck, suspects ...string) error {
+	fault, err := t.diagnose(ctx, checks, suspects...)
 	if _, other := splitConflict(err); other != nil {
 		return unvalidatedError(failure, other)
 	}

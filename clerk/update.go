@@ -37,7 +37,7 @@ const selfConflictRuns = 2
 //     it ended before the reads were validated, the function's own error appears only in the text.
 //   - ErrCondition, ErrUnfit or ErrBounds: a condition or an atomic operation failed. The transaction had no effect.
 //     A failed condition takes precedence, also over an ErrUnfit or ErrBounds that the function returns. Of several
-//     failed conditions, or several failed operations, the error describes the one with the lowest key.
+//     failed conditions, or several operations that fail at the commit, the error describes the lowest key.
 //   - ErrOutcomeUnknown: call Outcome with the Attempt of the *UnknownError.
 //   - an error from before the commit, such as ErrUnavailable.
 //
