@@ -239,7 +239,12 @@ func TestClusterAndClockReturnToACopy(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, damage, "no backup has overwritten the files of another")
 	require.Less(t, made[3], made[2])
-	chain, err := m.Until(made[3])
+	for at, want := range map[txn.Timestamp]int{made[2]: 2, made[2] + 1: 2, made[3]: 3, math.MaxUint64: 3} {
+		chain, err := m.Until(at)
+		require.NoError(t, err)
+		require.Equal(t, m.Backups[want:want+1], chain)
+	}
+	pruned, err := Prune(t.Context(), store, PruneOptions{KeepSince: m.Backups[2].Time.Add(-time.Second)})
 	require.NoError(t, err)
-	require.Equal(t, m.Backups[3:], chain)
+	require.Equal(t, m.Backups[1:], pruned.Kept, "the last backup is older than the window, but the one before is not")
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"slices"
 	"time"
 
@@ -166,11 +167,14 @@ func (m *Manifest) encode() (data []byte, err error) {
 // TimeLayout formats the time of a backup. It has milliseconds, so that a printed time selects that backup.
 const TimeLayout = "2006-01-02T15:04:05.000Z07:00"
 
-// Until returns the chain of backups needed to restore the newest one at or before a timestamp.
+// Until returns the chain of backups needed to restore the newest one at or before a timestamp. The greatest
+// timestamp stands for the backup that was made last, although timestamps may have gone back before it.
 func (m *Manifest) Until(at txn.Timestamp) ([]Backup, error) {
-	end := len(m.Backups)
-	for end > 0 && m.Backups[end-1].Timestamp > at {
-		end--
+	end := 0
+	for i, b := range m.Backups {
+		if at == math.MaxUint64 || b.Timestamp <= at && (end == 0 || b.Timestamp >= m.Backups[end-1].Timestamp) {
+			end = i + 1
+		}
 	}
 	first := end - 1
 	for first >= 0 && m.Backups[first].Incremental {

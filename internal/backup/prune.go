@@ -60,8 +60,11 @@ func Prune(ctx context.Context, store Store, options PruneOptions) (pruned *Prun
 func firstKept(ctx context.Context, store Store, backups []Backup, options PruneOptions) (first int, damage []error, err error) {
 	needed, keepsReliable := max(options.KeepFull, 1), false
 	isReliable := func(b Backup) bool { return !b.Incremental && !b.IsSuspect() }
+	firstInWindow := slices.IndexFunc(backups, func(b Backup) bool {
+		return !options.KeepSince.IsZero() && b.Time.After(options.KeepSince)
+	})
 	for i, b := range slices.Backward(backups) {
-		inWindow := !options.KeepSince.IsZero() && b.Time.After(options.KeepSince)
+		inWindow := firstInWindow >= 0 && i >= firstInWindow // a later one may have an earlier time
 		if b.Incremental || inWindow && needed <= 0 && (keepsReliable || b.IsSuspect()) {
 			continue
 		}
