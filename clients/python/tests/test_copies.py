@@ -40,6 +40,13 @@ def forward_to_old_gateway(exchange):
         exchange.forward()
 
 
+def forward_only_old_paths(exchange):
+    if exchange.path == "/v1/cancel":
+        refuse(exchange, 403, None)
+    else:
+        exchange.forward()
+
+
 def hold(exchange):
     """Return a function that delivers a copy of the request later."""
     copy = object.__new__(Exchange)
@@ -79,7 +86,7 @@ class CopiesTest(StoreTest):
             delayed.append(hold(exchange))
             refuse(exchange, *refusal)
 
-        for forward in (Exchange.forward, forward_to_old_gateway):
+        for forward in (Exchange.forward, forward_to_old_gateway, forward_only_old_paths):
             for refusal, error in REFUSALS.items():
                 delayed = []
                 with self.subTest(refusal), self.attempts(1):

@@ -38,9 +38,9 @@ def _cancel(transport: Transport, headers: dict[str, str], endpoint: Endpoint, d
         transport.post(transport.connect(endpoint, deadline), "/v1/cancel", b"", headers)
     except Error as error:
         reraise_from_handler(error)
-        if error.code != "unknown_path":
+        if error._status not in (403, 404, 405) or error.code not in ("unknown_path", None):
             raise
-        # A gateway before 1.2.0 cannot cancel a key, but it can use it for another request.
+        # A gateway before 1.2.0, or a proxy in front of it, lacks that path. Another request can use up the key.
         transport.post(transport.connect(endpoint, deadline), "/v1/commit", _EMPTY_COMMIT, headers)
 
 

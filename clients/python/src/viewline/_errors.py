@@ -9,6 +9,7 @@ class Error(Exception):
 
     code: str | None = None
     _outcome: str | None = None
+    _status: int | None = None
     _turn: str | None = None
 
 

@@ -196,6 +196,7 @@ class Transport:
         status, result = self.exchange(connection, path, body, headers, pinned)
         if status != 200 or "at" not in result:
             error = self.error(status, result)
+            error._status = status
             connection.record_failure(error)
             raise error
         return result
