@@ -248,7 +248,8 @@ func plainResults(results []any) []any {
 // cancelled, and what that means for its effect.
 func judge(t *testing.T, tr trial, whole, seen outcome, cause error) {
 	matches := matchesOf(seen.err)
-	if watched, ok := cause.(*spy); ok {
+	watched, isSpy := errors.AsType[*spy](cause)
+	if isSpy {
 		require.Empty(t, watched.soughtErrors(), "errors that match through the cause")
 	}
 	if !errors.Is(seen.err, context.Canceled) {
@@ -260,7 +261,7 @@ func judge(t *testing.T, tr trial, whole, seen outcome, cause error) {
 	}
 	require.Subset(t, append(cancellationErrors(), matchesOf(whole.err)...), matches, "%v", seen.err)
 	require.ErrorContains(t, seen.err, cause.Error())
-	if _, ok := cause.(*spy); ok {
+	if isSpy {
 		require.ErrorAs(t, seen.err, new(*spy))
 		require.ErrorIs(t, seen.err, errProgram)
 	}

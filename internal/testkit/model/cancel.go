@@ -42,8 +42,9 @@ func (w *Workload) chooseCause() error {
 // unknownOutcome returns the transaction whose outcome an error leaves open, or nil if the error promises that the call
 // had no effect. Like a program, it tests for the specific errors first.
 func unknownOutcome(err error) *clerk.UnknownError {
-	if matching(err, clerk.ErrNotFound, clerk.ErrCondition, clerk.ErrBounds, clerk.ErrOverloaded, clerk.ErrUnavailable,
-		clerk.ErrAborted) != nil {
+	promisesNoEffect := matching(err, clerk.ErrNotFound, clerk.ErrCondition, clerk.ErrBounds, clerk.ErrOverloaded,
+		clerk.ErrUnavailable, clerk.ErrAborted) != nil
+	if promisesNoEffect {
 		return nil
 	}
 	unknown, _ := errors.AsType[*clerk.UnknownError](err)
