@@ -47,7 +47,7 @@ type trial struct {
 	arguments []any
 	// finish ends the trial, and checks that the error tells the truth about the call's effect.
 	finish func(results []any, err error)
-	// varies is set if earlier trials may change the result.
+	// varies is set if earlier trials, or the timing of the servers, may change the result.
 	varies bool
 	// hang makes the servers stop responding, if it is set.
 	hang func() (heal func())
@@ -198,15 +198,19 @@ func pointsOf(whole outcome) []point {
 // spy is a program's cause that contains all of this module's errors. It records those that anyone looks for in it,
 // also if the call then hides what it has found.
 type spy struct {
+	wrapped []error
+
 	mu     sync.Mutex
 	sought []error
 }
 
 var errProgram = errors.New("the program's own cause")
 
+func newSpy() *spy { return &spy{wrapped: append(ourErrors(), errProgram, context.DeadlineExceeded)} }
+
 func (s *spy) Error() string { return errProgram.Error() }
 
-func (s *spy) Unwrap() []error { return append(ourErrors(), errProgram, context.DeadlineExceeded) }
+func (s *spy) Unwrap() []error { return s.wrapped }
 
 func (s *spy) Is(target error) bool {
 	s.mu.Lock()
@@ -259,7 +263,15 @@ func judge(t *testing.T, tr trial, whole, seen outcome, cause error) {
 		}
 		return
 	}
-	require.Subset(t, append(cancellationErrors(), matchesOf(whole.err)...), matches, "%v", seen.err)
+	if !tr.varies { // otherwise it may also report why its last attempt has failed
+		require.Subset(t, append(cancellationErrors(), matchesOf(whole.err)...), matches, "%v", seen.err)
+	}
+	for _, sample := range errorTypes() {
+		found := reflect.New(reflect.TypeOf(sample))
+		if errors.As(seen.err, found.Interface()) {
+			require.NotErrorIs(t, cause, found.Elem().Interface().(error), "errors.As finds an error in the cause")
+		}
+	}
 	require.ErrorContains(t, seen.err, cause.Error())
 	if isSpy {
 		require.ErrorAs(t, seen.err, new(*spy))
@@ -307,7 +319,7 @@ func cancelEverywhere(t *testing.T, s subject, call, backend string) (cancellati
 	}
 	for i, at := range points {
 		// The spy stands for all causes at once, except to code that compares a cause or asserts its type.
-		causes := []error{&spy{}}
+		causes := []error{newSpy()}
 		if i%3 == 0 {
 			causes = append(causes, singles[rand.IntN(len(singles))])
 		}

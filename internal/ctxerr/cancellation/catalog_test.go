@@ -95,13 +95,12 @@ func errorTypes() []error {
 
 func ourErrors() []error { return append(errorValues(), errorTypes()...) }
 
-// cancellationErrors returns what a cancelled call may say about itself.
+// cancellationErrors returns what a cancelled call may say about itself, unless its trial varies.
 func cancellationErrors() []string {
 	return namesOf(
 		clerk.ErrUnavailable, clerk.ErrAborted, clerk.ErrOutcomeUnknown, clerk.ErrWatchStalled, &clerk.AbortedError{},
 		&clerk.UnknownError{}, &clerk.WatchStalledError{}, &tree.PathError{}, manage.ErrUnavailable,
-		manage.ErrOutcomeUnknown, replication.ErrOutcomeUnknown, replication.ErrTooStale, &replication.TooStaleError{},
-		sessions.ErrNotSent, &sessions.UnknownError{}, &register.UnknownOutcomeError{},
+		replication.ErrOutcomeUnknown, &register.UnknownOutcomeError{},
 	)
 }
 

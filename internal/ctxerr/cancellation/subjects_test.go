@@ -108,10 +108,10 @@ func openCluster(t *testing.T, backend string) func(string) trial {
 		options.Directory, options.Shards = tempdir.New(t), 1
 		switch call {
 		case "Start":
-			return trial{target: cluster.Start, arguments: []any{options}, finish: closeResults}
+			return trial{target: cluster.Start, arguments: []any{options}, finish: closeResults, varies: true}
 		case "Open":
 			arguments := []any{options.Directory, cluster.OpenOptions{Network: options.Network}}
-			return trial{target: cluster.Open, arguments: arguments, finish: closeResults}
+			return trial{target: cluster.Open, arguments: arguments, finish: closeResults, varies: true}
 		}
 		options.Replicas = 3
 		c := clustertest.Start(t, options)
