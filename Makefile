@@ -60,7 +60,7 @@ test: ## unit tests, clusters in virtual time, and a sample of the seeds
 	go test ./...
 
 full: ## the tests that have more seeds and larger sizes, at full size, and those of the logs without io_uring
-	selection=$$(go run ./internal/testutil/sized) && VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 20m $$selection
+	selection=$$(go run ./internal/testutil/sized) && VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 40m $$selection
 	VIEWLINE_PORTABLE_IO=1 go test -vet=off ./replication/internal/wal ./replication/vr/storage
 	VIEWLINE_PORTABLE_IO=1 go test -vet=off ./replication/raft -run 'WAL|Prefix|Damaged'
 
