@@ -39,14 +39,10 @@ func (w *Workload) chooseCause() error {
 		tree.ErrNotFound, lease.ErrHeld, error(&clerk.AbortedError{}), error(&clerk.ConditionError{}))
 }
 
-// unknownOutcome returns the transaction whose outcome an error leaves open, or nil if the error promises that the call
-// had no effect. Like a program, it tests for the specific errors first.
-func unknownOutcome(err error) *clerk.UnknownError {
-	promisesNoEffect := matching(err, clerk.ErrNotFound, clerk.ErrCondition, clerk.ErrBounds, clerk.ErrOverloaded,
-		clerk.ErrUnavailable, clerk.ErrAborted) != nil
-	if promisesNoEffect {
-		return nil
-	}
-	unknown, _ := errors.AsType[*clerk.UnknownError](err)
-	return unknown
+// unknownOutcome returns the transaction whose outcome an error leaves open, or false if the error promises that the
+// call had no effect. Like a program, it lets the specific errors take precedence.
+func unknownOutcome(err error) (*clerk.UnknownError, bool) {
+	unknown, isUnknown := errors.AsType[*clerk.UnknownError](err)
+	return unknown, isUnknown && matching(err, clerk.ErrNotFound, clerk.ErrCondition, clerk.ErrBounds,
+		clerk.ErrOverloaded, clerk.ErrUnavailable, clerk.ErrAborted) == nil
 }

@@ -78,7 +78,7 @@ func (r *record) addResult(kind string, arguments, got any, err error, replay fu
 
 // finish stores a record, unless the error of its call means that it had no effect.
 func (w *Workload) finish(r *record, err error) {
-	if unknown := unknownOutcome(err); unknown != nil {
+	if unknown, ok := unknownOutcome(err); ok {
 		r.ts, r.unknown = 0, unknown.Attempt
 	} else if err != nil {
 		return
