@@ -155,15 +155,15 @@ type outcome struct {
 	took    time.Duration
 }
 
-// patience is how long a call may take. One that only the context ends, such as a watch, is cancelled then.
-const patience = 3 * time.Second
+// callTimeout is the virtual time after which a trial cancels a call that has not returned, such as a watch.
+const callTimeout = 3 * time.Second
 
 func (tr trial) run(call string, at point, cause error) outcome {
 	inner, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	ctx := &observedContext{Context: inner, last: at.check, end: func() { cancel(cause) }}
 	if at.check > 0 {
-		at.after = patience
+		at.after = callTimeout
 	}
 	defer time.AfterFunc(at.after, ctx.end).Stop()
 	heal := func() {}
@@ -184,7 +184,7 @@ func (tr trial) run(call string, at point, cause error) outcome {
 // consulted unobserved, so there is also a point within each message delay. The first 40 of each kind are all taken, and
 // the later ones sampled, because they repeat.
 func pointsOf(whole outcome) []point {
-	points := []point{{after: 5 * time.Millisecond, hung: true}, {after: patience, hung: true}}
+	points := []point{{after: 5 * time.Millisecond, hung: true}, {after: callTimeout, hung: true}}
 	next := func(n int) int { return max(n+1, 2*n-39) }
 	for check := 1; check <= whole.checks; check = next(check) {
 		points = append(points, point{check: check})
@@ -308,8 +308,8 @@ func TestCancelledCallsDescribeOnlyThemselves(t *testing.T) {
 // cancelEverywhere runs the trials of one call, and returns how many of them ended early.
 func cancelEverywhere(t *testing.T, s subject, call, backend string) (cancellations int64) {
 	prepare := s.open(t, backend)
-	whole := prepare(call).run(call, point{after: patience}, errProgram)
-	if whole.took < patience && !expectsAnError(s.name+"."+call) {
+	whole := prepare(call).run(call, point{after: callTimeout}, errProgram)
+	if whole.took < callTimeout && !expectsAnError(s.name+"."+call) {
 		require.NoError(t, whole.err, "the call needs other arguments")
 	}
 	points, singles := pointsOf(whole), ourErrors()
