@@ -49,8 +49,8 @@ func TestLimitOfBytesInAPage(t *testing.T) {
 	})
 }
 
-// Each age has two bounds. The shortest occurs on a busy shard whose coordinator has reserved timestamps 3 s ahead, the most that it
-// does. The longest occurs on an idle shard, which lags by up to an eighth more. PeriodicMarks is off: with it, a late
+// Each age has two bounds. The shortest occurs on a busy shard, and holds although the coordinator has reserved timestamps 3 s
+// ahead, the most that it does. The longest occurs on an idle shard, which lags by up to an eighth more. PeriodicMarks is off: with it, a late
 // transaction needs a further attempt much sooner.
 func TestLimitsOfAge(t *testing.T) {
 	// A probe reports whether the shard still serves a timestamp. done was committed at that timestamp, and late was never sent.
@@ -70,13 +70,13 @@ func TestLimitsOfAge(t *testing.T) {
 		seconds      int
 		busy, served bool
 	}{
-		{"transaction", commits, 57, true, true},
+		{"transaction", commits, 59, true, true},
 		{"transaction", commits, 60, true, false},
 		{"transaction", commits, 70, false, false},
-		{"view", reads, 117, true, true},
-		{"view", reads, 120, true, false},
+		{"view", reads, 120, true, true},
+		{"view", reads, 121, true, false},
 		{"view", reads, 140, false, false},
-		{"outcome", remembers, 597, true, true},
+		{"outcome", remembers, 599, true, true},
 		{"outcome", remembers, 600, true, false},
 		{"outcome", remembers, 680, false, false},
 	} {

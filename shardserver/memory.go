@@ -30,7 +30,7 @@ func (s *Server) shortenHistory(term *term, target *history.Advance) bool {
 		keep = historyMin
 		s.timestamps.fetch(func(ts txn.Timestamp, _ error) { s.primary.Observe(ts) })
 	}
-	// The coordinator's bound is too far ahead for so short a lag.
+	// Samples are too rare for so short a lag, so the timestamps of requests count too.
 	upTo := max(before(s.primary.MaxObserved(), keep), term.issuedBefore(s.loop.Now().Add(-keep)))
 	horizon := s.primary.HorizonForMemory(upTo)
 	if horizon <= target.VersionHorizon {

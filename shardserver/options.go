@@ -93,8 +93,7 @@ type Options struct {
 	RedriveAge time.Duration
 
 	// ThresholdLag, VersionHorizonLag and RecordHorizonLag are how far the threshold and the two horizons trail the
-	// coordinator's timestamps. The horizons' lags must be at least ThresholdLag, which must be much longer than the
-	// few seconds by which the coordinator's bound runs ahead. Defaults: 60 s, 2 min, 10 min.
+	// coordinator's timestamps. The horizons' lags must be at least ThresholdLag. Defaults: 60 s, 2 min, 10 min.
 	ThresholdLag      time.Duration
 	VersionHorizonLag time.Duration
 	RecordHorizonLag  time.Duration

@@ -37,7 +37,6 @@ type view struct {
 type term struct {
 	number uint64
 	view   replication.ViewNumber
-	floor  txn.Timestamp
 	// confirmed is the largest timestamp that was issued before a successful read barrier began.
 	confirmed txn.Timestamp
 
@@ -51,7 +50,7 @@ type term struct {
 	shortenedTo      txn.Timestamp
 	shortenedForDisk bool
 	// samples are timestamps with the times at which they were received, in ascending order, back to the longest lag.
-	// sampling is set while the next one is being fetched.
+	// The first is the term's floor. sampling is set while the next one is being fetched.
 	samples  []timestampSample
 	sampling bool
 }
@@ -154,7 +153,8 @@ func (s *Server) proposeTerm(v *view, floor txn.Timestamp) {
 		case s.view != v || !tookEffect || !s.primary.StartServing(next.Number):
 			s.retryTerm(v, errNoEffect)
 		default:
-			s.startServing(v, &term{number: next.Number, view: v.number, floor: floor})
+			first := timestampSample{at: s.loop.Now(), newest: floor}
+			s.startServing(v, &term{number: next.Number, view: v.number, samples: []timestampSample{first}})
 		}
 	})
 }

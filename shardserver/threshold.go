@@ -25,19 +25,12 @@ type timestampSample struct {
 
 // advance keeps the threshold and the horizons at their lags behind the coordinator's timestamps. It runs every
 // AdvanceInterval until the term ends. Under load it takes small steps, so that no step has much garbage to collect.
-//
-// Each lag is measured both in timestamps and on the local clock. After a coordinator's clock has jumped ahead,
-// timestamps may barely advance for hours, although those issued earlier grow old.
 func (s *Server) advance(term *term) {
 	if s.term != term {
 		return
 	}
 	s.sampleTimestamp(term)
-	// The bound is slightly ahead of the issued timestamps, but by far less than any lag.
-	now := max(term.floor, s.options.Router.Bound())
-	behind := func(lag time.Duration) txn.Timestamp {
-		return max(before(now, lag), term.issuedBefore(s.loop.Now().Add(-lag)))
-	}
+	behind := func(lag time.Duration) txn.Timestamp { return term.issuedBefore(s.loop.Now().Add(-lag)) }
 	target := history.Advance{
 		Lead: term.number, Threshold: behind(s.options.ThresholdLag), VersionHorizon: behind(s.options.VersionHorizonLag),
 		RecordHorizon: behind(s.options.RecordHorizonLag),
@@ -65,8 +58,8 @@ func (s *Server) advance(term *term) {
 
 // sampleTimestamp fetches a timestamp if the last sample is old enough, and drops samples older than the longest lag.
 func (s *Server) sampleTimestamp(term *term) {
-	last := len(term.samples) - 1
-	if term.sampling || last >= 0 && s.loop.Now().Sub(term.samples[last].at) < s.options.ThresholdLag/samplesPerAge {
+	last := term.samples[len(term.samples)-1]
+	if term.sampling || s.loop.Now().Sub(last.at) < s.options.ThresholdLag/samplesPerAge {
 		return
 	}
 	term.sampling = true
@@ -83,12 +76,14 @@ func (s *Server) sampleTimestamp(term *term) {
 	})
 }
 
-// issuedBefore returns the newest timestamp known to have been issued by the given time, or 0.
+// issuedBefore estimates the newest timestamp that was issued by the given time. It never exceeds a sample, so every
+// later timestamp of the coordinator is above it. The coordinator's bound would not do: it can be seconds ahead.
+//
+// A later sample counts less the time in between. An earlier one counts too, because timestamps may barely advance for
+// hours after a coordinator's clock has jumped ahead.
 func (t *term) issuedBefore(when time.Time) (newest txn.Timestamp) {
 	for _, one := range t.samples {
-		if !one.at.After(when) {
-			newest = one.newest
-		}
+		newest = max(newest, before(one.newest, max(one.at.Sub(when), 0)))
 	}
 	return newest
 }

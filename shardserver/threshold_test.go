@@ -1,6 +1,7 @@
 package shardserver
 
 import (
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,6 +39,34 @@ func TestThresholdAndHorizonsFollow(t *testing.T) {
 		require.Less(t, sizesOf(server).Decisions, 190)
 		requireStatus(t, txn.StatusForgotten, txn.Forgotten, ask(t, server, onePhaseRequest(slow)))
 	})
+}
+
+// After its disk was slow, the coordinator reserves timestamps far ahead. A watch reports the threshold as its mark, so a
+// read at that mark would fail if the threshold followed the reservation.
+func TestLimitsKeepTheirLagsWhateverTheBound(t *testing.T) {
+	for seed := range uint64(20) {
+		synctest.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			upTo := func(most time.Duration) time.Duration { return time.Duration(1 + random.Int64N(int64(most))) }
+			lag := 100*time.Millisecond + upTo(4*time.Second)
+			c := newCluster(t, 1, 1, func(o *Options) {
+				o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag = lag, 2*lag, 3*lag
+			})
+			defer c.close()
+			server, s := c.shards[1].primary(), &sequence{}
+			for range 30 {
+				s.put(t, c, 1, "a", "value")
+				c.mu.Lock()
+				c.bound = max(c.bound, txn.TimestampAt(uint64(time.Now().Add(upTo(3*time.Second)).UnixMilli())))
+				c.mu.Unlock()
+				pass(upTo(time.Second))
+				now := c.newTimestamp() + txn.TimestampAt(1) // lags have a resolution of a millisecond
+				require.Less(t, inStep(server, server.state.Threshold), before(now, lag), "seed %d", seed)
+				require.Less(t, inStep(server, server.state.VersionHorizon), before(now, 2*lag), "seed %d", seed)
+				require.Less(t, inStep(server, server.state.RecordHorizon), before(now, 3*lag), "seed %d", seed)
+			}
+		})
+	}
 }
 
 func TestRefusedAdvanceIsRepeated(t *testing.T) {

@@ -248,16 +248,3 @@ func TestClusterAndClockReturnToACopy(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, m.Backups[1:], pruned.Kept, "the last backup is older than the window, but the one before is not")
 }
-
-// After the coordinator's disk was slow, the mark of a watch can be ahead of the issued timestamps. That is no loss.
-func TestAnchorWaitsForAMarkThatIsNotIssuedYet(t *testing.T) {
-	clustertest.Run(t, small(), func(t *testing.T, source *cluster.Cluster) {
-		c := clustertest.Clerk(t, source)
-		start, err := begin(t.Context(), c, &Manifest{})
-		require.NoError(t, err)
-		watcher, mark := &tracker{anchor: start}, start.at+txn.TimestampAt(3000)
-		require.NoError(t, watcher.anchorAbove(t.Context(), c, mark))
-		require.GreaterOrEqual(t, watcher.anchor.at, mark)
-		require.Equal(t, start.terms, watcher.anchor.terms)
-	})
-}

@@ -8,7 +8,6 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
 	"github.com/viewline/viewline/internal/ctxerr"
-	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -118,23 +117,16 @@ func (t *tracker) follow(ctx context.Context, c *clerk.Clerk, within clerk.Range
 	return nil
 }
 
-// anchorAbove advances the anchor until it covers a timestamp, or has other terms. It may have to wait, because a shard
-// can resolve timestamps that the coordinator has reserved but not yet issued.
+// anchorAbove advances the anchor to the present, unless it covers a timestamp already.
 func (t *tracker) anchorAbove(ctx context.Context, c *clerk.Clerk, ts txn.Timestamp) error {
-	terms := t.anchor.terms
-	for len(terms) > 0 && ts > t.anchor.at && slices.Equal(terms, t.anchor.terms) {
-		now, err := timestampAbove(ctx, c, t.anchor.at)
-		if err == nil {
-			t.anchor, err = t.anchor.advance(ctx, c, now)
-		}
-		if err == nil && ts > now {
-			err = env.Sleep(ctx, env.Machine(), termsPauseMin)
-		}
-		if err != nil {
-			return err
-		}
+	if ts <= t.anchor.at || len(t.anchor.terms) == 0 {
+		return nil
 	}
-	return nil
+	now, err := timestampAbove(ctx, c, ts)
+	if err == nil {
+		t.anchor, err = t.anchor.advance(ctx, c, now)
+	}
+	return err
 }
 
 // checkWatch returns the error that has ended the watch, if the current snapshot needs more of its events.
