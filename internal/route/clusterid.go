@@ -149,7 +149,7 @@ func (r *Router) nodeStatus(address string, groups ...uint32) *pb.NodeStatusResp
 	if err != nil {
 		return nil
 	}
-	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
+	defer r.disconnect(connection)
 	ctx, cancel := env.WithTimeout(r.ctx, r.env, r.connecting.of(address))
 	defer cancel()
 	node, _ := pb.NewAdminServiceClient(connection).NodeStatus(ctx,

@@ -163,6 +163,9 @@ func (r *Router) handleEvent(q *request, e event) {
 	if r.redirectRead(q, e) {
 		return
 	}
+	if e.silent {
+		q.node.ignoring = true
+	}
 	r.withdraw(q)
 	g := q.group
 	if e.kind == eventRejected {
@@ -261,17 +264,20 @@ func (r *Router) enqueueAt(q *request, now int64) {
 	r.dispatch(g)
 }
 
-// dispatch assigns a group's queued requests to its chosen node, skipping nodes that were recently unreachable if there
-// are others.
+// dispatch assigns a group's queued requests to its chosen node. If there are other members, it skips a node that waits
+// to reconnect, and an unresponsive one unless that is the known primary: a search that reached a hung node would
+// stay there until a timeout, or until the stream ends if the node has no free slot.
 func (r *Router) dispatch(g *group) {
 	if !g.hasQueued() || r.closed {
 		return
 	}
 	for range g.members {
-		if n := r.nodes[g.choose()]; n == nil || !n.backingOff {
+		n := r.nodes[g.choose()]
+		if n == nil || !n.backingOff && (g.hasPrimary() || !n.isUnresponsive()) {
 			break
 		}
-		g.failed(g.choose())
+		r.keepConnected(n) // so that its recovery is noticed
+		g.failed(n.address)
 	}
 	n := r.nodeAt(g.choose())
 	if g.node != n {
@@ -281,11 +287,16 @@ func (r *Router) dispatch(g *group) {
 		}
 		g.node, n.groups = n, append(n.groups, g)
 	}
+	r.keepConnected(n)
+	env.Notify(n.wake)
+}
+
+// keepConnected starts a node's goroutine, unless it is running.
+func (r *Router) keepConnected(n *node) {
 	if !n.running {
 		n.running = true
 		r.work.Go(r.env, func() { r.run(n) })
 	}
-	env.Notify(n.wake)
 }
 
 func (r *Router) nodeAt(address string) *node {
@@ -322,6 +333,7 @@ func (r *Router) evictNodes(idle time.Duration) {
 // resume retries a group's requests after its primary or members have changed. A former primary may hang until their
 // deadlines, so requests in flight there get only a short grace period.
 func (r *Router) resume(g *group) {
+	g.releaseAll()
 	for _, q := range slices.Clone(r.table) {
 		switch {
 		case q.group != g || q.done == nil || q.queue != nil:

@@ -1,13 +1,17 @@
 package route_test
 
 import (
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -33,6 +37,139 @@ func TestPausedPrimaryIsAbandoned(t *testing.T) {
 			require.Len(t, b.requests(), 1)
 		})
 	}
+}
+
+// startingPrimary refuses requests until a point in time, like a primary whose term has not begun.
+func startingPrimary(ready time.Time) func(received) {
+	return func(request received) {
+		if time.Now().Before(ready) {
+			deny(&pb.Error{Code: pb.Code_CODE_UNAVAILABLE})(request)
+		} else {
+			echo(request)
+		}
+	}
+}
+
+// A backup names the next primary before that serves. The search goes on, and must not return to the hung primary.
+func TestSearchForThePrimarySkipsAHungNode(t *testing.T) {
+	const startup = 50 * time.Millisecond
+	for _, hang := range []struct {
+		name    string
+		calls   int
+		mute    bool
+		noticed time.Duration
+	}{
+		{"with free slots", 1, false, 500 * time.Millisecond},
+		{"without a free slot", 2 * route.DefaultOutstandingMax, false, 500 * time.Millisecond},
+		{"before the handshake", 1, true, route.DefaultConnectTimeout},
+	} {
+		for _, roles := range []string{"abc", "acb", "bac", "bca", "cab", "cba"} {
+			testutil.RunVirtual(t, hang.name+"/"+roles, func(t *testing.T) {
+				hung, backup, next := roles[:1], roles[1:2], roles[2:]
+				w, _, r := start(t, hung, nil)
+				ready := time.Now().Add(hang.noticed + startup)
+				w.node(hung, never).mute = hang.mute
+				w.node(backup, deny(&pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, View: 2, PrimaryAddress: next}))
+				w.node(next, startingPrimary(ready))
+				var answers []<-chan outcome
+				for i := range hang.calls {
+					call := read(strconv.Itoa(i))
+					call.Paced = true
+					answers = append(answers, send(r, call))
+				}
+				for _, answer := range answers {
+					require.NoError(t, (<-answer).err)
+				}
+				require.LessOrEqual(t, time.Since(ready), route.DefaultBackoffMax)
+			})
+		}
+	}
+}
+
+// The reads of a hot key that hold back the last one have expired at the hung primary, and so will never be resent.
+func TestHeldReadFollowsThePrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, coordinator, r := start(t, "a", nil)
+		a := w.node("a", never)
+		w.node("b", echo)
+		expiring := read("hot")
+		expiring.Deadline = time.Now().Add(100 * time.Millisecond)
+		for range route.DefaultOutstandingMax {
+			send(r, expiring)
+		}
+		answer := send(r, read("hot"))
+		time.Sleep(time.Second)
+		require.Less(t, len(a.requests()), route.DefaultOutstandingMax/2)
+		reported := time.Now()
+		coordinator.tell(&pb.WatchMapResponse{Primaries: []*pb.Primary{shardPrimary(2, "b")}})
+		require.NoError(t, (<-answer).err)
+		require.Zero(t, time.Since(reported))
+	})
+}
+
+// No member names the primary, so only a new connection shows that the skipped node is back.
+func TestSearchForThePrimaryFindsARestartedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _, r := start(t, "a", nil)
+		w.node("b", deny(&pb.Error{Code: pb.Code_CODE_UNAVAILABLE}))
+		w.node("c", deny(&pb.Error{Code: pb.Code_CODE_UNAVAILABLE}))
+		call := read("x")
+		call.Deadline = time.Now().Add(6 * time.Second)
+		answer := send(r, call)
+		time.Sleep(5 * time.Second)
+		w.node("a", echo)
+		require.NoError(t, (<-answer).err)
+	})
+}
+
+// The search has reached a hung node that the Router has never contacted, when the coordinator confirms the redirect.
+func TestReportOfThePrimaryEndsTheSearch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, coordinator, r := start(t, "a", nil)
+		ready := time.Now().Add(50 * time.Millisecond)
+		w.node("a", deny(&pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, View: 2, PrimaryAddress: "c"}))
+		w.node("b", never).mute = true
+		w.node("c", startingPrimary(ready))
+		answer := send(r, read("x"))
+		time.Sleep(time.Until(ready))
+		coordinator.tell(&pb.WatchMapResponse{Primaries: []*pb.Primary{shardPrimary(2, "c")}})
+		require.NoError(t, (<-answer).err)
+		require.Zero(t, time.Since(ready))
+	})
+}
+
+// lingeringConnection takes as long to close as gRPC does if the peer has stopped reading.
+type lingeringConnection struct{ *grpc.ClientConn }
+
+func (c lingeringConnection) Close() error {
+	time.Sleep(5 * time.Second)
+	return c.ClientConn.Close()
+}
+
+func TestClosingAConnectionDelaysNoFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		first, second := w.node("c1", never), w.node("c2", never)
+		first.tell(&pb.WatchMapResponse{Map: theMap(1), Primaries: []*pb.Primary{shardPrimary(1, "a")}})
+		second.tell(&pb.WatchMapResponse{Map: theMap(2)})
+		a := w.node("a", never)
+		w.node("b", echo)
+		r := w.router(func(o *route.Options) {
+			o.Connect = func(address string) (route.Connection, error) {
+				plaintext := grpc.WithTransportCredentials(insecure.NewCredentials())
+				connection, err := grpc.NewClient("passthrough:///"+address, append(w.dialOptions(), plaintext)...)
+				return lingeringConnection{connection}, err
+			}
+		})
+		answer := send(r, read("x"))
+		synctest.Wait()
+		a.stop()
+		first.stop()
+		time.Sleep(time.Second)
+		require.Len(t, answer, 1)
+		require.NoError(t, (<-answer).err)
+		require.Equal(t, uint64(2), r.Map().Version)
+	})
 }
 
 // The node of a primary with a hung disk may still answer the requests of other groups.

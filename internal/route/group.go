@@ -3,6 +3,7 @@ package route
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -37,9 +38,9 @@ type group struct {
 	// Queued requests are in ends if they end a transaction, in watches if they are long polls, and otherwise in
 	// others.
 	ends, watches, others queue
-	// reading counts the reads in flight for each key. held holds back further reads of a key that has too many, oldest
-	// transaction first. Invariant: a read of that key is in flight or in others, and its completion releases them.
-	reading map[string]int
+	// reading counts the reads in flight for each node and key. held holds back further reads of a key that has too many,
+	// oldest transaction first. Invariant: a read of that key is in flight or in others, and its completion releases them.
+	reading map[readTarget]int
 	held    map[string]*queue
 	// youngest is the latest priority of a held read. A held read without a priority takes this one.
 	youngest waitqueue.Priority
@@ -63,6 +64,12 @@ type group struct {
 	// denier is the primary whose address has denied that role since deniedSince.
 	denier      Primary
 	deniedSince int64
+}
+
+// readTarget is a key at a node. Reads that a hung node has not answered must not hold back those for its successor.
+type readTarget struct {
+	node *node
+	key  string
 }
 
 // setMembers stores the members of an epoch, unless a later epoch is known. It returns whether they have changed. A
@@ -102,16 +109,20 @@ func (g *group) choose() string {
 func (g *group) hasPrimary() bool { return g.primary.Address != "" && !g.suspected }
 
 // learn stores a primary reported by the coordinator. It returns true if that is new: its (epoch, view) is higher
-// than the known one, or it is the first primary known for that view.
+// than the known one, or it is the first primary known for that view. A primary reports itself once it serves, so the
+// first report also ends a suspicion of a primary that a redirect had named before it was ready.
 func (g *group) learn(primary Primary) bool {
 	if primary.Address == "" || primary.Epoch < g.epoch || g.compare(primary.Epoch, primary.View) > 0 {
 		return false
 	}
 	if g.compare(primary.Epoch, primary.View) == 0 && g.primary.Address != "" {
-		if g.primary.Address == primary.Address {
-			g.primary = primary // now the replica number is known too
+		if g.primary.Address != primary.Address || g.primary == primary {
+			return false
 		}
-		return false
+		if !g.suspected {
+			g.primary = primary // now the replica number is known too
+			return false
+		}
 	}
 	g.primary, g.suspected = primary, false
 	return true
@@ -125,7 +136,8 @@ func (g *group) redirected(from string, announced Primary) (redirect string, upd
 	if announced.Address == "" || announced.Address == from || announced.Epoch < g.epoch || known > 0 {
 		return "", false
 	}
-	if known == 0 && g.hasPrimary() {
+	if known == 0 && (g.hasPrimary() || announced.Address == g.primary.Address) {
+		g.suspected = false
 		return g.primary.Address, false
 	}
 	announced.Group = g.primary.Group
@@ -241,15 +253,15 @@ func (g *group) first() *request { return cmp.Or(g.ends.first, g.others.first, g
 // A read may block at the server on an undecided writer of its key. So that readers of that key do not starve readers
 // of other keys, their number is limited to the number of open slots. One key then gets half of the slots, two keys get
 // a third each, and a slot always remains for another key. Reads of younger transactions do not count, because they may
-// be blocked by the one that is held. sent has the requests in flight.
-func (g *group) pick(free, open int, sent map[uint64]*request) *request {
+// be blocked by the one that is held.
+func (g *group) pick(n *node, free, open int) *request {
 	if free > 0 && g.ends.first != nil {
 		return g.ends.first
 	}
 	for free > 0 && open > 0 && g.others.first != nil {
 		q := g.others.first
 		crowded := slices.IndexFunc(q.keys, func(key string) bool {
-			return g.reading[key] >= open && (q.body.GetPriority() == 0 || olderReads(sent, q, key)+1 >= open)
+			return g.reading[readTarget{n, key}] >= open && (q.body.GetPriority() == 0 || olderReads(n.sent, q, key)+1 >= open)
 		})
 		if crowded < 0 || q.impatient {
 			return q
@@ -288,16 +300,17 @@ func (g *group) hold(q *request, key string) {
 	g.held[key].insertByPriority(q)
 }
 
-// countReads adjusts the number of reads in flight for these keys, by 1 or -1.
-func (g *group) countReads(objects []string, change int) {
+// countReads adjusts the number of reads in flight at a node for these keys, by 1 or -1.
+func (g *group) countReads(n *node, objects []string, change int) {
 	if len(objects) > 0 && g.reading == nil {
-		g.reading = map[string]int{}
+		g.reading = map[readTarget]int{}
 	}
 	for _, object := range objects {
-		if count := g.reading[object] + change; count == 0 {
-			delete(g.reading, object)
+		target := readTarget{n, object}
+		if count := g.reading[target] + change; count == 0 {
+			delete(g.reading, target)
 		} else {
-			g.reading[object] = count
+			g.reading[target] = count
 		}
 	}
 }
@@ -315,6 +328,13 @@ func (g *group) release(objects []string) {
 		if held != nil && held.first == nil {
 			delete(g.held, object)
 		}
+	}
+}
+
+// releaseAll requeues all held reads, because the reads that they wait for may be at a former primary.
+func (g *group) releaseAll() {
+	for len(g.held) > 0 {
+		g.release(slices.Sorted(maps.Keys(g.held)))
 	}
 }
 

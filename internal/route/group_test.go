@@ -230,11 +230,12 @@ func TestGroupWithoutMembersKeepsItsPrimary(t *testing.T) {
 // A read without a priority (0) keeps its position behind the reads that were held before it.
 func TestHeldReadsAreReleasedOldestFirst(t *testing.T) {
 	g, read := &group{}, &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{[]byte("hot")}}}
-	g.countReads([]string{"hot"}, 1)
+	n := &node{}
+	g.countReads(n, []string{"hot"}, 1)
 	for _, priority := range []uint64{50, 30, 0, 70, 10, 60, 20, 55} {
 		g.others.push(newRequest(Call{Request: &pb.Request{Priority: priority, Body: read}}, never, nil))
 	}
-	require.Nil(t, g.pick(1, 1, nil))
+	require.Nil(t, g.pick(n, 1, 1))
 	for range 4 {
 		g.release([]string{"hot"})
 	}
@@ -249,11 +250,11 @@ func TestWaitsForReservationsLeaveSlotsForOtherRequests(t *testing.T) {
 	reserve := func(action pb.ReserveAction) *request {
 		return newRequest(Call{Request: &pb.Request{Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Action: action}}}}, never, nil)
 	}
-	g, renew := &group{}, reserve(pb.ReserveAction_RESERVE_ACTION_RENEW)
-	g.countReads(reserve(pb.ReserveAction_RESERVE_ACTION_WAIT).keys, 1)
+	g, n, renew := &group{}, &node{}, reserve(pb.ReserveAction_RESERVE_ACTION_RENEW)
+	g.countReads(n, reserve(pb.ReserveAction_RESERVE_ACTION_WAIT).keys, 1)
 	g.others.push(reserve(pb.ReserveAction_RESERVE_ACTION_WAIT))
 	g.others.push(renew)
-	require.Same(t, renew, g.pick(1, 1, nil))
+	require.Same(t, renew, g.pick(n, 1, 1))
 }
 
 func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
@@ -262,17 +263,17 @@ func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
 		open     int
 		held     bool
 	}{{10, 3, false}, {25, 3, false}, {35, 3, true}, {0, 3, true}, {10, 1, true}, {50, 4, false}} {
-		g, sent := &group{}, map[uint64]*request{}
+		g, n := &group{}, &node{sent: map[uint64]*request{}}
 		read := func(priority uint64) *request {
 			q := newRequest(Call{Request: &pb.Request{Priority: priority, Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{{'k'}}}}}}, never, nil)
 			q.group = g
 			return q
 		}
 		for _, priority := range []uint64{20, 30, 40} {
-			sent[priority] = read(priority)
-			g.countReads(sent[priority].keys, 1)
+			n.sent[priority] = read(priority)
+			g.countReads(n, n.sent[priority].keys, 1)
 		}
 		g.others.push(read(c.priority))
-		require.Equal(t, c.held, g.pick(c.open, c.open, sent) == nil, "%+v", c)
+		require.Equal(t, c.held, g.pick(n, c.open, c.open) == nil, "%+v", c)
 	}
 }

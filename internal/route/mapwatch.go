@@ -50,7 +50,7 @@ func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error
 	if err != nil {
 		return false, err
 	}
-	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
+	defer r.disconnect(connection)
 	ctx, cancel := context.WithCancelCause(r.ctx)
 	defer cancel(nil)
 	began, timeout, connected := r.now(), r.connecting.of(address), false

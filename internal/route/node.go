@@ -70,6 +70,8 @@ type node struct {
 	end context.CancelCauseFunc
 	// heard is when the stream last received something, or began.
 	heard int64
+	// ignoring is set if a request has timed out, and the node has sent nothing since that was written.
+	ignoring bool
 	// sent holds the requests in flight by id. Invariant: watches is the number of long polls among them, and others
 	// the number of the rest that do not end a transaction.
 	sent            map[uint64]*request
@@ -88,11 +90,14 @@ func (n *node) pick(g *group, most, reserved int) *request {
 	} else {
 		watch = free > 0 && n.watches < open
 	}
-	if q := g.pick(free, open, n.sent); q != nil || !watch {
+	if q := g.pick(n, free, open); q != nil || !watch {
 		return q
 	}
 	return g.watches.first
 }
+
+// isUnresponsive reports whether the node has failed to respond, and has shown no sign of life since.
+func (n *node) isUnresponsive() bool { return n.ignoring || n.lastFailure.err != nil }
 
 // hasQueued reports whether requests are queued for the node.
 func (n *node) hasQueued() bool { return slices.ContainsFunc(n.groups, (*group).hasQueued) }
@@ -117,6 +122,11 @@ func (r *Router) connect(address string, overrides ...grpc.DialOption) (Connecti
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 2 * r.connecting.of(address)}), // the caller's timer expires first
 	}, r.options.Dial, overrides)...)
+}
+
+// disconnect closes a connection in the background, because gRPC waits for seconds if the node has stopped reading.
+func (r *Router) disconnect(connection Connection) {
+	r.work.Go(r.env, func() { _ = connection.Close() }) // the only possible error is that it is already closed
 }
 
 // dialerFor leaves Unix sockets to gRPC's dialer.
@@ -154,7 +164,7 @@ func (r *Router) runStream(n *node) (lived bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
+	defer r.disconnect(connection)
 	ctx, end := context.WithCancelCause(r.ctx)
 	defer end(nil)
 	stream, greeting, err := r.handshake(ctx, end, n.address, connection)
@@ -165,7 +175,8 @@ func (r *Router) runStream(n *node) (lived bool, err error) {
 		return false, err
 	}
 	r.mu.Lock()
-	n.end, n.heard, n.lastFailure, n.watchesMax = end, r.now(), event{}, int(greeting.GetWatchesMax())
+	n.end, n.heard, n.watchesMax = end, r.now(), int(greeting.GetWatchesMax())
+	n.lastFailure, n.ignoring = event{}, false
 	for _, g := range n.groups {
 		g.moved = n.heard
 	}
@@ -296,7 +307,7 @@ func (n *node) count(q *request, change int) {
 	case !q.endsTxn:
 		n.others += change
 	}
-	q.group.countReads(q.keys, change)
+	q.group.countReads(n, q.keys, change)
 }
 
 // free releases a request's slot at its node.
@@ -330,7 +341,7 @@ func remaining(deadline, now int64) uint32 {
 func (r *Router) receive(n *node, responses []*pb.Response) {
 	r.mu.Lock()
 	defer r.unlock()
-	n.heard = r.now()
+	n.heard, n.ignoring = r.now(), false
 	for _, response := range responses {
 		q := n.sent[response.GetId()]
 		if q == nil {
