@@ -227,7 +227,7 @@ upgrade() { # upgrade RELEASE OLD-BINARY NEW-BINARY BACKEND
     diff <(formats "$directory") - <<<"$before"
   fi
   for machine in 2 3; do replace "$3" "$machine"; done
-  "$3" upgrade
+  settled "$3" upgrade
   "$3" upgrade | grep 'nothing to do'
   for machine in 1 2 3; do replace "$3" "$machine"; done
   check_histories
@@ -247,18 +247,18 @@ moves() { # moves RELEASE OLD-BINARY NEW-BINARY BACKEND
   set_up "$1" "$2" "$4"
   for machine in 1 2 3; do start "$3" "$machine"; done
   whole
-  "$3" upgrade
+  settled "$3" upgrade
   load "$2" "$3"
   for key in 1 2 3 4 5 6 7 8; do "$2" put "old/$key" value; done
   if $scans; then
     test "$("$2" scan old/ | grep -c old/)" = 8
     refused 'an older client scanned' "$3" upgrade --moves
-    "$3" upgrade --moves --force
+    settled "$3" upgrade --moves --force
   else
-    "$3" upgrade --moves
+    settled "$3" upgrade --moves
   fi
   for shard in 1 2 1 2; do
-    "$3" shard move --slots 100-900 --to "$shard" --no-wait
+    settled "$3" shard move --slots 100-900 --to "$shard" --no-wait
     "$2" put old/1 "$shard"
     if $scans; then
       "$2" add old/sum 1
@@ -270,7 +270,7 @@ moves() { # moves RELEASE OLD-BINARY NEW-BINARY BACKEND
       refused 'upgrade the client' "$2" backup "$directory/backups"
       if "$3" backup list "$directory/backups"; then exit 1; fi
     fi
-    "$3" shard move --slots 100-900 --to "$shard" # waits
+    settled "$3" shard move --slots 100-900 --to "$shard" # waits
     test "$("$2" get old/1) $("$2" get old/8)" = "$shard value"
   done
   check_histories
@@ -292,23 +292,23 @@ form() { # form BINARY BACKEND PLACEMENT: starts three joined nodes with TLS
 joined() { # joined RELEASE OLD-BINARY NEW-BINARY BACKEND
   local machine
   form "$2" "$4" hashtag
-  "$2" upgrade --moves
+  settled "$2" upgrade --moves
   for machine in 1 2 3; do "$2" put "{tag}/$machine" value; done
 
   kill -9 ${nodes[3]} # moves wait for this node
-  "$2" shard move --slots 100-900 --to 1 --no-wait
+  settled "$2" shard move --slots 100-900 --to 1 --no-wait
   kill -9 ${nodes[1]} ${nodes[2]}
   wait ${nodes[@]} || true
   start "$3" 1
   for machine in 2 3; do start "$2" "$machine"; done
   whole
   load "$2" "$3"
-  "$3" shard move --slots 100-900 --to 1 # waits
+  settled "$3" shard move --slots 100-900 --to 1 # waits
 
-  "$3" shard move --slots 100-900 --to 2 --no-wait
+  settled "$3" shard move --slots 100-900 --to 2 --no-wait
   for machine in 2 3; do replace "$3" "$machine"; done
   replace "$2" 1
-  "$2" shard move --slots 100-900 --to 2
+  settled "$2" shard move --slots 100-900 --to 2
   replace "$3" 1
 
   joining=("${joining[@]:0:4}")
@@ -318,7 +318,7 @@ joined() { # joined RELEASE OLD-BINARY NEW-BINARY BACKEND
   timeout 120 "$2" plan --wait
   replace "$3" 4
   timeout 120 "$3" plan --wait
-  "$3" upgrade
+  settled "$3" upgrade
   check_histories
   test "$("$2" scan '{tag}/' | grep -c value)" = 3
   echo "joined nodes of $1 were replaced by today's, and back, while slots moved on $4"
@@ -328,7 +328,7 @@ tables() { # tables RELEASE OLD-BINARY NEW-BINARY BACKEND
   local machine writer old=$2-tables new=$3-tables
   form "$3" "$4" hash
   "$old" first put
-  "$3" --key-format text user add reader 'read:("table","items")'
+  settled "$3" --key-format text user add reader 'read:("table","items")'
   "$3" cert user reader --authority "$VIEWLINE_IDENTITY/../../join-ca" --out "$directory/reader"
   # The nodes learn of the user with a delay. That user opens the table without recording the names of its fields.
   VIEWLINE_IDENTITY=$directory/reader timeout 60 bash -c 'until "$0" second check; do sleep 0.2; done' "$new"
@@ -355,6 +355,16 @@ tables() { # tables RELEASE OLD-BINARY NEW-BINARY BACKEND
   fi
   "$new" second check
   echo "programs of $1 and of today shared a table on $4"
+}
+
+settled() { # settled COMMAND...: repeats a change while its outcome is unknown, as it may be when a primary moves
+  local status
+  for _ in 1 2 3 4 5; do
+    status=0
+    "$@" || status=$?
+    if [ "$status" != 6 ]; then break; fi
+  done
+  return "$status"
 }
 
 put_refused() { # put_refused TEXT PROGRAM ROWS: the program's write to the table must fail with this text
@@ -395,7 +405,7 @@ backup() { # backup RELEASE NODE-BINARY CLIENT-BINARY
 }
 
 mixed_chain() { # mixed_chain OLD-BINARY DESTINATION: upgrades the cluster, and adds a chain with an increment by each version
-  "$work/today" upgrade
+  settled "$work/today" upgrade
   "$1" put first 0
   "$1" put second 0
   "$work/today" backup --incremental "$2" # a full one, because its base does not identify the shards' history
