@@ -95,8 +95,16 @@ type Cluster struct {
 
 // localNode is a node and the gate that can block its connections.
 type localNode struct {
-	*RunningNode
+	runningNode
 	gate *gate
+}
+
+// runningNode is a *RunningNode. A field of that type would make every package that uses a Cluster compile the methods
+// of all generic types that a node contains, including Pebble's.
+type runningNode interface {
+	AdminAddr() string
+	Drain(ctx context.Context) error
+	Close() error
 }
 
 // Start creates a new cluster, and returns when every replica is healthy or ctx ends. It cannot reopen a directory; for a
@@ -166,7 +174,7 @@ func (c *Cluster) Restart(group, replica uint32) error {
 		config.Admin = "127.0.0.1:0"
 	}
 	node := &localNode{gate: newGate()}
-	node.RunningNode, err = StartNode(config, NodeOptions{
+	node.runningNode, err = StartNode(config, NodeOptions{
 		Listener: &gatedListener{Listener: listener, gate: node.gate}, Logger: c.options.Logger, Tuning: c.options.Tuning, Pass: c.faults.pass,
 		Network: c.options.Network,
 	})

@@ -38,13 +38,18 @@ type OpenOptions struct {
 
 // Store is a persistent single-node store inside this process. It is safe for concurrent use.
 type Store struct {
-	node   *server.Store
+	node   listeningStore
 	clerk  *clerk.Clerk
 	logger *slog.Logger
 	close  func() error
 
 	mu      sync.Mutex // held while Addr listens, and while the store closes
 	address string     // empty until the store listens
+}
+
+// listeningStore is a *server.Store, behind an interface for the same reason as runningNode.
+type listeningStore interface {
+	Listen(ctx context.Context) (string, error)
 }
 
 // Open creates a store in a directory, or reopens it, and returns when it is serving. It runs the same store as `viewline

@@ -1,6 +1,8 @@
 package archtest
 
 import (
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,15 +15,27 @@ import (
 const module = "github.com/viewline/viewline/"
 
 // layers lists the packages from the bottom up, as the diagram in ARCHITECTURE.md does. A package imports only from
-// its own layer and the layers below. An entry also covers the packages below it, and the longest entry wins.
+// its own layer and the layers below. An entry also covers the packages below it, and the longest entry wins. Each
+// folder of internal has its own entry.
 var layers = [][]string{
-	{"internal", "proto", "keys", "txn"},
+	{
+		"proto", "keys", "txn", "internal/access", "internal/buildinfo", "internal/certs", "internal/concurrency",
+		"internal/counters", "internal/ctxerr", "internal/diskspace", "internal/diskwatch", "internal/enroll",
+		"internal/enum", "internal/env", "internal/fastio", "internal/frame", "internal/fsutil", "internal/groupname",
+		"internal/health", "internal/keytext", "internal/lineage", "internal/lograte", "internal/nonnegative",
+		"internal/omit", "internal/placement", "internal/platform", "internal/proc", "internal/protofield",
+		"internal/renewal", "internal/roster", "internal/sentinel", "internal/spec", "internal/testutil",
+		"internal/textfile", "internal/undecided", "internal/waitqueue",
+	},
 	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/filelink", "internal/repair", "internal/rows"},
 	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/planwire", "internal/trace", "internal/health/local"},
 	{"clerk", "coordinator", "shardserver", "manage"},
-	{"internal/server", "cluster"},
-	{"bench", "sim", "recipes", "table", "tree", "examples", "internal/testkit", "internal/listing"},
-	{"cmd", "internal/backup", "internal/bulk"},
+	{"internal/server", "internal/memnet", "internal/openfiles", "cluster"},
+	{
+		"bench", "sim", "recipes", "table", "tree", "examples", "internal/benchcli", "internal/hostload",
+		"internal/listing", "internal/script", "internal/testkit",
+	},
+	{"cmd", "internal/archtest", "internal/backup", "internal/bulk", "internal/mutants"},
 }
 
 // bans lists what the layers would allow but the design does not. They apply to indirect imports too.
@@ -99,7 +113,7 @@ func layerOf(t *testing.T, pkg string) (layer int) {
 			}
 		}
 	}
-	require.NotZero(t, longest, "package %s is in no layer", pkg)
+	require.NotZero(t, longest, "add package %s to a layer", pkg)
 	return layer
 }
 
@@ -108,9 +122,13 @@ func TestImportsFollowTheLayers(t *testing.T) {
 	require.Greater(t, len(packages), 50)
 	for _, p := range packages {
 		pkg := strings.TrimPrefix(p.ImportPath, module)
+		if pkg == "internal" && len(p.Imports) == 0 {
+			continue // it has only a comment
+		}
+		layer := layerOf(t, pkg)
 		for _, imported := range p.Imports {
 			if name, ours := strings.CutPrefix(imported, module); ours {
-				assert.LessOrEqual(t, layerOf(t, name), layerOf(t, pkg), "%s imports %s from a higher layer", pkg, name)
+				assert.LessOrEqual(t, layerOf(t, name), layer, "%s imports %s from a higher layer", pkg, name)
 			}
 		}
 		for _, ban := range bans {
@@ -133,6 +151,19 @@ func TestNoPackageLinksTheHTTPProfiler(t *testing.T) {
 func TestClerkDoesNotLinkExpvar(t *testing.T) {
 	for _, p := range goList(t, "-deps", module+"clerk") {
 		require.NotEqual(t, "expvar", p.ImportPath)
+	}
+}
+
+// A package compiles the methods of every generic type that the fields of its types reach, even private ones. For a
+// node's types that takes seconds, and it would be repeated in each package whose tests use a cluster.
+func TestUsersOfAClusterCompileNoGenericsOfANode(t *testing.T) {
+	for _, pkg := range []string{"./cluster/clustertest", "./examples/visits"} {
+		archive, err := os.ReadFile(goList(t, "-export", "-json=Export", pkg)[0].Export)
+		require.NoError(t, err)
+		for _, library := range []string{"github.com/cockroachdb/", "github.com/tidwall/btree"} {
+			instances := regexp.MustCompile(regexp.QuoteMeta(library) + `[\w/.%]*\(\*\w+\[go\.shape`)
+			assert.False(t, instances.Match(archive), "%s compiles generic methods of %s: see cluster.runningNode", pkg, library)
+		}
 	}
 }
 
