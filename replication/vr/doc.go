@@ -1,5 +1,5 @@
 // Package vr is Viewstamped Replication as a library (Liskov and Cowling, "Viewstamped Replication Revisited", 2012). A
-// Replica is one replica of one group, and implements replication.Replicator.
+// Replica is one replica of one group, and implements [replication.Replicator].
 //
 // A group of 2f+1 replicas runs one state machine, and stays available while f+1 of them are up and connected. One
 // replica, the primary, orders the operations and acknowledges each once it is durable on f+1 replicas and applied. If
@@ -29,12 +29,12 @@
 //   - examples/metadata: a tree of paths with its own rules, behind replication/sessions.
 //
 // The protocol is the pure state machine in replication/vr/core. This package drives it from one event loop
-// (event_loop.go), which sends, persists and applies what each core.Ready asks for. A Replica is safe for concurrent
+// (event_loop.go), which sends, persists and applies what each [core.Ready] asks for. A Replica is safe for concurrent
 // use.
 //
 // # The state machine
 //
-// You implement replication.StateMachine. Each replica has its own instance, and all must be in the same state after
+// You implement [replication.StateMachine]. Each replica has its own instance, and all must be in the same state after
 // the same operations:
 //
 //   - Apply must be deterministic: its result and the new state depend only on the old state and the operation. It must
@@ -64,7 +64,7 @@
 //
 // Call Submit on the primary, with the view in which the operation was prepared. If a later view has started, the
 // operation is refused instead of being executed late. Take the view from Events or, if the operation depends on no
-// earlier read, from replica.Status().View. replication.Propose calls Submit and waits for the result.
+// earlier read, from replica.Status().View. [replication.Propose] calls Submit and waits for the result.
 //
 //	Result.Err         meaning                                                     action
 //	nil                executed at Result.Op, with Result.Value
@@ -76,7 +76,7 @@
 //	ErrClosed          did not happen: closed, or stopped by the wrapped error     retry at another replica
 //	ErrOutcomeUnknown  may have happened, or may still happen                      see below
 //
-// The errors are those of package replication, and replication.DidNotHappen is true for all but the last. The outcome
+// The errors are those of package replication, and [replication.DidNotHappen] is true for all but the last. The outcome
 // is unknown if the replica accepted the operation and then lost its view, was closed or stopped, or if the context of
 // Propose ended. A retry may then execute the operation twice. Package replication/sessions, the paper's client table,
 // makes retries safe: it wraps the state machine, and its Client retries a request until it knows the outcome.
@@ -89,12 +89,12 @@
 // A plain read of the primary's state may be stale, because a later view may have started. ReadBarrier (or the blocking
 // AwaitReadBarrier) succeeds once every operation acknowledged before the call is applied here, so a read that follows
 // is linearizable. Under a lease it needs no message. Otherwise it takes one round of messages, shared by all waiting
-// callers. It never waits for a disk. Its errors are ErrNotPrimary, ErrOverloaded (Options.ReadsMax) and ErrClosed.
+// callers. It never waits for a disk. Its errors are ErrNotPrimary, ErrOverloaded ([Options.ReadsMax]) and ErrClosed.
 // ReadBarrier works only on the primary; ReadStale works on any active replica.
 //
 // # Leases
 //
-// A backup grants a lease in its response to the primary's COMMIT: it joins no view change for Options.LeaseDuration
+// A backup grants a lease in its response to the primary's COMMIT: it joins no view change for [Options.LeaseDuration]
 // after receiving the message, by its own clock. The primary measures the lease from when it sent the COMMIT, and
 // shortens it by LeaseMarginPercent. While leases from f backups are valid, ReadBarrier contacts no other replica.
 // Heartbeats renew the leases. By default, a partitioned primary loses them within two thirds of ViewChangeTimeoutMin,
@@ -148,16 +148,16 @@
 //
 // # The owner of a storage
 //
-// Open records the owner in the storage: Options.Cluster (if given), Group, Self and Incarnation. It refuses the
+// Open records the owner in the storage: [Options.Cluster] (if given), Group, Self and Incarnation. It refuses the
 // storage of another replica, or of a later incarnation, with an *OwnerError. Open never creates a storage; call
 // storage.Create once, for a new replica.
 //
 // A replica whose storage is lost, or restored from an old copy, has forgotten what it acknowledged and promised. Under
 // its old identity it could help to undo committed operations, so never restart it with a new storage and the same
 // options. As a safeguard, running members remember the durable state that each peer has reported. A member whose
-// storage is older stops with a core.ForgottenError, and its vote does not count. If no running member has seen the
+// storage is older stops with a [core.ForgottenError], and its vote does not count. If no running member has seen the
 // newer state, the loss goes undetected. If the group then continues without a committed operation, a replica that
-// returns with that operation stops with a core.ReplacedError, which names the lost operations.
+// returns with that operation stops with a [core.ReplacedError], which names the lost operations.
 //
 // Such a replica rejoins as a new incarnation. Open it with an empty storage, Joining, the ids of the other members,
 // and an Incarnation larger than its group knows. It is a learner (Status says transitioning), and counts as one of the
@@ -168,7 +168,7 @@
 //
 // # Witnesses
 //
-// One member of a group of two to four may be a witness (Options.Witness, the same on all members). A witness has no
+// One member of a group of two to four may be a witness ([Options.Witness], the same on all members). A witness has no
 // StateMachine. It stores log entries and counts in every quorum, but never serves or leads (RoleWitness;
 // ErrNotPrimary, ErrWitness). The other members are active. Two active replicas and a witness survive the loss of any
 // one, like three active replicas, but store the state only twice. A witness stores at most the log after the oldest
@@ -301,8 +301,8 @@
 //
 // Rewriting a large state for each checkpoint is expensive. A state machine can instead write a small head and
 // immutable files, which are named by their SHA-256 and shared between checkpoints: its snapshots implement
-// replication.FileSnapshot, and it implements replication.FileRestorer. WriteFiles keeps the files that the storage
-// has, also after a restart or a transfer, and must be able to create the others. The example of FileStorage shows
+// [replication.FileSnapshot], and it implements [replication.FileRestorer]. WriteFiles keeps the files that the storage
+// has, also after a restart or a transfer, and must be able to create the others. The example of [FileStorage] shows
 // such a state machine. The rules for WriteTo and Restore apply to WriteFiles and RestoreFiles too.
 //
 // Files are durable before the checkpoint that lists them, and are removed when no checkpoint or transfer needs them.
@@ -326,7 +326,7 @@
 // Open refuses a directory that records another owner (see above).
 //
 // The durability mode says how much a crash may destroy, and must be the same on all replicas of a group. Set it both
-// for the storage (storage.Options) and for the replica (Options.Durability); Open refuses a storage with weaker
+// for the storage (storage.Options) and for the replica ([Options.Durability]); Open refuses a storage with weaker
 // guarantees than the replica's. In every mode, the view-number and last-normal view are on disk before any message
 // that depends on them is sent:
 //
@@ -342,7 +342,7 @@
 // reopen it with the new mode.
 //
 // Every Storage error stops the replica (see below), except an ErrNoSpace for a checkpoint. To survive a full disk, a
-// Storage can report its free space (SpaceChecker; those of storage.Open do on Linux). A primary without free space
+// Storage can report its free space ([SpaceChecker]; those of storage.Open do on Linux). A primary without free space
 // refuses operations (ErrDiskFull) and hands over if a quorum still has some. A backup without free space falls behind.
 // Both resume automatically when space is freed.
 //
@@ -395,7 +395,7 @@
 //	NEWCOMMITTED      any to the requester       committed entries, or a checkpoint                          -
 //
 // docs/internals/FORMATS.md lists their fields, docs/internals/PAPER.md the differences from the paper and the reasons.
-// Options.Trace gets each message, and Measure counts them.
+// [Options.Trace] gets each message, and Measure counts them.
 //
 // # Stopping
 //
