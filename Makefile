@@ -7,12 +7,11 @@ TOOLS := $(CURDIR)/bin
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false'
 # With cgo, Pebble would compile a C library, and every program would need the external linker.
 export CGO_ENABLED ?= 0
-SEEDS ?= 500000
 FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(go run ./internal/testutil/sized mutants || echo ./...)
 
-.PHONY: small-volumes help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations sick-nodes mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
+.PHONY: small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations sick-nodes mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
 
 define HELP
 Build
@@ -23,6 +22,7 @@ Build
 Tests that CI (.ci/run) runs
   test           unit tests, clusters in virtual time, and a sample of the seeds
   full           all seeds and sizes
+  repeat         each new or changed test, up to 200 times
   mutants        disable each safety rule, and check that a test detects it
   e2e            real processes, signals and sockets
   browser        the console in Chromium
@@ -32,6 +32,7 @@ Tests that CI (.ci/run) runs
   lint           the linters
 
 Long tests
+  long-targets   the shortest form of each long test
   nightly        fuzzing, and the race detector on the packages that CI omits
   all-calls      every fault at every call of backups, imports and others
   mixed          all features in one checked workload; takes MINUTES
@@ -59,9 +60,12 @@ build: ## build the binary into ./bin
 test: ## unit tests, clusters in virtual time, and a sample of the seeds
 	go test ./...
 
+repeat: ## each test that is new or changed since BASE up to 200 times, within three minutes; BASE defaults to a day before HEAD
+	go run ./internal/testutil/repeat $(BASE)
+
 full: ## the tests that have more seeds and larger sizes, at full size, and those of the logs without io_uring
 	selection=$$(go run ./internal/testutil/sized) && VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 40m $$selection
-	VIEWLINE_PORTABLE_IO=1 go test -vet=off ./replication/internal/wal ./replication/vr/storage
+	VIEWLINE_PORTABLE_IO=1 go test -tags e2e -vet=off ./replication/internal/wal ./replication/vr/storage
 	VIEWLINE_PORTABLE_IO=1 go test -vet=off ./replication/raft -run 'WAL|Prefix|Damaged'
 
 all-calls: ## inject every fault at every call of the operations of many steps; the other tiers inject a sample
@@ -89,6 +93,9 @@ screenshot: build ## regenerate docs/images/console*.png; needs chromium, npm an
 
 race: ## the tests of `make test` under the race detector
 	scripts/race.sh
+
+long-targets: ## the shortest form of each long test target: resumable; needs root on Linux; TARGETS="mixed growth" selects some
+	scripts/long-targets.sh $(TARGETS)
 
 nightly: ## fuzzing, and the race detector on the packages that CI omits
 	scripts/fuzz.sh $(FUZZ); fuzzed=$$?; scripts/race.sh rest && exit $$fuzzed
@@ -144,22 +151,24 @@ promises: ## programs, clients and nodes of released versions still work with th
 fuzz: ## $(FUZZ) executions of every fuzz target
 	scripts/fuzz.sh $(FUZZ)
 
-sim: ## $(SEEDS) seeds of the group simulator, and a hundredth of that of whole clusters
+sim: SEEDS ?= 500000
+sim: ## 500,000 seeds of the group simulator, and a hundredth of that of whole clusters; takes SEEDS
 	go test ./sim/group -run 'TestSeeds$$' -seeds $(SEEDS) -timeout 0
 	go run ./cmd/viewline sim cluster --seeds $$((($(SEEDS) + 99) / 100))
 	go run ./cmd/viewline sim cluster --profile oldFormats --seeds $$((($(SEEDS) + 399) / 400))
 
-sim-joins: build ## 100,000 seeds of clusters whose nodes join and are lost while slots move: 90 minutes of CPU time, resumable
-	$(call sim-profile,joins,100000)
+sim-joins: build ## 100,000 seeds of clusters whose nodes join and are lost while slots move: 90 minutes of CPU time, resumable; takes SEEDS
+	$(call sim-profile,joins,$(or $(SEEDS),100000))
 
-sim-spills: build ## 20,000 seeds of clusters whose replicas spill, with moves and read errors: 50 minutes of CPU time, resumable
-	$(call sim-profile,spills,20000)
+sim-spills: build ## 20,000 seeds of clusters whose replicas spill, with moves and read errors: 50 minutes of CPU time, resumable; takes SEEDS
+	$(call sim-profile,spills,$(or $(SEEDS),20000))
 
 define sim-profile
 mkdir -p $(TOOLS)/$(1)
 for start in $$(seq 1 1000 $(2)); do \
-	result=$(TOOLS)/$(1)/$$start.json; test -e $$result && continue; \
-	$(TOOLS)/viewline sim cluster --profile $(1) --start $$start --seeds 1000 -o json >$$result.part && mv $$result.part $$result || exit; \
+	count=$$(($(2) - start < 1000 ? $(2) - start + 1 : 1000)); \
+	result=$(TOOLS)/$(1)/$$start+$$count.json; test -e $$result && continue; \
+	$(TOOLS)/viewline sim cluster --profile $(1) --start $$start --seeds $$count -o json >$$result.part && mv $$result.part $$result || exit; \
 done
 endef
 
@@ -202,12 +211,12 @@ small-volumes: ## fill, restart and free volumes of 128 MiB and 1 GiB: half an h
 sick-test = go test -tags e2e -vet=off ./cmd/viewline/internal/chaos -run '^$(1)$$/$(CASES)' -v -count 1 -timeout 0 \
 	-parallel $(or $(PARALLEL),1) -results $(TOOLS)/sick -hold $(or $(HOLD),0) -binary $(abspath $(or $(BINARY),$(TOOLS)/viewline))
 
-small-machines: $(if $(BINARY),,build) ## peak memory of nodes on 512 and 384 MiB: 45 minutes and 10 GB of disk, resumable; needs unshare; takes CASES, PARALLEL, BINARY
+small-machines: $(if $(BINARY),,build) ## peak memory of nodes on 512 and 384 MiB: 45 minutes and 10 GB of disk, resumable; needs unshare; takes CASES, MEGABYTES, PARALLEL, BINARY
 	go test -tags e2e -vet=off ./cmd/viewline -run '^TestSmallMachines$$/$(CASES)' -v -count 1 -timeout 0 -parallel $(or $(PARALLEL),1) \
-		-small-results $(TOOLS)/small-machines -small-binary $(abspath $(or $(BINARY),$(TOOLS)/viewline))
+		$(if $(MEGABYTES),-small-megabytes $(MEGABYTES)) -small-results $(TOOLS)/small-machines -small-binary $(abspath $(or $(BINARY),$(TOOLS)/viewline))
 
-chaos-spill: build ## 20 minutes of faults and moves on each backend, with more data than memory
-	for backend in vr raft; do $(TOOLS)/viewline chaos --spill --moves --backend $$backend --duration 20m || exit; done
+chaos-spill: build ## 20 minutes of faults and moves on each backend, with more data than memory; takes DURATION
+	for backend in vr raft; do $(TOOLS)/viewline chaos --spill --moves --backend $$backend --duration $(or $(DURATION),20m) || exit; done
 
 benchmarks: ## measure again and rewrite docs/results and the figures in the docs: nearly four hours, resumable; needs etcd and PostgreSQL; ONLY=moves,tracing selects tables, PUBLISH="--help" lists flags
 	go run ./bench/internal/publish $(if $(ONLY),--only $(ONLY) --publish) $(PUBLISH)

@@ -31,7 +31,7 @@ func main() {
 	flag.StringVar(&o.tag, "tag", "", "fail unless this is the tag of the source's version, and the checkout is clean")
 	flag.StringVar(&o.maintainer, "maintainer", "The viewline maintainers", "of the Debian package: NAME <ADDRESS>")
 	flag.BoolVar(&o.quick, "quick", false,
-		"build only archives, and omit -trimpath to reuse the tests' compiled packages; not reproducible")
+		"build only archives, with the GOFLAGS of the environment to reuse compiled packages; not reproducible")
 	flag.Parse()
 	log.SetFlags(0)
 	if flag.NArg() > 0 {

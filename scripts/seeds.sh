@@ -3,6 +3,7 @@
 #
 # Runs seeds of a test of internal/server until they have taken MINUTES on each backend. The backends run side by side.
 # bin/NAME records the batches that have passed, so a second run continues the first; delete it to start again.
+# With 0 MINUTES, it runs one seed on each backend, and records nothing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 name=$1 test=$2 minutes=$3
@@ -12,6 +13,10 @@ results=$PWD/bin/$name batch=10
 mkdir -p "$results"
 go test -vet=off -c -o "$results/test" ./internal/server
 
+if [ "$minutes" = 0 ]; then
+  for backend in "$@"; do "$results/test" -test.run "^$test$/^$backend$" -test.timeout 20m -seed 1 -seeds 1; done
+  exit
+fi
 run() { # run BACKEND: each line of its file has the first seed and the seconds of a batch
   local passed=$results/$1.passed log=$results/$1.log batches seconds began
   touch "$passed"

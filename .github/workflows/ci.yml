@@ -11,11 +11,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        tier: [unit, deep, e2e, compat, race, lint]
+        tier: [unit, repeat, deep, e2e, compat, race, lint]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     env:
       TIER: ${{ matrix.tier }}
+      # The first push of a branch or tag has no earlier commit.
+      BASE: ${{ github.event.pull_request.base.sha || (!github.event.created && github.event.before) || '' }}
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
@@ -30,4 +32,4 @@ jobs:
             **/go.sum
             bin/tier
       # Root can install the missing tools and create network namespaces.
-      - run: sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run "$TIER"
+      - run: sudo env "PATH=$PATH" "BASE=$BASE" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run "$TIER"
