@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -167,7 +168,7 @@ func testMixedAtomicOps(t *testing.T, c *cluster.Cluster) {
 		began := time.Now()
 		values, err := tx.GetMulti(within(t), "mixed")
 		if runs++; values[0].Present { // wait until the key has expired and the commit needs a newer timestamp than the read's
-			require.Eventually(t, func() bool {
+			testutil.Within(t, func() bool {
 				_, err := connected.Get(within(t), "mixed")
 				return errors.Is(err, clerk.ErrNotFound) && time.Since(began) > 150*time.Millisecond
 			}, testTimeout, time.Millisecond)

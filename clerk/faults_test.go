@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // TestUnknownOutcomes: the caller's context ends while a shard has lost its quorum. The outcome is unknown at that
@@ -122,7 +123,7 @@ func testCountingWhilePrimariesChange(t *testing.T, c *cluster.Cluster) {
 		primary, err := c.Primary(within(t), shard)
 		require.NoError(t, err)
 		require.NoError(t, c.Kill(shard, primary))
-		require.Eventually(t, func() bool { return added.Load() > before+20 }, testTimeout, time.Millisecond)
+		testutil.Within(t, func() bool { return added.Load() > before+20 }, testTimeout, time.Millisecond)
 		require.NoError(t, c.Restart(shard, primary))
 		require.NoError(t, c.AwaitHealthy(within(t)))
 	}

@@ -378,7 +378,7 @@ func strand(t *testing.T, c *cluster.Cluster, connected *clerk.Clerk, oids []str
 // awaitMoved waits until each of the metrics is above 0 at some node.
 func awaitMoved(t *testing.T, c *cluster.Cluster, names ...string) {
 	t.Helper()
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		now := scrape(t, c)
 		return !slices.ContainsFunc(names, func(name string) bool {
 			return !slices.ContainsFunc(slices.Collect(maps.Values(now.values[name])), func(value float64) bool { return value > 0 })

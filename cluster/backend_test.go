@@ -179,7 +179,7 @@ func testMixedBackendsDoNotCommunicate(t *testing.T) {
 			require.Equal(t, []any{uint64(0), false, odd}, []any{replicas[2].Commit, replicas[2].Serving, replicas[2].Backend})
 			sentence := operator.Assess(replicas).Sentence
 			require.Contains(t, sentence, "replica 3 was created with backend "+odd+", but its group uses "+most)
-			require.Eventually(t, func() bool { return said.has("another backend", "there="+most, "here="+odd) }, testTimeout, 10*time.Millisecond)
+			testutil.Within(t, func() bool { return said.has("another backend", "there="+most, "here="+odd) }, testTimeout, 10*time.Millisecond)
 			for i := range replicas {
 				require.Empty(t, replicas[i].Failure)
 			}

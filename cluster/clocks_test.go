@@ -4,9 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/require"
-
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // TestCoordinatorsCompareClocks: each coordinator finds out the clock readings of the others' machines.
@@ -17,7 +16,7 @@ func TestCoordinatorsCompareClocks(t *testing.T) {
 
 func testCoordinatorsCompareClocks(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 3, Shards: 1, Replicas: 1})
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		heard := 0
 		for _, replica := range c.Survey(within(t)) {
 			if replica.Group == cluster.CoordinatorGroup && replica.Counters["clocks"] == 2 {

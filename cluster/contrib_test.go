@@ -21,6 +21,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // contrib has the files for operators.
@@ -111,7 +112,7 @@ func TestAlertsOfARealCluster(t *testing.T) {
 // awaitReady waits until /readyz answers with this code.
 func awaitReady(t *testing.T, address string, want int, why string) {
 	t.Helper()
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		code, _ := ask(t, address, "/readyz")
 		return code == want
 	}, testTimeout, 20*time.Millisecond, why)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 )
 
@@ -39,7 +40,7 @@ func testTwoLearners(t *testing.T) {
 		require.NoError(t, err, filepath.Dir(joined.Node))
 		defer func() { require.NoError(t, node.Close()) }()
 	}
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		// If only one of them answers, it may become a member; the test only asks for a dry run.
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 )
 
@@ -31,7 +32,7 @@ func dataOf(t *testing.T, c *cluster.Cluster, shard, replica uint32) string {
 // awaitFailure waits until the status shows that a replica, or any one if replica is 0, has stopped for a reason.
 func awaitFailure(t *testing.T, c *cluster.Cluster, shard, replica uint32, why string) {
 	t.Helper()
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		for _, r := range c.Survey(t.Context()) {
 			if r.Group == shard && (r.Replica == replica || replica == 0) && r.Failure != "" {
 				require.Contains(t, r.Failure, why)

@@ -84,5 +84,5 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 func awaitTransfers(t *testing.T, ledger *bank.Ledger, more int) {
 	t.Helper()
 	until := ledger.Counts().Committed + more
-	require.Eventually(t, func() bool { return ledger.Counts().Committed >= until }, 2*testTimeout, 10*time.Millisecond)
+	testutil.Within(t, func() bool { return ledger.Counts().Committed >= until }, 2*testTimeout, 10*time.Millisecond)
 }

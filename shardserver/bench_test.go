@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -29,7 +30,7 @@ func newBenchmarkShard(b *testing.B) (*cluster, *Server) {
 	b.Cleanup(c.close)
 	c.shards[1].group.change(c.shards[1].group.members[0])
 	server := c.shards[1].servers[0]
-	require.Eventually(b, func() bool {
+	testutil.Within(b, func() bool {
 		status := &pb.ReplicaStatus{}
 		server.Describe(status, true)
 		return status.GetServing()

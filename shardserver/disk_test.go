@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/rows/memrows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -217,7 +218,7 @@ func BenchmarkHotKeysOnASlowDisk(b *testing.B) {
 	defer c.close()
 	server, ids := c.shards[1].primary(), &sequence{}
 	c.shards[1].group.change(c.shards[1].group.members[0])
-	require.Eventually(b, func() bool { return statusOf(server).GetServing() }, time.Minute, time.Millisecond)
+	testutil.Within(b, func() bool { return statusOf(server).GetServing() }, time.Minute, time.Millisecond)
 	server.loop.Step(server.disk.createStore)
 	for statusOf(server).GetCounters()["spilled"] == 0 {
 		new(fileCheckpoint).next(b, server)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -107,7 +108,7 @@ func newShardOnDisk(b *testing.B) (*cluster, *Server, *vr.Replica) {
 		require.NoError(b, errors.Join(server.Close(), replica.Close(), machine.Close(), disk.Close()))
 	})
 	server.Attach(replica)
-	require.Eventually(b, func() bool {
+	testutil.Within(b, func() bool {
 		status := &pb.ReplicaStatus{}
 		server.Describe(status, false)
 		return status.GetServing()

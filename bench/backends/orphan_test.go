@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // beParent starts a group under load, prints its process ids, and blocks.
@@ -55,7 +57,7 @@ func TestNoOrphans(t *testing.T) {
 	require.NoError(t, parent.Process.Kill())
 	require.Error(t, parent.Wait())
 	for _, pid := range pids {
-		require.Eventually(t, func() bool { return gone(pid) }, 30*time.Second, 10*time.Millisecond)
+		testutil.Within(t, func() bool { return gone(pid) }, 30*time.Second, 10*time.Millisecond)
 	}
 }
 

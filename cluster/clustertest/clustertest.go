@@ -44,6 +44,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testutil/bubble"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 )
 
@@ -83,6 +84,7 @@ func Start(t testing.TB, options cluster.Options) *cluster.Cluster {
 			t.Errorf("clustertest: %v", err)
 		}
 	})
+	bubble.Settle()
 	return c
 }
 
@@ -106,5 +108,6 @@ func ClerkWith(t testing.TB, c *cluster.Cluster, options clerk.Options) *clerk.C
 			t.Errorf("clustertest: %v", err)
 		}
 	})
+	bubble.Settle()
 	return connected
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // load increments some keys in a loop. No transaction may fail.
@@ -83,7 +84,7 @@ func (l *load) advances(t *testing.T) {
 	t.Helper()
 	for until := l.added.Load() + 20; l.added.Load() <= until; { // on any machine, so the limit is for each
 		before := l.added.Load()
-		require.Eventually(t, func() bool { return l.added.Load() > before }, 30*time.Second, 5*time.Millisecond)
+		testutil.Within(t, func() bool { return l.added.Load() > before }, 30*time.Second, 5*time.Millisecond)
 	}
 }
 

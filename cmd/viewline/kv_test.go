@@ -106,7 +106,7 @@ func testGetByAge(t *testing.T) {
 	}
 	for _, command := range []string{"get", "scan"} {
 		var old result
-		require.Eventually(t, func() bool { // the shard enforces the limit only after its first second
+		testutil.Within(t, func() bool { // the shard enforces the limit only after its first second
 			old = execute(t, "", command, "age", "--age", "1h")
 			return old.code == cli.ExitRefused
 		}, time.Minute, 100*time.Millisecond)
@@ -162,7 +162,7 @@ func testAddAndExpire(t *testing.T) {
 	require.Contains(t, got.err, `atomic operation cannot be applied: add 1: "word" is "cheap"`)
 
 	require.Equal(t, result{}, execute(t, "", "put", "short", "x", "--for", "1ms"))
-	require.Eventually(t, func() bool { return execute(t, "", "get", "short").code == cli.ExitNotFound }, time.Minute, time.Millisecond)
+	testutil.Within(t, func() bool { return execute(t, "", "get", "short").code == cli.ExitNotFound }, time.Minute, time.Millisecond)
 	require.Equal(t, result{}, execute(t, "", "put", "long", "--ttl", "1h", "x"))
 	require.Equal(t, result{out: "x\n"}, execute(t, "", "get", "long"))
 	for _, command := range []string{"get", "scan"} {
@@ -251,7 +251,7 @@ func testWhere(t *testing.T, c *cluster.Cluster) {
 		}
 	}
 	var got result
-	require.Eventually(t, func() bool { // until the coordinator has heard from the shard's primary
+	testutil.Within(t, func() bool { // until the coordinator has heard from the shard's primary
 		got = execute(t, "", "where", "alice", "-o", "json")
 		return got.code != cli.ExitOK || strings.Contains(got.out, `"primary"`)
 	}, 20*time.Second, 10*time.Millisecond)

@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // paste lets a shell parse a command line, and runs the arguments that it would pass to viewline.
@@ -53,7 +54,7 @@ func TestSuggestedCommandsWorkInAShell(t *testing.T) {
 		require.Empty(t, got.err)
 	}
 	for i, line := range lines {
-		require.Eventually(t, func() bool { return as(i, line...).code == cli.ExitOK }, time.Minute, 100*time.Millisecond, "%.100q", line)
+		testutil.Within(t, func() bool { return as(i, line...).code == cli.ExitOK }, time.Minute, 100*time.Millisecond, "%.100q", line)
 	}
 	for _, other := range []string{`("tenant","acme2",1)`, `("tenant","acme\x00x",1)`, `("tenant")`} {
 		require.Equal(t, cli.ExitRefused, as(0, "get", other).code, other)

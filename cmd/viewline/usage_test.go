@@ -16,6 +16,7 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/buildinfo"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 func TestUsageErrors(t *testing.T) {
@@ -135,7 +136,7 @@ func TestInterrupt(t *testing.T) {
 		select {
 		case code := <-codes:
 			require.Equal(t, cli.ExitInterrupted, code, "%s: %s", line, errs.String())
-		case <-time.After(10 * time.Second):
+		case <-time.After(testutil.Timeout):
 			t.Fatal("does not end: " + line)
 		}
 	}

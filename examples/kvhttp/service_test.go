@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
@@ -102,7 +103,7 @@ func (s *service) client(requests *http.Client) *client {
 // primary returns the node that leads in the latest view.
 func (s *service) primary() (found int) {
 	s.t.Helper()
-	require.Eventually(s.t, func() bool {
+	testutil.Within(s.t, func() bool {
 		newest := replication.Event{}
 		for i, n := range s.nodes {
 			if n != nil && n.lastEvent.Load().Leading && n.lastEvent.Load().View > newest.View {
@@ -217,7 +218,7 @@ func TestEveryRequestIsExecutedOnce(t *testing.T) {
 	}
 	const kills = 3
 	for kill := range int64(kills) {
-		require.Eventually(t, func() bool { return done.Load() > kill*workers*rounds/(kills+1) || t.Failed() }, time.Minute, time.Millisecond)
+		testutil.Within(t, func() bool { return done.Load() > kill*workers*rounds/(kills+1) || t.Failed() }, time.Minute, time.Millisecond)
 		primary := s.primary()
 		s.kill(primary)
 		s.primary()
@@ -239,7 +240,7 @@ func TestIsolatedPrimaryServesNoReads(t *testing.T) {
 	require.NoError(t, err)
 	old := s.primary()
 	s.cut.Store(uint32(s.options[old].self))
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		for i, n := range s.nodes {
 			if i != old && n.lastEvent.Load().Leading {
 				return true
@@ -269,7 +270,7 @@ func TestStaleReadsOnAnyReplica(t *testing.T) {
 	_, err := s.client(s.http).put(ctx, "a", []byte("1"))
 	require.NoError(t, err)
 	for i := range s.nodes {
-		require.Eventually(t, func() bool { // the view may change meanwhile
+		testutil.Within(t, func() bool { // the view may change meanwhile
 			status, answer, _ := s.do(http.MethodGet, s.url(i)+"/keys/a?stale=0s", "")
 			return status == http.StatusOK && answer == "1"
 		}, 30*time.Second, time.Millisecond, "node %d", i)
@@ -279,7 +280,7 @@ func TestStaleReadsOnAnyReplica(t *testing.T) {
 	primary := s.primary()
 	backup := (primary + 1) % 3
 	s.cut.Store(uint32(s.options[backup].self))
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		status, _, location := s.do(http.MethodGet, s.url(backup)+"/keys/a?stale=1ms", "")
 		if status == http.StatusTemporaryRedirect {
 			assert.True(t, strings.HasSuffix(location, "/keys/a?stale=1ms"), location)

@@ -72,3 +72,11 @@ func TestOptionalInterfacesHaveNames(t *testing.T) {
 		assert.False(t, strings.Contains(file.text, ".(interface{"), file.path)
 	}
 }
+
+// These poll on a timer, at which the system under test may be busy too, and their limits depend on the machine's speed.
+func TestPollsWaitForRest(t *testing.T) {
+	polls := regexp.MustCompile(`(require|assert)\.Eventually\w*\(`)
+	for _, file := range goFiles(t, true) {
+		assert.False(t, polls.MatchString(file.text), "%s: use testutil.Eventually or testutil.Within", file.path)
+	}
+}

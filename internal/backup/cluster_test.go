@@ -207,7 +207,7 @@ func testBackupAndRestore(t *testing.T, source *cluster.Cluster) {
 func testMark(t *testing.T, c restoreTarget) {
 	other := clustertest.Clerk(t, c.Cluster)
 	refused := func() {
-		require.Eventually(t, func() bool { // a slow node may not respond within the second
+		testutil.Within(t, func() bool { // a slow node may not respond within the second
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			_, err := other.Get(ctx, account(0))
@@ -259,7 +259,7 @@ func testIncrementAfterTheHistory(t *testing.T, source *cluster.Cluster) {
 	require.NoError(t, connected.Update(within(t), func(tx *clerk.Txn) error {
 		return errors.Join(tx.Delete(account(1)), tx.Put("new", []byte("new")), tx.Add(account(2), balance))
 	}))
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		return errors.Is(connected.ViewAt(within(t), first.Timestamp, func(s *clerk.Snapshot) error {
 			_, err := s.GetMulti(within(t), account(0), account(1), account(2), account(3))
 			return err

@@ -42,7 +42,7 @@ func TestBuyersBuyExactlyTheStock(t *testing.T) {
 		f.sell(c, func() {
 			_, err := manager.Split(f.ctx, "i", 2, none)
 			require.NoError(f, err)
-			require.Eventually(f, func() bool { return c.ShardOf("item") == 2 }, time.Minute, time.Millisecond)
+			testutil.Within(f, func() bool { return c.ShardOf("item") == 2 }, time.Minute, time.Millisecond)
 		})
 		require.NoError(f, check.Strict(history.History()))
 	})
@@ -79,7 +79,7 @@ func (f *fleet) sell(c *clerk.Clerk, fault func()) {
 			}
 		})
 	}
-	require.Eventually(f, func() bool { return bought.Load() > items-100 }, time.Minute, time.Millisecond)
+	testutil.Within(f, func() bool { return bought.Load() > items-100 }, time.Minute, time.Millisecond)
 	fault()
 	require.Less(f, bought.Load(), items, "the sale has ended before the fault")
 	endFault()

@@ -22,6 +22,7 @@ import (
 	"github.com/viewline/viewline/internal/testkit/recorder"
 	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/bubble"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 	"github.com/viewline/viewline/manage"
 )
@@ -87,6 +88,7 @@ func (f *fleet) options(i int, join ...int) StoreOptions {
 			ThresholdLag: f.history / 2, VersionHorizonLag: f.history, RecordHorizonLag: max(f.history, f.records),
 		}},
 	}
+	options.Node = WithMemoryBudget(options.Node, 4<<30) // and an empty disk, whatever this machine has
 	if f.adjust != nil {
 		f.adjust(&options.Node)
 	}
@@ -115,6 +117,7 @@ func (f *fleet) launch(i int, options StoreOptions) (wait func() error) {
 		if err != nil {
 			f.kill(i)
 		}
+		bubble.Settle()
 		return err
 	}
 }
@@ -146,6 +149,7 @@ func (f *fleet) stop(i int) error {
 	n := f.nodes[i]
 	delete(f.nodes, i)
 	n.cancel()
+	defer bubble.Settle()
 	return <-n.ended
 }
 
@@ -183,6 +187,7 @@ func (f *fleet) await(c *manage.Client, what string, done func(*manage.Status) b
 	defer cancel()
 	status, err := c.Wait(ctx, done)
 	require.NoError(f, err, "%s: %+v", what, status)
+	bubble.Settle()
 	return status
 }
 

@@ -3,15 +3,18 @@ package testutil
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil/bubble"
 )
 
 const (
@@ -62,15 +65,36 @@ func SkipUnlessMutants(t testing.TB) {
 }
 
 // Eventually waits until a condition holds, and fails the test after Timeout. Unlike require.Eventually, it calls the condition
-// on the test's goroutine, so the condition may use require.
+// on the test's goroutine, so the condition may use require. In virtual time, the condition sees a system at rest.
 func Eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	for began, interval := time.Now(), pollMin; !condition(); interval = min(2*interval, pollMax) {
+	for began, interval := time.Now(), pollMin; !Holds(condition); interval = min(2*interval, pollMax) {
 		if time.Since(began) > Timeout {
 			t.Fatalf("timed out after %v waiting for: %s", Timeout, what)
 		}
 		time.Sleep(interval)
 	}
+}
+
+// Within is Eventually with a limit and an interval of the caller's choice, and the arguments of require.Eventually. In
+// real time the limit is at least Timeout, because a shorter one would test the speed of the machine.
+func Within(t testing.TB, condition func() bool, limit, interval time.Duration, message ...any) {
+	t.Helper()
+	if !bubble.Inside() {
+		limit = max(limit, Timeout)
+	}
+	for began := time.Now(); !Holds(condition); time.Sleep(interval) {
+		if time.Since(began) >= limit {
+			require.FailNow(t, fmt.Sprintf("timed out after %v waiting for a condition", limit), message...)
+		}
+	}
+}
+
+// Holds is one poll of a harness. It waits for rest before the condition, and again afterwards, since that may act too.
+func Holds(condition func() bool) bool {
+	bubble.Settle()
+	defer bubble.Settle()
+	return condition()
 }
 
 // OpenFiles counts the process's open files, and returns 0 on systems other than Linux. It leaves out the few io_uring

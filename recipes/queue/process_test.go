@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/recipes/queue"
 )
 
@@ -103,7 +104,7 @@ func TestFaults(t *testing.T) {
 	}
 	close(stop)
 	items := <-added
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		left, err := q.Len(ctx)
 		return assert.NoError(t, err) && left == 0
 	}, 30*time.Second, 10*time.Millisecond)

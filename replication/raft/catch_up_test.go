@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testgroup"
@@ -208,7 +209,7 @@ func TestFollowerIsTransferringUntilItHasRestored(t *testing.T) {
 		require.NotZero(t, follower.counters.fetchesFailed.Load())
 		requireState("transferring", "between attempts")
 		g.failFetches.Store(false)
-		require.Eventually(t, func() bool { return follower.counters.fetchTotal.Load() > 0 }, time.Minute, 10*time.Millisecond)
+		testutil.Within(t, func() bool { return follower.counters.fetchTotal.Load() > 0 }, time.Minute, 10*time.Millisecond)
 		requireState("transferring", "during the fetch")
 		close(g.mayFetch)
 		requireState("transferring", "during the restore")

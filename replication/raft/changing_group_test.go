@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/bubble"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/raft/rafttest"
@@ -122,6 +124,7 @@ func (g *changingGroup) start(i int) {
 	replica, err := raft.Open(options)
 	require.NoError(g.t, err)
 	g.replicas[i] = replica
+	bubble.Settle()
 }
 
 func (g *changingGroup) stop(i int) {
@@ -129,6 +132,7 @@ func (g *changingGroup) stop(i int) {
 	g.network.Join(replication.ReplicaID(i + 1)) // disconnects the old endpoint
 	require.NoError(g.t, g.replicas[i].Close())
 	g.replicas[i] = nil
+	bubble.Settle()
 }
 
 // wipe restarts a replica with an empty storage and its next incarnation.
@@ -153,7 +157,7 @@ func (g *changingGroup) show() string {
 
 func (g *changingGroup) eventually(what string, is func() bool) {
 	g.t.Helper()
-	for end := time.Now().Add(waitTimeout); !is(); {
+	for end := time.Now().Add(waitTimeout); !testutil.Holds(is); {
 		if time.Now().After(end) {
 			require.Fail(g.t, what, g.show())
 			g.t.FailNow()

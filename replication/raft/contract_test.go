@@ -107,7 +107,7 @@ func testFailedWriteStopsTheReplica(t *testing.T) {
 	require.ErrorIs(t, replica.Status().Failure, broken)
 	result = replication.Propose(ctx, replica, view, []byte("c"))
 	require.True(t, replication.DidNotHappen(result.Err))
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		return errors.Is(replication.AwaitReadBarrier(ctx, replica, view), replication.ErrClosed)
 	}, waitTimeout, time.Millisecond)
 	require.NoError(t, replica.Close())
@@ -133,7 +133,7 @@ func TestFailedTermWriteStopsReplica(t *testing.T) {
 			stable.set(allow)
 			replica, err = Open(options)
 			require.NoError(t, err)
-			require.Eventually(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
+			testutil.Within(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
 			require.ErrorIs(t, replica.Status().Failure, broken)
 			require.False(t, replica.Status().Leading)
 			require.NoError(t, replica.Close())
@@ -162,7 +162,7 @@ func TestFailedEntryReadStopsReplica(t *testing.T) {
 		})
 		require.NoError(t, err)
 		logs.set(nil, broken)
-		require.Eventually(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
+		testutil.Within(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
 		require.ErrorIs(t, replica.Status().Failure, broken)
 		require.NoError(t, replica.Close())
 	})
@@ -197,7 +197,7 @@ func TestOperationCountTriggersSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, func(o *Options) { o.CheckpointEvery = 3 })
 		mustPropose(t, replica, view, "a", "b", "c")
-		require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, waitTimeout, time.Millisecond)
+		testutil.Within(t, func() bool { return replica.Status().Checkpoint > 0 }, waitTimeout, time.Millisecond)
 	})
 }
 
@@ -206,6 +206,6 @@ func TestOperationBytesTriggerSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, func(o *Options) { o.CheckpointBytes = 1000 })
 		mustPropose(t, replica, view, string(make([]byte, 2000)))
-		require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, waitTimeout, time.Millisecond)
+		testutil.Within(t, func() bool { return replica.Status().Checkpoint > 0 }, waitTimeout, time.Millisecond)
 	})
 }

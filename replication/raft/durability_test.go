@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
@@ -142,7 +143,7 @@ func TestReplicaWithLostLogNeitherVotesNorLeads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newForgetful(t)
 		g.commit('a', 0, 1, 2)
-		require.Eventually(t, func() bool { // a replica that is partitioned too early never starts
+		testutil.Within(t, func() bool { // a replica that is partitioned too early never starts
 			return !slices.ContainsFunc(g.machines, func(w *byteMachine) bool { return w.all() == "" })
 		}, 30*time.Second, time.Millisecond)
 		leader := g.commit('b', 0, 1, 2)
@@ -170,12 +171,12 @@ func TestReplicaWithLostLogNeitherVotesNorLeads(t *testing.T) {
 		g.network.Heal()
 		g.commit('c', 0, 1, 2)
 		for i := range 3 {
-			require.Eventually(t, func() bool {
+			testutil.Within(t, func() bool {
 				all := g.machines[i].all()
 				return len(all) >= 4 && all[len(all)-1] == 'c'
 			}, 30*time.Second, time.Millisecond)
 			require.Contains(t, g.machines[i].all(), "x", "acknowledged operations survive")
-			require.Eventually(t, func() bool { return g.replicas[i].Status().Reason == "" }, 30*time.Second, time.Millisecond)
+			testutil.Within(t, func() bool { return g.replicas[i].Status().Reason == "" }, 30*time.Second, time.Millisecond)
 		}
 	})
 }

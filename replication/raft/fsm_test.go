@@ -115,7 +115,7 @@ func TestCloseDoesNotWaitForApply(t *testing.T) {
 			replica.Submit(view, []byte("a"), func(result replication.Result) { results <- result })
 		}
 		<-machine.started
-		require.Eventually(t, func() bool { return replica.raft.CommitIndex() >= count }, waitTimeout, time.Millisecond)
+		testutil.Within(t, func() bool { return replica.raft.CommitIndex() >= count }, waitTimeout, time.Millisecond)
 		began := time.Now()
 		require.NoError(t, replica.Close())
 		require.Less(t, time.Since(began), 10*time.Second)

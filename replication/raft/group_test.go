@@ -13,6 +13,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil/bubble"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 	"github.com/viewline/viewline/replication"
 )
@@ -106,6 +107,7 @@ func lone(t *testing.T, storage *Storage, machine replication.StateMachine, chan
 		select {
 		case event := <-replica.Events():
 			if event.Leading {
+				bubble.Settle()
 				return replica, event.View
 			}
 		case <-time.After(waitTimeout):
@@ -120,6 +122,7 @@ func mustPropose(t *testing.T, r *Replica, view replication.ViewNumber, operatio
 	defer cancel()
 	for _, operation := range operations {
 		require.NoError(t, replication.Propose(ctx, r, view, []byte(operation)).Err)
+		bubble.Settle()
 	}
 }
 

@@ -92,7 +92,7 @@ func TestFailedTransfersDoNotBlockWrites(t *testing.T) {
 				view = propose()
 			}
 			transport.say(3, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_REQUEST_VOTE, Call: 1, Term: uint64(view) + 1, Transfer: true})
-			require.Eventually(t, func() bool { return replica.raft.CurrentTerm() > uint64(view) }, waitTimeout, time.Millisecond)
+			testutil.Within(t, func() bool { return replica.raft.CurrentTerm() > uint64(view) }, waitTimeout, time.Millisecond)
 			require.Greater(t, propose(), view)
 		})
 	}
@@ -120,7 +120,7 @@ func TestDeposedLeaderStopsCommittingOnInstallSnapshot(t *testing.T) {
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, replica.Close()) })
-		require.Eventually(t, func() bool { return replica.leading.Load() != 0 }, waitTimeout, time.Millisecond)
+		testutil.Within(t, func() bool { return replica.leading.Load() != 0 }, waitTimeout, time.Millisecond)
 		view := replication.ViewNumber(replica.leading.Load())
 		mustPropose(t, replica, view, "a")
 		committed := replica.raft.LastIndex()
@@ -131,7 +131,7 @@ func TestDeposedLeaderStopsCommittingOnInstallSnapshot(t *testing.T) {
 		for _, operation := range []string{"b", "c"} {
 			replica.Submit(view, []byte(operation), func(result replication.Result) { results <- result })
 		}
-		require.Eventually(t, func() bool { return replica.raft.LastIndex() == committed+2 },
+		testutil.Within(t, func() bool { return replica.raft.LastIndex() == committed+2 },
 			waitTimeout, time.Millisecond)
 
 		transport.state = stateOf("a", "b")
@@ -163,7 +163,7 @@ func TestTransferWaitsForLateTimeoutNowResponse(t *testing.T) {
 				&hraft.TimeoutNowRequest{}, &hraft.TimeoutNowResponse{})
 		}()
 		called := func() bool { _, held := transport.newest(); return held != nil }
-		require.Eventually(t, called, waitTimeout, time.Millisecond)
+		testutil.Within(t, called, waitTimeout, time.Millisecond)
 		require.Never(t, func() bool { return len(answered) > 0 }, 50*time.Millisecond, time.Millisecond)
 		_, held := transport.newest()
 		transport.say(1, &pb.RaftMessage{Kind: held.GetKind(), Answer: true, Call: held.GetCall()})

@@ -12,6 +12,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
@@ -193,7 +194,7 @@ func TestPeerRestartFailsPendingCalls(t *testing.T) {
 			ended <- r.InstallSnapshot("2", "2", request, &hraft.InstallSnapshotResponse{}, bytes.NewReader([]byte("state")))
 		}()
 		var chunks replication.ChunkReader
-		require.Eventually(t, func() bool {
+		testutil.Within(t, func() bool {
 			r.mu.Lock()
 			number := r.last
 			r.mu.Unlock()

@@ -63,7 +63,7 @@ func TestDivergentFollowerContinuesAfterSnapshot(t *testing.T) {
 
 func requireNotes(t *testing.T, machine *recordingMachine, want ...string) {
 	t.Helper()
-	require.Eventually(t, func() bool { return len(machine.all()) >= len(want) }, waitTimeout, waitTimeout/30000)
+	testutil.Within(t, func() bool { return len(machine.all()) >= len(want) }, waitTimeout, waitTimeout/30000)
 	require.Equal(t, want, machine.all())
 }
 

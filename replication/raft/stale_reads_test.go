@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -30,7 +31,7 @@ func askStale(t *testing.T, r *Replica, atMost time.Duration) pendingStaleRead {
 		}
 		ended <- err
 	}()
-	require.Eventually(t, func() bool { return r.stale.load() > waiting }, waitTimeout, time.Millisecond)
+	testutil.Within(t, func() bool { return r.stale.load() > waiting }, waitTimeout, time.Millisecond)
 	return ended
 }
 
@@ -191,7 +192,7 @@ func TestReadIndexIsCommitIndex(t *testing.T) {
 		done := make(chan replication.Result, 1)
 		before := replica.raft.CommitIndex()
 		replica.Submit(view, []byte("a"), func(result replication.Result) { done <- result })
-		require.Eventually(t, func() bool { return replica.raft.CommitIndex() > before }, waitTimeout, time.Millisecond)
+		testutil.Within(t, func() bool { return replica.raft.CommitIndex() > before }, waitTimeout, time.Millisecond)
 		reported := make(chan uint64, 1)
 		replica.readIndex(func(index uint64, err error) {
 			require.NoError(t, err)

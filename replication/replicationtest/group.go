@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/bubble"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testjournal"
@@ -127,6 +129,7 @@ func (g *group) start(i int) {
 	opened, err := g.launch(i, g.optionsOf(i))
 	require.NoError(g.t, err)
 	g.views.watch(g.t, g.id(i), opened.replica)
+	defer bubble.Settle()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.instances[i], g.machines[i], g.replicas[i] = opened, opened.machine, opened.replica
@@ -146,6 +149,7 @@ func (g *group) stop(i int) {
 	g.replicas[i] = nil
 	g.mu.Unlock()
 	require.NoError(g.t, g.instances[i].replica.Close())
+	bubble.Settle()
 }
 
 // crash stops a replica as if its process were killed.
@@ -187,7 +191,7 @@ func (g *group) eventually(what string, condition func() bool) {
 	pause := time.NewTicker(2 * time.Millisecond)
 	defer pause.Stop()
 	limit, moved := time.Now().Add(progressTimeout), g.progress()
-	for ; !condition(); <-pause.C {
+	for ; !testutil.Holds(condition); <-pause.C {
 		given := g.ctx.Err() != nil || g.t.Failed()
 		if !given && time.Now().After(limit) {
 			before := moved

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil/bubble"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -33,6 +34,7 @@ func (g *group) read(except ...int) int {
 // commit executes an operation exactly once, at the current primary.
 func (g *group) commit(operation []byte, except ...int) {
 	g.t.Helper()
+	defer bubble.Settle()
 	for {
 		leader, view := g.primary(except...)
 		result := replication.Propose(g.ctx, g.replicas[leader], view, operation)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
@@ -213,7 +214,7 @@ func TestCatchingUpWhileTheGroupWorks(t *testing.T) {
 	others := []int{(late + 1) % 3, (late + 2) % 3}
 	for range 2 { // the second checkpoint compacts the start of the log
 		before := done.Load()
-		require.Eventually(t, func() bool { return done.Load() > before+1000 }, time.Minute, time.Millisecond)
+		testutil.Within(t, func() bool { return done.Load() > before+1000 }, time.Minute, time.Millisecond)
 		for _, i := range others {
 			require.NoError(t, replicas[i].Checkpoint(t.Context()))
 		}
@@ -225,7 +226,7 @@ func TestCatchingUpWhileTheGroupWorks(t *testing.T) {
 	close(stop)
 	running.Wait()
 	require.NotEmpty(t, measured.going, "the fetch ended before the first measurement")
-	require.Eventually(t, func() bool { return leader.Status().Commit == replicas[late].Status().Applied }, time.Minute, time.Millisecond)
+	testutil.Within(t, func() bool { return leader.Status().Commit == replicas[late].Status().Applied }, time.Minute, time.Millisecond)
 	share, median := measured.share()
 	t.Logf("%d MiB in %v, half of it at rest, %d windows: %.0f %% of the operations, median %.0f %%", *behindFlag>>20,
 		measured.took.Round(time.Millisecond), len(measured.going), 100*share, 100*median)

@@ -9,9 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/bubble"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testjournal"
@@ -120,12 +121,14 @@ func (g *group) start(i int) {
 	replica, err := g.open(i)
 	require.NoError(g.t, err)
 	g.replicas[i] = replica
+	bubble.Settle()
 }
 
 func (g *group) stop(i int) {
 	g.t.Helper()
 	require.NoError(g.t, g.replicas[i].Close())
 	g.replicas[i] = nil
+	bubble.Settle()
 }
 
 func (g *group) closeAll() {
@@ -138,10 +141,12 @@ func (g *group) closeAll() {
 
 func (g *group) eventually(what string, condition func() bool) {
 	g.t.Helper()
-	if !assert.Eventually(g.t, condition, waitTimeout, 2*time.Millisecond, what) {
-		g.show()
-		g.t.FailNow()
-	}
+	defer func() {
+		if g.t.Failed() {
+			g.show()
+		}
+	}()
+	testutil.Within(g.t, condition, waitTimeout, 2*time.Millisecond, what)
 }
 
 // show logs the status of every replica.
@@ -181,6 +186,7 @@ func (g *group) commit(operation []byte, except ...int) replication.Result {
 	g.t.Helper()
 	ctx, cancel := context.WithTimeout(g.t.Context(), waitTimeout)
 	defer cancel()
+	defer bubble.Settle()
 	for {
 		leader, view := g.primary(except...)
 		result := replication.Propose(ctx, g.replicas[leader], view, operation)

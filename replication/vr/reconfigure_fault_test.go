@@ -445,7 +445,7 @@ func testLeavingReplicaWithoutTheEndOfItsLog(t *testing.T) {
 	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, replica.Close()) }()
-	require.Eventually(t, func() bool { return replica.Status().Applied == 5 }, waitTimeout, time.Millisecond)
+	testutil.Within(t, func() bool { return replica.Status().Applied == 5 }, waitTimeout, time.Millisecond)
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	require.ErrorIs(t, replica.Checkpoint(short), context.DeadlineExceeded)

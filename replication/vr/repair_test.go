@@ -170,7 +170,7 @@ func testDamageIsRefused(t *testing.T) {
 		}
 		replica, err := open(1)
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return replica.Status().Leading }, waitTimeout, 2*time.Millisecond)
+		testutil.Within(t, func() bool { return replica.Status().Leading }, waitTimeout, 2*time.Millisecond)
 		require.NoError(t, replication.Propose(t.Context(), replica, replica.Status().View, []byte("operation 7")).Err)
 		require.NoError(t, replica.Close())
 		corruptEntry(t, directory)

@@ -135,7 +135,7 @@ func TestCloseWhileACheckpointIsBeingFetched(t *testing.T) {
 		g.start(late)
 		g.eventually("it fetches", func() bool { return fetches.Load() == 1 })
 		started := time.Now()
-		g.stop(late)
+		require.NoError(t, g.replicas[late].Close())
 		require.Zero(t, time.Since(started))
 		g.closeAll()
 	})

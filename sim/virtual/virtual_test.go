@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -25,7 +26,7 @@ func newWorld(t *testing.T, seed uint64) *World {
 	w := New(Options{Seed: seed, Network: healthyNetwork, StepsMax: 1_000_000})
 	t.Cleanup(func() {
 		w.Close()
-		require.Eventually(t, func() bool { return runtime.NumGoroutine() <= before+1 }, time.Second, time.Millisecond, "a World leaves goroutines behind")
+		testutil.Within(t, func() bool { return runtime.NumGoroutine() <= before+1 }, time.Second, time.Millisecond, "a World leaves goroutines behind")
 	})
 	return w
 }

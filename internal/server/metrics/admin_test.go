@@ -199,18 +199,18 @@ func TestCloseEndsAProfile(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		if response, err := client().Get("http://" + admin.Addr() + "/debug/pprof/trace?seconds=60"); err == nil {
+		if response, err := client().Get("http://" + admin.Addr() + "/debug/pprof/trace?seconds=3600"); err == nil {
 			_, _ = io.Copy(io.Discard, response.Body)
 			_ = response.Body.Close()
 		}
 	}()
-	require.Eventually(t, trace.IsEnabled, 10*time.Second, time.Millisecond)
+	testutil.Within(t, trace.IsEnabled, 10*time.Second, time.Millisecond)
 	before := time.Now()
 	require.NoError(t, admin.Close())
 	require.False(t, trace.IsEnabled())
 	require.NoError(t, admin.Close())
 	<-ended
-	require.Less(t, time.Since(before), 30*time.Second)
+	require.Less(t, time.Since(before), testutil.Timeout)
 	_, err = client().Get("http://" + admin.Addr() + "/metrics")
 	require.Error(t, err)
 }

@@ -207,7 +207,7 @@ func (g *storedGroup) reconfigure(ids ...uint32) {
 		change.Members = append(change.Members, replication.Member{ID: replication.ReplicaID(id)})
 	}
 	var refusal error
-	require.Eventually(g.t, func() bool {
+	testutil.Within(g.t, func() bool {
 		_, refusal = g.primary().Reconfigure(g.t.Context(), change)
 		return refusal == nil
 	}, 30*time.Second, 5*time.Millisecond, "%v", refusal)

@@ -37,7 +37,7 @@ func testDrainCompletesRequestsInFlightAndRejectsNewOnes(t *testing.T) {
 	drained := make(chan error, 1)
 	go func() { drained <- h.Drain(t.Context()) }()
 	health := grpc_health_v1.NewHealthClient(connect(t, h.Addr()))
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		response, err := health.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
 		return err == nil && response.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING
 	}, testTimeout, time.Millisecond)

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -68,7 +69,7 @@ func testRandomBytesOnThePort(t *testing.T) {
 		require.NoError(t, connection.Close())
 	}
 	stillServes(t, h, c)
-	require.Eventually(t, func() bool { return h.counter("connections_open") <= 3 }, testTimeout, 10*time.Millisecond)
+	testutil.Within(t, func() bool { return h.counter("connections_open") <= 3 }, testTimeout, 10*time.Millisecond)
 	require.LessOrEqual(t, log.lines(), 5, "garbage does not fill the log")
 }
 
@@ -84,7 +85,7 @@ func testSilentConnectionsDoNotDelayClose(t *testing.T) {
 		require.NoError(t, err)
 		defer connection.Close()
 	}
-	require.Eventually(t, func() bool { return h.counter("connections_open") >= 3 }, testTimeout, time.Millisecond)
+	testutil.Within(t, func() bool { return h.counter("connections_open") >= 3 }, testTimeout, time.Millisecond)
 	before := time.Now()
 	require.NoError(t, h.Close())
 	require.Less(t, time.Since(before), 5*time.Second)
@@ -97,8 +98,8 @@ func testConnectionsWithoutAStream(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.IdleTimeout = 50 * time.Millisecond })
 	c, idle := h.clientStream(t), connect(t, h.Addr())
 	idle.Connect()
-	require.Eventually(t, func() bool { return idle.GetState() == connectivity.Ready }, testTimeout, time.Millisecond)
-	require.Eventually(t, func() bool { return h.counter("connections_open") == 1 }, testTimeout, time.Millisecond)
+	testutil.Within(t, func() bool { return idle.GetState() == connectivity.Ready }, testTimeout, time.Millisecond)
+	testutil.Within(t, func() bool { return h.counter("connections_open") == 1 }, testTimeout, time.Millisecond)
 	stillServes(t, h, c)
 }
 
@@ -120,9 +121,9 @@ func testTooManyConnections(t *testing.T) {
 		n, err := connection.Read(make([]byte, 1))
 		return n == 0 && errors.Is(err, io.EOF)
 	}
-	require.Eventually(t, refused, testTimeout, time.Millisecond)
+	testutil.Within(t, refused, testTimeout, time.Millisecond)
 	require.NoError(t, idle.Close())
-	require.Eventually(t, func() bool { return !refused() }, testTimeout, time.Millisecond)
+	testutil.Within(t, func() bool { return !refused() }, testTimeout, time.Millisecond)
 	c.send(bound(2))
 	require.NotNil(t, c.next().GetBound())
 }

@@ -4,6 +4,7 @@ import (
 	"net"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,15 +14,17 @@ import (
 
 // A restarted node waits briefly for its address, but fails if another program keeps it.
 func TestListenRetriesAddressInUse(t *testing.T) {
-	other, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	options := Options{Listen: other.Addr().String(), Cluster: [16]byte{1}}
-	_, err = Open(options)
-	require.ErrorIs(t, err, syscall.EADDRINUSE)
-	time.AfterFunc(listenTimeout/4, func() { _ = other.Close() })
-	n, err := Open(options)
-	require.NoError(t, err)
-	require.NoError(t, n.Close())
+	synctest.Test(t, func(t *testing.T) {
+		other, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		options := Options{Listen: other.Addr().String(), Cluster: [16]byte{1}}
+		_, err = Open(options)
+		require.ErrorIs(t, err, syscall.EADDRINUSE)
+		time.AfterFunc(listenTimeout/4, func() { _ = other.Close() })
+		listener, err := listen(options)
+		require.NoError(t, err)
+		require.NoError(t, listener.Close())
+	})
 }
 
 func TestListenersShareTheBudgetOfOpenFiles(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
@@ -212,7 +213,7 @@ func testTransportBetweenNodes(t *testing.T) {
 		default:
 		}
 	})
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		one.Send(2, []byte("hello"))
 		return len(arrived) > 0
 	}, testTimeout, time.Millisecond)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -47,7 +48,7 @@ func testNonReadingClientsUseBoundedMemory(t *testing.T) {
 			c.send(bound(i))
 		}
 	}
-	require.Eventually(t, func() bool { return h.counter("requests") == hogs*requests }, testTimeout, time.Millisecond)
+	testutil.Within(t, func() bool { return h.counter("requests") == hogs*requests }, testTimeout, time.Millisecond)
 	grown := heap() - before
 	// In addition to the counted responses: frames that are being sent, a second time in marshalled form, and the
 	// clients' own memory.
@@ -79,7 +80,7 @@ func testNonReadingClientsUseBoundedMemory(t *testing.T) {
 	}
 	require.Greater(t, read, hogs)
 	require.Greater(t, refused, hogs*requests/2)
-	require.Eventually(t, func() bool { return h.counter("answer_bytes_waiting") == 0 }, testTimeout, time.Millisecond)
+	testutil.Within(t, func() bool { return h.counter("answer_bytes_waiting") == 0 }, testTimeout, time.Millisecond)
 	t.Logf("held at most %d bytes, heap grew by %d, %d reads answered, %d refused", highest.Load(), grown, read, refused)
 }
 
@@ -100,8 +101,8 @@ func testNonReadingClientTimesOut(t *testing.T) {
 		if last {
 			require.NoError(t, c.CloseSend())
 		}
-		require.Eventually(t, func() bool { return h.counter("sessions_open") == 0 }, testTimeout, time.Millisecond)
-		require.Eventually(t, func() bool { return h.counter("answer_bytes_waiting") == 0 }, testTimeout, time.Millisecond)
+		testutil.Within(t, func() bool { return h.counter("sessions_open") == 0 }, testTimeout, time.Millisecond)
+		testutil.Within(t, func() bool { return h.counter("answer_bytes_waiting") == 0 }, testTimeout, time.Millisecond)
 		var err error
 		for err == nil {
 			_, err = c.Recv()

@@ -149,7 +149,7 @@ func testBackpressureOnNonReadingClient(t *testing.T) {
 	}()
 	h.handler.take(4)
 	last := uint64(0)
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		before := last
 		last = sent.Load()
 		return last > 0 && last == before
@@ -211,7 +211,7 @@ func testResponsesToEndedStreamAreDropped(t *testing.T) {
 	require.NoError(t, stream.Send(&pb.SessionRequest{Version: 1, Requests: []*pb.Request{bound(1), bound(2)}}))
 	requests := h.handler.take(2)
 	cancel()
-	require.Eventually(t, func() bool { return h.counter("sessions_open") == 0 }, testTimeout, time.Millisecond)
+	testutil.Within(t, func() bool { return h.counter("sessions_open") == 0 }, testTimeout, time.Millisecond)
 	requests[0].respond(boundResponse(1))
 	requests[1].respond(boundResponse(1))
 	require.EqualValues(t, 2, h.counter("answers_lost"))
@@ -285,7 +285,7 @@ func testSilentStreamsTimeOut(t *testing.T) {
 	c, mute := h.clientStream(t), h.bare(t)
 	_, err := mute.Recv()
 	require.Equal(t, codes.DeadlineExceeded, status.Code(err))
-	require.Eventually(t, func() bool { return h.counter("sessions_open") == 1 }, testTimeout, time.Millisecond)
+	testutil.Within(t, func() bool { return h.counter("sessions_open") == 1 }, testTimeout, time.Millisecond)
 	other := h.clientStream(t)
 	for _, awaitHandshake := range []*client{c, other} {
 		awaitHandshake.send(bound(1)) // although there was no request for longer than that

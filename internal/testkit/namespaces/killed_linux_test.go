@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // killedVariable makes this test binary run as the process that is killed.
@@ -43,7 +45,7 @@ func TestNamespacesDisappearWithTheirProcess(t *testing.T) {
 	require.NoError(t, command.Process.Kill())
 	require.Error(t, command.Wait())
 	for _, host := range hosts {
-		require.Eventually(t, func() bool { return !inUse(host) }, testTimeout, 20*time.Millisecond, host)
+		testutil.Within(t, func() bool { return !inUse(host) }, testTimeout, 20*time.Millisecond, host)
 	}
 }
 

@@ -4,9 +4,9 @@ package tempdir
 import (
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/testutil/bubble"
 )
 
 const (
@@ -26,9 +26,8 @@ type T interface {
 // down, the directory is on tmpfs, unless that lacks space or the environment names a temporary directory.
 func New(t T) string {
 	onDisk := t.TempDir()
-	virtual := time.Now().Year() == 2000 // a bubble's clock starts in this year
 	free, total, _ := diskspace.Measure(tmpfs)
-	if !virtual || free < max(tmpfsFreeMin, total/2) || os.Getenv("TMPDIR") != "" || os.Getenv("GOTMPDIR") != "" {
+	if !bubble.Inside() || free < max(tmpfsFreeMin, total/2) || os.Getenv("TMPDIR") != "" || os.Getenv("GOTMPDIR") != "" {
 		return onDisk
 	}
 	// As with t.TempDir, a test's directories share a parent, which is removed after the later cleanups have run.

@@ -90,7 +90,7 @@ func propose(ctx context.Context, t *testing.T, g *rafttest.Group) uint64 {
 // await waits until a replica has reached the given sum.
 func await(t *testing.T, g *rafttest.Group, id replication.ReplicaID, sum uint64) {
 	t.Helper()
-	require.Eventually(t, func() bool { return g.StateMachine(id).(*ledger).read() >= sum }, 30*time.Second, time.Millisecond, "replica %d", id)
+	testutil.Within(t, func() bool { return g.StateMachine(id).(*ledger).read() >= sum }, 30*time.Second, time.Millisecond, "replica %d", id)
 }
 
 func TestAcknowledgedOperationsSurviveFailovers(t *testing.T) {
@@ -129,7 +129,7 @@ func testIsolatedPrimaryIsReplaced(t *testing.T) {
 	deaf := g.Replica(old)
 	g.Network.Isolate(old)
 	require.Error(t, replication.Propose(ctx, deaf, view, []byte{1}).Err)
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		primary, _, err := g.Primary(ctx)
 		return err == nil && primary != old
 	}, 30*time.Second, time.Millisecond)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
 	"github.com/viewline/viewline/replication/vr"
@@ -119,7 +120,7 @@ func boot(t *testing.T, id replication.ReplicaID, joining bool, known ...replica
 func leader(t *testing.T, machines ...*machine) *machine {
 	t.Helper()
 	var found *machine
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		at := slices.IndexFunc(machines, func(m *machine) bool { return m.replica.Status().Leading })
 		if at >= 0 {
 			found = machines[at]
@@ -164,7 +165,7 @@ func testOverTheNetwork(t *testing.T) {
 		for _, m := range next {
 			change.Members = append(change.Members, m.member)
 		}
-		require.Eventually(t, func() bool {
+		testutil.Within(t, func() bool {
 			_, err := leader(t, machines...).replica.Reconfigure(ctx, change)
 			require.False(t, errors.Is(err, replication.ErrOutcomeUnknown), err)
 			require.False(t, errors.Is(err, replication.ErrMembership), err)
@@ -178,16 +179,16 @@ func testOverTheNetwork(t *testing.T) {
 	rest := []*machine{two, three, four}
 	reconfigure(all, rest...)
 	commit(ctx, t, 31, 35, rest...)
-	require.Eventually(t, func() bool { return one.replica.Status().Protocol == "left" }, 30*time.Second, 2*time.Millisecond)
+	testutil.Within(t, func() bool { return one.replica.Status().Protocol == "left" }, 30*time.Second, 2*time.Millisecond)
 	for _, m := range rest {
-		require.Eventually(t, func() bool { return m.sums.read() == 35 }, 30*time.Second, 2*time.Millisecond)
+		testutil.Within(t, func() bool { return m.sums.read() == 35 }, 30*time.Second, 2*time.Millisecond)
 		require.EqualValues(t, 2, m.replica.Membership().Epoch)
 		require.Equal(t, []replication.Member{two.member, three.member, four.member}, m.replica.Membership().Members)
 	}
 	require.NotZero(t, two.node.Counters()["checkpoints_fetched"])
 	require.NotZero(t, four.node.Counters()["checkpoints_fetched"])
 	// A removed replica is no longer contacted once the group needs nothing from it.
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		ways := map[uint64]int{}
 		for _, m := range rest {
 			ways[m.node.Counters()["ways"]]++

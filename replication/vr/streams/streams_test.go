@@ -60,13 +60,13 @@ func TestMessages(t *testing.T) {
 		}
 	})
 	// A message may be lost, especially before the stream exists, so resend it until it arrives.
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		ends[0].Send(2, []byte("PREPARE"))
 		return len(received) > 0
 	}, 30*time.Second, time.Millisecond)
 	require.Equal(t, "1 PREPARE", <-received)
 	ends[1].Receive(nil)
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		ends[0].Send(2, []byte("nobody receives this"))
 		return nodes[1].Counters()["dropped_unknown_receiver"] > 0
 	}, 30*time.Second, time.Millisecond)

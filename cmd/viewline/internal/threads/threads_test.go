@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // Threads double at once under load, and are removed one at a time when idle.
@@ -43,7 +45,7 @@ func TestAdaptRestoresGOMAXPROCS(t *testing.T) {
 		Adapt(ctx)
 	}()
 	var seen []int
-	require.Eventually(t, func() bool {
+	testutil.Within(t, func() bool {
 		seen = append(seen, runtime.GOMAXPROCS(0))
 		return slices.Contains(seen, 1)
 	}, 10*time.Second, time.Millisecond)
