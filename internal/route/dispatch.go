@@ -312,7 +312,7 @@ func (r *Router) nodeAt(address string) *node {
 }
 
 // evictNodes drops the nodes that no group chooses, that have no requests in flight, and that have been idle for a
-// while.
+// while. A node that is connecting stays, because nothing would end its stream otherwise.
 func (r *Router) evictNodes(idle time.Duration) {
 	chosen := map[string]bool{}
 	for _, g := range r.groups {
@@ -320,7 +320,8 @@ func (r *Router) evictNodes(idle time.Duration) {
 	}
 	for _, address := range slices.Sorted(maps.Keys(r.nodes)) {
 		n := r.nodes[address]
-		if chosen[address] || n.hasQueued() || len(n.sent) > 0 || r.now()-n.heard < int64(idle) {
+		connecting := n.running && n.end == nil
+		if chosen[address] || connecting || n.hasQueued() || len(n.sent) > 0 || r.now()-n.heard < int64(idle) {
 			continue
 		}
 		delete(r.nodes, address)

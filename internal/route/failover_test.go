@@ -1,6 +1,8 @@
 package route_test
 
 import (
+	"context"
+	"net"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -135,6 +137,39 @@ func TestReportOfThePrimaryEndsTheSearch(t *testing.T) {
 		coordinator.tell(&pb.WatchMapResponse{Primaries: []*pb.Primary{shardPrimary(2, "c")}})
 		require.NoError(t, (<-answer).err)
 		require.Zero(t, time.Since(ready))
+	})
+}
+
+// The Router must not lose track of a node while it connects, or nothing would ever close the stream.
+func TestConnectionThatCompletesAfterAFailoverIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		coordinator, a := w.node("c1", never), w.node("a", echo)
+		coordinator.tell(&pb.WatchMapResponse{
+			Map: theMap(1), CoordinatorPrimary: "c1", Primaries: []*pb.Primary{shardPrimary(1, "a")},
+		})
+		w.node("b", echo)
+		r := w.router(func(o *route.Options) {
+			o.Dial = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+				time.Sleep(route.DefaultConnectTimeout / 4)
+				return w.dial(ctx, address)
+			})}
+		})
+		passAMinute := func() {
+			for range 60 {
+				time.Sleep(time.Second)
+				coordinator.tell(&pb.WatchMapResponse{CoordinatorPrimary: "c1"}) // a heartbeat
+			}
+		}
+		passAMinute()
+		answer := send(r, read("x"))
+		synctest.Wait()
+		coordinator.tell(&pb.WatchMapResponse{Primaries: []*pb.Primary{shardPrimary(2, "b")}})
+		require.NoError(t, (<-answer).err)
+		time.Sleep(time.Second)
+		require.Equal(t, 1, a.open())
+		passAMinute()
+		require.Zero(t, a.open())
 	})
 }
 
