@@ -4,6 +4,8 @@ BUF_VERSION := 1.75.0
 PROTOC_GEN_GO_VERSION := v1.36.12
 PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
 TOOLS := $(CURDIR)/bin
+# Resumable tests keep their results here.
+RESULTS := $(TOOLS)
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false'
 # With cgo, Pebble would compile a C library, and every program would need the external linker.
 export CGO_ENABLED ?= 0
@@ -164,10 +166,10 @@ sim-spills: build ## 20,000 seeds of clusters whose replicas spill, with moves a
 	$(call sim-profile,spills,$(or $(SEEDS),20000))
 
 define sim-profile
-mkdir -p $(TOOLS)/$(1)
+mkdir -p $(RESULTS)/$(1)
 for start in $$(seq 1 1000 $(2)); do \
 	count=$$(($(2) - start < 1000 ? $(2) - start + 1 : 1000)); \
-	result=$(TOOLS)/$(1)/$$start+$$count.json; test -e $$result && continue; \
+	result=$(RESULTS)/$(1)/$$start+$$count.json; test -e $$result && continue; \
 	$(TOOLS)/viewline sim cluster --profile $(1) --start $$start --seeds $$count -o json >$$result.part && mv $$result.part $$result || exit; \
 done
 endef
@@ -206,14 +208,14 @@ false-alarms: $(if $(BINARY),,build) ## changes of primary without a sick node: 
 	$(call sick-test,TestFalseAlarms)
 
 small-volumes: ## fill, restart and free volumes of 128 MiB and 1 GiB: half an hour, resumable; needs root and 12 GB of memory; takes CASES
-	go test -tags e2e -vet=off ./cmd/viewline -run '^TestSmallVolumes$$/$(CASES)' -v -count 1 -timeout 0 -parallel 1 -volumes $(TOOLS)/volumes
+	go test -tags e2e -vet=off ./cmd/viewline -run '^TestSmallVolumes$$/$(CASES)' -v -count 1 -timeout 0 -parallel 1 -volumes $(RESULTS)/volumes
 
 sick-test = go test -tags e2e -vet=off ./cmd/viewline/internal/chaos -run '^$(1)$$/$(CASES)' -v -count 1 -timeout 0 \
-	-parallel $(or $(PARALLEL),1) -results $(TOOLS)/sick -hold $(or $(HOLD),0) -binary $(abspath $(or $(BINARY),$(TOOLS)/viewline))
+	-parallel $(or $(PARALLEL),1) -results $(RESULTS)/sick -hold $(or $(HOLD),0) -binary $(abspath $(or $(BINARY),$(TOOLS)/viewline))
 
 small-machines: $(if $(BINARY),,build) ## peak memory of nodes on 512 and 384 MiB: 45 minutes and 10 GB of disk, resumable; needs unshare; takes CASES, MEGABYTES, PARALLEL, BINARY
 	go test -tags e2e -vet=off ./cmd/viewline -run '^TestSmallMachines$$/$(CASES)' -v -count 1 -timeout 0 -parallel $(or $(PARALLEL),1) \
-		$(if $(MEGABYTES),-small-megabytes $(MEGABYTES)) -small-results $(TOOLS)/small-machines -small-binary $(abspath $(or $(BINARY),$(TOOLS)/viewline))
+		$(if $(MEGABYTES),-small-megabytes $(MEGABYTES)) -small-results $(RESULTS)/small-machines -small-binary $(abspath $(or $(BINARY),$(TOOLS)/viewline))
 
 chaos-spill: build ## 20 minutes of faults and moves on each backend, with more data than memory; takes DURATION
 	for backend in vr raft; do $(TOOLS)/viewline chaos --spill --moves --backend $$backend --duration $(or $(DURATION),20m) || exit; done

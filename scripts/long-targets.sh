@@ -43,7 +43,8 @@ for form in "${forms[@]}"; do
   if [ ! -e "$results/$target.passed" ]; then
     echo "make $form"
     # A target that selects no test, or skips its test, shows nothing.
-    if ! make "${arguments[@]}" >"$results/$target.log" 2>&1 || grep -E '^--- SKIP|no tests to run' "$results/$target.log"; then
+    if ! make "${arguments[@]}" RESULTS="$results" >"$results/$target.log" 2>&1 ||
+      grep -E '^--- SKIP|no tests to run' "$results/$target.log"; then
       tail -n 100 "$results/$target.log"
       failed+=("$target")
       continue

@@ -49,9 +49,9 @@ func TestLimitOfBytesInAPage(t *testing.T) {
 	})
 }
 
-// Each age has two bounds. The shortest occurs on a busy shard, and holds although the coordinator has reserved timestamps 3 s
-// ahead, the most that it does. The longest occurs on an idle shard, which lags by up to an eighth more. PeriodicMarks is off: with it, a late
-// transaction needs a further attempt much sooner.
+// Each age has two bounds. The shortest occurs on a busy shard, and holds although the coordinator has reserved
+// timestamps 3 s ahead, the most that it does. The longest occurs on an idle shard, which lags by up to an eighth more.
+// PeriodicMarks is off: with it, a late transaction needs a further attempt much sooner.
 func TestLimitsOfAge(t *testing.T) {
 	// A probe reports whether the shard still serves a timestamp. done was committed at that timestamp, and late was never sent.
 	type probe func(t *testing.T, server *Server, done, late *txn.Transaction) bool

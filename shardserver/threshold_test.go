@@ -41,8 +41,8 @@ func TestThresholdAndHorizonsFollow(t *testing.T) {
 	})
 }
 
-// After its disk was slow, the coordinator reserves timestamps far ahead. A watch reports the threshold as its mark, so a
-// read at that mark would fail if the threshold followed the reservation.
+// After its disk was slow, the coordinator reserves timestamps far ahead. A watch reports the threshold as its mark,
+// so a read at that mark would fail if the threshold followed the reservation.
 func TestLimitsKeepTheirLagsWhateverTheBound(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {

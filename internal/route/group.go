@@ -38,8 +38,8 @@ type group struct {
 	// Queued requests are in ends if they end a transaction, in watches if they are long polls, and otherwise in
 	// others.
 	ends, watches, others queue
-	// reading counts the reads in flight for each node and key. held holds back further reads of a key that has too many,
-	// oldest transaction first. Invariant: a read of that key is in flight or in others, and its completion releases them.
+	// reading counts the reads in flight. held holds back further reads of a key that has too many, oldest transaction
+	// first. Invariant: a read of that key is in flight or in others, and its completion releases them.
 	reading map[readTarget]int
 	held    map[string]*queue
 	// youngest is the latest priority of a held read. A held read without a priority takes this one.

@@ -21,7 +21,7 @@ import (
 // defaultAge is how far before HEAD the default base is.
 const defaultAge = 24 * time.Hour
 
-// functionID identifies a test function, whichever file of its directory has it.
+// functionID identifies a function, whichever file of its directory has it.
 type functionID struct{ directory, name string }
 
 // changedTests returns the tests whose source in the working tree differs from that in a commit, the new ones first.
@@ -44,19 +44,21 @@ func changedTests(ctx context.Context, root, base string) (tests []*test, err er
 		if !strings.HasSuffix(file, "_test.go") || strings.Contains("/"+file, "/testdata/") {
 			continue
 		}
-		old, _ := output(ctx, root, "git", "show", base+":"+file) // a new file has no tests there
-		addTests(before, file, old)
+		old, _ := output(ctx, root, "git", "show", base+":"+file) // a new file has no functions there
+		addFunctions(before, file, old)
 		if built, _ := build.Default.MatchFile(filepath.Join(root, path.Dir(file)), path.Base(file)); built {
 			source, err := os.ReadFile(filepath.Join(root, file))
 			if err != nil {
 				return nil, err
 			}
-			addTests(now, file, string(source))
+			addFunctions(now, file, string(source))
 		}
 	}
-	order := func(id functionID) string { return fmt.Sprint(before[id] != "", id) }
-	for _, id := range slices.SortedFunc(maps.Keys(now), func(a, b functionID) int { return strings.Compare(order(a), order(b)) }) {
-		if now[id] != before[id] {
+	newFirst := func(a, b functionID) int {
+		return strings.Compare(fmt.Sprint(before[a] != "", a), fmt.Sprint(before[b] != "", b))
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(now), newFirst) {
+		if isTest(id.name) && sourceOf(now, id) != sourceOf(before, id) {
 			tests = append(tests, &test{directory: id.directory, name: id.name})
 		}
 	}
@@ -78,13 +80,29 @@ func defaultBase(ctx context.Context, root string) (base string, err error) {
 	return base, err
 }
 
-// addTests stores the source of each test in a file. Examples are left out, because -count does not repeat them.
-func addTests(into map[functionID]string, file, source string) {
-	isTest := regexp.MustCompile(`^(Test|Fuzz)([^a-z]|$)`).MatchString
-	syntax, _ := parser.ParseFile(token.NewFileSet(), file, source, parser.SkipObjectResolution) // the compiler reports errors
+// isTest reports whether -count repeats a function. It does not repeat examples.
+func isTest(name string) bool {
+	return name != "TestMain" && regexp.MustCompile(`^(Test|Fuzz)([^a-z]|$)`).MatchString(name)
+}
+
+// sourceOf returns the source of a test. That includes the functions named test... that it refers to, because many tests
+// only run one of those in virtual time or on each backend.
+func sourceOf(functions map[functionID]string, id functionID) string {
+	parts := []string{functions[id]}
+	for _, body := range regexp.MustCompile(`\btest[A-Z]\w*`).FindAllString(functions[id], -1) {
+		parts = append(parts, functions[functionID{id.directory, body}])
+	}
+	return strings.Join(parts, "")
+}
+
+// addFunctions stores the source of each function in a file.
+func addFunctions(into map[functionID]string, file, source string) {
+	// The compiler reports syntax errors.
+	syntax, _ := parser.ParseFile(token.NewFileSet(), file, source, parser.SkipObjectResolution)
 	for _, declaration := range syntax.Decls {
-		if f, ok := declaration.(*ast.FuncDecl); ok && f.Recv == nil && isTest(f.Name.Name) && f.Name.Name != "TestMain" {
-			into[functionID{path.Dir(file), f.Name.Name}] = source[f.Pos()-syntax.FileStart : min(int(f.End()-syntax.FileStart), len(source))]
+		if f, ok := declaration.(*ast.FuncDecl); ok && f.Recv == nil {
+			start, end := int(f.Pos()-syntax.FileStart), int(f.End()-syntax.FileStart)
+			into[functionID{path.Dir(file), f.Name.Name}] = source[start:min(end, len(source))]
 		}
 	}
 }

@@ -28,7 +28,7 @@ func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), *budget)
 	tests, err := changedTests(ctx, ".", flag.Arg(0))
 	if err == nil {
-		err = repeat(ctx, ".", tests)
+		err = repeat(ctx, ".", tests, 30*time.Second)
 		fmt.Print(summary(tests))
 	}
 	cancel()
@@ -37,8 +37,9 @@ func main() {
 	}
 }
 
-// repeat runs the tests on all processors until they are done, one fails, or the deadline of ctx passes.
-func repeat(ctx context.Context, root string, tests []*test) error {
+// repeat runs the tests on all processors until they are done, one fails, or the deadline of ctx passes. A batch
+// fails as hung if it takes ten times as long as its earlier runs predict, and a further margin.
+func repeat(ctx context.Context, root string, tests []*test, margin time.Duration) error {
 	binaries, err := os.MkdirTemp("", "viewline-repeat")
 	if err != nil {
 		return err
@@ -46,7 +47,7 @@ func repeat(ctx context.Context, root string, tests []*test) error {
 	defer os.RemoveAll(binaries) //nolint:errcheck // it is temporary
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r := &runner{root: root, tests: tests, builds: map[string]func() (string, error){}}
+	r := &runner{root: root, margin: margin, tests: tests, builds: map[string]func() (string, error){}}
 	for i, t := range tests {
 		r.builds[t.directory] = sync.OnceValues(func() (string, error) {
 			binary := filepath.Join(binaries, strconv.Itoa(i)+".test")
@@ -71,6 +72,7 @@ func repeat(ctx context.Context, root string, tests []*test) error {
 // runner hands out batches to workers.
 type runner struct {
 	root   string
+	margin time.Duration
 	builds map[string]func() (binary string, err error) // by directory
 
 	mu    sync.Mutex
@@ -95,8 +97,11 @@ func (r *runner) work(ctx context.Context) error {
 			return err
 		}
 		began := time.Now()
-		_, err = output(ctx, filepath.Join(r.root, t.directory), binary, "-test.run=^"+t.name+"$", "-test.count="+strconv.Itoa(count))
-		if err != nil {
+		flags := []string{"-test.run=^" + t.name + "$", "-test.count=" + strconv.Itoa(count)}
+		if t.runs > 0 {
+			flags = append(flags, fmt.Sprint("-test.timeout=", r.margin+10*t.spent*time.Duration(count)/time.Duration(t.runs)))
+		}
+		if _, err := output(ctx, filepath.Join(r.root, t.directory), binary, flags...); err != nil {
 			return fmt.Errorf("%w\nto repeat it: go test -C %s -run '^%s$' -count %d", err, t.directory, t.name, runsMax)
 		}
 		r.mu.Lock()

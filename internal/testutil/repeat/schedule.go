@@ -17,8 +17,8 @@ type test struct {
 	running         bool
 }
 
-// nextBatch returns the test to run next and its number of runs, or nil. All tests get about the same time, so a slow one
-// cannot take that of the others. Batches double, and leave half of the remaining time as a margin.
+// nextBatch returns the test to run next and its number of runs, or nil. All tests get about the same time, so a slow
+// one cannot take that of the others. Batches double, and leave half of the remaining time as a margin.
 func nextBatch(tests []*test, remaining time.Duration) (next *test, count int) {
 	for _, t := range tests {
 		fits := 1
@@ -35,13 +35,12 @@ func nextBatch(tests []*test, remaining time.Duration) (next *test, count int) {
 // summary lists the tests with their runs.
 func summary(tests []*test) string {
 	var text strings.Builder
-	complete := 0
+	byRuns := map[int]int{}
 	for _, t := range tests {
-		if t.runs == runsMax {
-			complete++
-		}
+		byRuns[t.runs]++
 		fmt.Fprintf(&text, "%3d runs  %s %s\n", t.runs, t.directory, t.name)
 	}
-	fmt.Fprintf(&text, "%d tests are new or changed, and %d of them have passed %d times\n", len(tests), complete, runsMax)
+	fmt.Fprintf(&text, "%d tests are new or changed: %d have passed %d times, and %d have finished no run\n",
+		len(tests), byRuns[runsMax], runsMax, byRuns[0])
 	return text.String()
 }
