@@ -82,6 +82,7 @@ func TestTooManyOpenFilesIsNoDamage(t *testing.T) {
 		err := f.restore()
 		if err == nil {
 			err = model.compare(f, 0, 10)
+			require.NoError(t, f.Close()) // until then, Pebble reads the table's statistics in the background
 		}
 		require.ErrorIs(t, err, syscall.EMFILE)
 		require.True(t, fsutil.IsIOError(err))
