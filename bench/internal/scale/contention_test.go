@@ -96,17 +96,22 @@ func TestWorkloadsThatHoldTheirTurnsLong(t *testing.T) {
 	}
 }
 
-// TestOverloadWithoutHotKeys offers twice the load for which the simulated machines have CPU time.
+// TestOverloadWithoutHotKeys offers twice the load for which the simulated machines have CPU time. Goodput varies by a
+// tenth with the order of events, so the limits apply to the sum of several schedules.
 func TestOverloadWithoutHotKeys(t *testing.T) {
 	model := costs{Node: vector{160, 80, 0, 140, 1200, 90}, Client: vector{220, 110}, Fsync: 150 * time.Microsecond}
-	w := workload{
-		Keys: 1_000_000, Reads: 2, Written: 1, RoundTrip: ms / 5, Shards: 2, Clerks: 4, Callers: 256, WarmUp: time.Second,
-		Window: 2 * time.Second,
+	var capacities, commits, failures int
+	for schedule := range uint64(10) {
+		w := workload{
+			Keys: 1_000_000, Reads: 2, Written: 1, RoundTrip: ms / 5, Shards: 2, Clerks: 4, Callers: 256,
+			WarmUp: time.Second, Window: 2 * time.Second, Schedule: schedule,
+		}
+		capacity := startLoad(t, w, concurrency.Dependencies, model).finish(t).commits
+		w.Callers, w.Interval, w.Deadline = 0, w.Window/time.Duration(2*capacity), 500*ms
+		got := startLoad(t, w, concurrency.Dependencies, model).finish(t)
+		t.Logf("capacity %d; %+v", capacity, got)
+		capacities, commits, failures = capacities+capacity, commits+got.commits, failures+got.unknown+got.late
 	}
-	capacity := startLoad(t, w, concurrency.Dependencies, model).finish(t).commits
-	w.Callers, w.Interval, w.Deadline = 0, w.Window/time.Duration(2*capacity), 500*ms
-	got := startLoad(t, w, concurrency.Dependencies, model).finish(t)
-	t.Logf("capacity %d; %+v", capacity, got)
-	assert.Greater(t, got.commits, capacity*9/10)
-	assert.LessOrEqual(t, got.unknown+got.late, 2*capacity/1000)
+	assert.Greater(t, commits, capacities*9/10)
+	assert.LessOrEqual(t, failures, 2*capacities/1000)
 }

@@ -108,6 +108,7 @@ type topology struct {
 	nodes, shards, clients int
 	replicas               replication.ReplicaID // of each group
 	network                virtual.Network
+	schedule               uint64 // varies the order of events
 }
 
 // scaledTopology has as many shards and clients as nodes, in one data center.
@@ -117,7 +118,7 @@ func scaledTopology(nodes int) topology {
 }
 
 func newSimulation(model costs, shape topology) *simulation {
-	world := virtual.New(virtual.Options{Seed: 1, Network: shape.network, Codec: wire.BytesCodec{}})
+	world := virtual.New(virtual.Options{Seed: 1 + shape.schedule, Network: shape.network, Codec: wire.BytesCodec{}})
 	s := &simulation{costs: model, replicas: shape.replicas, ledger: newLedger(shape.nodes), world: world}
 	for i := range shape.nodes {
 		s.nodes = append(s.nodes, &node{host: newHost(s.world, address(i), model.Node), cluster: s})

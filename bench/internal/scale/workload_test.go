@@ -38,6 +38,8 @@ type workload struct {
 	Interval       time.Duration // between the calls of an open loop
 	Deadline       time.Duration // of each call; 0: none
 	WarmUp, Window time.Duration
+
+	Schedule uint64 // see topology
 }
 
 type readOrder string
@@ -71,6 +73,7 @@ type loadRun struct {
 func startLoad(t *testing.T, w workload, mode concurrency.Mode, model costs) *loadRun {
 	network := virtual.Network{LatencyMin: w.RoundTrip * 4 / 10, LatencyMax: w.RoundTrip * 6 / 10}
 	shape := topology{nodes: max(groupSize, w.Shards), shards: w.Shards, clients: w.Clerks, replicas: groupSize, network: network}
+	shape.schedule = w.Schedule
 	if model == (costs{}) {
 		shape.replicas, model.Fsync = 1, time.Millisecond
 	}
