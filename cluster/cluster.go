@@ -100,7 +100,7 @@ type localNode struct {
 }
 
 // runningNode is a *RunningNode. A field of that type would make every package that uses a Cluster compile the methods
-// of all generic types that a node contains, including Pebble's.
+// of all generic types that a node contains.
 type runningNode interface {
 	AdminAddr() string
 	Drain(ctx context.Context) error

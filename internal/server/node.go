@@ -103,8 +103,8 @@ type RunningNode struct {
 	admin    *metrics.Admin // nil if none is configured
 	guard    *rpc.Guard
 	tap      *trace.Tap
-	journal  backend.Journal   // see localReplica.journal
-	caches   pebblerows.Caches // of the spilled shards
+	journal  backend.Journal // see localReplica.journal
+	caches   rowCaches
 	disks    diskBudget
 	audit    *auditFile // nil if none is configured
 	// files is the budget of open files, and descriptors are the share of the tables.
@@ -158,7 +158,7 @@ func startReplicas(configs []*config.NodeConfig, options NodeOptions, store *Sto
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
 	n := &RunningNode{options: options, store: store, done: make(chan struct{}), ended: make(chan error, 1), processID: provision.RandomID()}
-	n.journal.Logger, n.caches.Memory, n.caches.MemoryMax = options.Logger, n.cacheMemory, n.memoryBudget
+	n.journal.Logger, n.caches = options.Logger, &pebblerows.Caches{Memory: n.cacheMemory, MemoryMax: n.memoryBudget}
 	n.measureMemory()
 	names := make([]string, len(configs))
 	for i, cfg := range configs {

@@ -26,6 +26,10 @@ const (
 	unpinInterval = 2 * time.Second
 )
 
+// rowCaches is the *pebblerows.Caches of the spilled shards. With that type in a field or in a method's signature,
+// every package that mentions a node would compile Pebble's generic types again.
+type rowCaches interface{ Resize() }
+
 // cacheMemory returns the sum of the shards' memory limits, from which the caches of spilled shards are sized.
 func (n *RunningNode) cacheMemory() int64 {
 	var fixed, shared int64
@@ -53,8 +57,9 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 		default:
 		}
 	}
+	caches, _ := r.node.caches.(*pebblerows.Caches)
 	engine, err := pebblerows.New(pebblerows.Options{
-		Directory: filepath.Join(r.config.Data, rowsDirectory), Caches: &r.node.caches, DiskSpace: r.disk,
+		Directory: filepath.Join(r.config.Data, rowsDirectory), Caches: caches, DiskSpace: r.disk,
 		Damaged: report, Unverified: func(err error) { r.tableUnverified(err, report) },
 		Descriptors: r.node.descriptors,
 		NoLinks: func(err error) {
@@ -68,7 +73,7 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 	r.onClose(engine.Close)
 	r.tableFailure = failure
 	var unpinner tasks
-	unpinner.start(func(ctx context.Context) { r.unpinTables(ctx, engine) })
+	unpinner.start(func(ctx context.Context) { unpinTables(ctx, r, engine) })
 	r.onClose(func() error {
 		unpinner.stop()
 		return nil
@@ -103,7 +108,7 @@ func (r *localReplica) tableUnverified(err error, stop func(error)) {
 
 // unpinTables requests the checkpoints that free replaced tables, until ctx ends. An idle shard would write none.
 // It also warns while compactions cannot free any.
-func (r *localReplica) unpinTables(ctx context.Context, engine *pebblerows.Engine) {
+func unpinTables(ctx context.Context, r *localReplica, engine *pebblerows.Engine) {
 	var warnings lograte.Limiter
 	for env.Pause(ctx, unpinInterval) {
 		if hosted := r.hosted.Load(); hosted != nil && engine.NeedsCheckpoint() {

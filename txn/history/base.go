@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // base maps the keys of a spilled state to their compacted versions. It has three layers: the pending rows, which
@@ -49,7 +50,7 @@ type row struct {
 
 // rowSet holds changes that the store lacks.
 type rowSet struct {
-	data, expiries *btree.BTreeG[row]
+	data, expiries opaque.Tree[row]
 	hint           btree.PathHint // for keys that arrive in order
 	bytes          int64
 	// replayBytes is the size of the versions that were compacted into these rows. A restart must replay them.
@@ -59,26 +60,26 @@ type rowSet struct {
 
 func newRowSet() rowSet {
 	less := func(a, b row) bool { return a.key < b.key }
-	return rowSet{data: newTree(less), expiries: newTree(less)}
+	return rowSet{data: opaque.NewTree(less), expiries: opaque.NewTree(less)}
 }
 
 // set changes the compacted version of a key. The zero version deletes it.
 func (s *rowSet) set(oid string, v version) {
 	next := row{oid, v}
-	if old, replaced := s.data.SetHint(next, &s.hint); replaced {
+	if old, replaced := opaque.Unwrap(s.data).SetHint(next, &s.hint); replaced {
 		s.bytes -= old.bytes()
 		if old.expiry() != 0 {
-			s.expiries.Delete(old.expiryEntry())
+			opaque.Unwrap(s.expiries).Delete(old.expiryEntry())
 		}
 	}
 	s.bytes += next.bytes()
 	if v.expiry() != 0 {
-		s.expiries.Set(next.expiryEntry())
+		opaque.Unwrap(s.expiries).Set(next.expiryEntry())
 	}
 	s.hasDeletes = s.hasDeletes || v.ts == 0
 }
 
-func (s *rowSet) tree(space rows.Space) *btree.BTreeG[row] {
+func (s *rowSet) tree(space rows.Space) opaque.Tree[row] {
 	if space == rows.Data {
 		return s.data
 	}
@@ -163,9 +164,9 @@ func (b *base) isSpilled() bool { return b != nil && b.spilled }
 
 // unfolded returns a key's pending or frozen row.
 func (b *base) unfolded(oid string) (r row, found bool) {
-	r, found = b.pending.data.Get(row{key: oid})
+	r, found = opaque.Unwrap(b.pending.data).Get(row{key: oid})
 	if !found && b.frozen != nil { // rule: ReadFrozenRows
-		return b.frozen.data.Get(row{key: oid})
+		return opaque.Unwrap(b.frozen.data).Get(row{key: oid})
 	}
 	return r, found
 }
@@ -203,8 +204,8 @@ func (b *base) versionOf(r *row, horizon txn.Timestamp) *version {
 // rowCursor returns the next row, or one with an empty key at the end.
 type rowCursor func() row
 
-func treeCursor(tree *btree.BTreeG[row], r txn.Range, reverse bool) rowCursor {
-	iterator := tree.Iter() // it holds no lock, and needs no release
+func treeCursor(tree opaque.Tree[row], r txn.Range, reverse bool) rowCursor {
+	iterator := opaque.Unwrap(tree).Iter() // it holds no lock, and needs no release
 	valid, step := false, iterator.Prev
 	switch {
 	case !reverse:

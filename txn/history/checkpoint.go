@@ -6,11 +6,10 @@ import (
 	"io"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/viewline/viewline/internal/lineage"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // Limits of one Object record. A key with more versions takes several consecutive records. A single version may exceed
@@ -115,7 +114,7 @@ type snapshotData struct {
 	order   []orderLeaf // nil if the keys must be sorted
 	objects pages[object]
 	archive archive
-	line    *btree.BTreeG[lineEntry]
+	line    opaque.Tree[lineEntry]
 	records recordSnapshot
 	base    *base // nil unless the state spills
 }
@@ -145,7 +144,7 @@ func (s *State) Snapshot() *Snapshot {
 	} else {
 		s.versions.journal.start()
 	}
-	d.line, d.records, d.base = d.line.Copy(), s.records.snapshot(), d.base.snapshot()
+	d.line, d.records, d.base = opaque.Wrap(opaque.Unwrap(d.line).Copy()), s.records.snapshot(), d.base.snapshot()
 	return &Snapshot{data: d, source: s, journal: s.versions.journal, compactedBytes: s.versions.compactedBytes}
 }
 
@@ -238,7 +237,7 @@ func (d *snapshotData) eachRecord(o keyView, buffer []Version, fn func(Record) e
 // eachTransaction passes the prepared transactions and the decisions in scope to fn.
 func (d *snapshotData) eachTransaction(fn func(Record) error, scope recordScope) error {
 	var err error
-	d.line.Scan(func(e lineEntry) bool {
+	opaque.Unwrap(d.line).Scan(func(e lineEntry) bool {
 		err = fn(Prepared{Txn: e.pending.txn, Op: e.pending.op})
 		return err == nil
 	})

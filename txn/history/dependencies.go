@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // Commit dependencies take replication out of the handover of a hot key. From FormatDependencies on, an attempt with
@@ -254,7 +255,7 @@ func (p *Primary) AddPendingAbort(attempt txn.Attempt) {
 	}
 	// In timestamp order and with the history line first, an attempt follows its dependencies.
 	for _, l := range []*line{&s.line, &p.inFlight} {
-		l.byTS.Ascend(lineEntry{ts: attempt.TS}, func(e lineEntry) bool {
+		opaque.Unwrap(l.byTS).Ascend(lineEntry{ts: attempt.TS}, func(e lineEntry) bool {
 			if t := e.pending.txn; slices.ContainsFunc(t.Dependencies, func(a txn.Attempt) bool { return p.doomed[a] }) { // rule: IgnoreOnlyDoomed (true)
 				p.doomed[t.Attempt] = true
 			}

@@ -6,6 +6,7 @@ import (
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // A fold writes the frozen rows to the store, as a part of a checkpoint. That checkpoint has the store's files in place
@@ -80,7 +81,7 @@ func (b *base) writeFrozen(add func(key string, value []byte) error) (err error)
 		f.all.eachObject(func(o *object) bool {
 			for v := range f.all.archive.ascend(o, 0, f.point.horizon) {
 				if r := (row{o.oid, v}); write(rows.Data, r) && r.expiry() != 0 {
-					derived.expiries.Set(r.expiryEntry())
+					opaque.Unwrap(derived.expiries).Set(r.expiryEntry())
 				}
 			}
 			return err == nil
@@ -106,11 +107,11 @@ func (b *base) reapExpired(into *rowSet) {
 	next, done := b.storedCursor(rows.Expiries, txn.Range{To: expiryKey(horizon+1, "")}, false)
 	defer done()
 	for entry := next(); entry.key != "" && budget > 0; entry = next() {
-		into.expiries.Set(row{key: entry.key})
+		opaque.Unwrap(into.expiries).Set(row{key: entry.key})
 		r := b.getStored(entry.expiringKey())
 		budget -= entry.bytes() + int64(len(r.value)/reapReadRatio)
 		if !r.existsAt(horizon) { // rule: ReapOnlyExpired (true)
-			into.data.Set(row{key: entry.expiringKey()})
+			opaque.Unwrap(into.data).Set(row{key: entry.expiringKey()})
 		}
 	}
 }
@@ -118,10 +119,10 @@ func (b *base) reapExpired(into *rowSet) {
 // reapReplacedEntries adds deletes for the index entries of keys that were deleted or got another TTL. A key that is
 // renewed often would otherwise leave an entry in every fold. Other puts are not worth a read.
 func (b *base) reapReplacedEntries(into *rowSet) {
-	b.frozen.data.Scan(func(r row) bool {
+	opaque.Unwrap(b.frozen.data).Scan(func(r row) bool {
 		if r.ts == 0 || r.expiry() != 0 {
 			if old := b.getStored(r.key); old.expiry() != 0 {
-				into.expiries.Set(row{key: old.expiryEntry().key})
+				opaque.Unwrap(into.expiries).Set(row{key: old.expiryEntry().key})
 			}
 		}
 		return b.err == nil
@@ -150,7 +151,7 @@ func (w versionWriter) writeStore() (storedFile, error) {
 func (w versionWriter) eachPending(fn func(*change) error) error {
 	horizon := w.data.header.VersionHorizon
 	err := fn(&change{Version: Version{TS: horizon}})
-	w.data.base.pending.data.Scan(func(r row) bool {
+	opaque.Unwrap(w.data.base.pending.data).Scan(func(r row) bool {
 		if err == nil {
 			err = fn(&change{oid: r.key, Version: Version{TS: horizon, Installed: w.Applied()}})
 		}

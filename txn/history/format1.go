@@ -1,6 +1,9 @@
 package history
 
-import "github.com/viewline/viewline/txn"
+import (
+	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
+)
 
 // Log format 1 is that of the first release, and a group keeps it until it is upgraded. Its log entries and checkpoints
 // include the reads. The primary validates as in any format, and then every replica validates again in Apply, where it
@@ -64,7 +67,7 @@ func (s *State) raiseReplicatedReadTimestamps(t *txn.Transaction) {
 func (s *State) dropReplicatedReads() {
 	s.keyReads.clear()
 	var readers []*pendingTxn
-	s.line.byTS.Scan(func(e lineEntry) bool {
+	opaque.Unwrap(s.line.byTS).Scan(func(e lineEntry) bool {
 		if len(e.pending.txn.Reads) > 0 {
 			readers = append(readers, e.pending)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // withoutHelper ignores Helper, which every assertion calls, and which takes longer than most. A failure still shows
@@ -199,7 +200,7 @@ func checkDecisions(t testing.TB, s *State) {
 			prepared++
 			require.Equal(t, m.id, m.prepared.txn.ID)
 			require.NotEqual(t, m.number, m.prepared.txn.Number)
-			_, ok := s.line.byTS.Get(lineEntry{ts: m.prepared.txn.TS, pending: m.prepared})
+			_, ok := opaque.Unwrap(s.line.byTS).Get(lineEntry{ts: m.prepared.txn.TS, pending: m.prepared})
 			require.True(t, ok, "%v is prepared and not on the history line", m.prepared.txn.Attempt)
 		}
 		if m.number == 0 {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidwall/btree"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 // Invariant: the first range begins at the empty key. A leaf is empty only if it is the only one.
 type keyOrder struct {
 	objects *pages[object]
-	ranges  *btree.BTreeG[keyRange]
+	ranges  opaque.Tree[keyRange]
 }
 
 // keyRange extends to the start of the next one.
@@ -65,14 +65,14 @@ func (k prefixedKey) compare(other prefixedKey) int {
 }
 
 func newKeyOrder(objects *pages[object]) *keyOrder {
-	ranges := newTree(func(a, b keyRange) bool { return a.start.compare(b.start) < 0 })
-	ranges.Set(keyRange{leaf: &orderLeaf{}})
+	ranges := opaque.NewTree(func(a, b keyRange) bool { return a.start.compare(b.start) < 0 })
+	opaque.Unwrap(ranges).Set(keyRange{leaf: &orderLeaf{}})
 	return &keyOrder{objects: objects, ranges: ranges}
 }
 
 // rangeOf returns the range that contains a key.
 func (o *keyOrder) rangeOf(oid string) (found keyRange) {
-	o.ranges.Descend(keyRange{start: newPrefixedKey(oid, 0)}, func(r keyRange) bool {
+	opaque.Unwrap(o.ranges).Descend(keyRange{start: newPrefixedKey(oid, 0)}, func(r keyRange) bool {
 		found = r
 		return false
 	})
@@ -91,7 +91,7 @@ func (o *keyOrder) insert(oid string, number uint32) {
 	upper := &orderLeaf{count: leafKeysMax - half, sorted: leafKeysMax - half}
 	copy(upper.numbers[:], leaf.sort(o.objects)[half:])
 	leaf.count, leaf.sorted = half, half
-	o.ranges.Set(keyRange{start: newPrefixedKey(o.objects.at(upper.numbers[0]).oid, 0), leaf: upper})
+	opaque.Unwrap(o.ranges).Set(keyRange{start: newPrefixedKey(o.objects.at(upper.numbers[0]).oid, 0), leaf: upper})
 }
 
 // delete removes a key that is in the index.
@@ -107,10 +107,10 @@ func (o *keyOrder) delete(oid string, number uint32) {
 	if leaf.count >= leafKeysMin {
 		return
 	}
-	if next, ok := neighbor(r, o.ranges.Ascend); ok && o.merge(r, next) {
+	if next, ok := neighbor(r, opaque.Unwrap(o.ranges).Ascend); ok && o.merge(r, next) {
 		return
 	}
-	if previous, ok := neighbor(r, o.ranges.Descend); ok {
+	if previous, ok := neighbor(r, opaque.Unwrap(o.ranges).Descend); ok {
 		o.merge(previous, r)
 	}
 }
@@ -134,14 +134,14 @@ func (o *keyOrder) merge(lower, upper keyRange) bool {
 		into.sorted += from.sorted
 	}
 	into.count += uint16(copy(into.numbers[into.count:], from.numbers[:from.count]))
-	o.ranges.Delete(upper)
+	opaque.Unwrap(o.ranges).Delete(upper)
 	return true
 }
 
 // ascend calls fn for the objects from a key on, until fn returns false. fn must not add or remove keys.
 func (o *keyOrder) ascend(from string, fn func(*object) bool) {
 	first := o.rangeOf(from)
-	o.ranges.Ascend(first, func(r keyRange) bool {
+	opaque.Unwrap(o.ranges).Ascend(first, func(r keyRange) bool {
 		numbers := r.leaf.sort(o.objects)
 		if r.leaf == first.leaf {
 			numbers = numbers[searchKey(o.objects, numbers, from):]
@@ -152,11 +152,11 @@ func (o *keyOrder) ascend(from string, fn func(*object) bool) {
 
 // descend is ascend in reverse, for the objects below a key. An empty key means no limit.
 func (o *keyOrder) descend(below string, fn func(*object) bool) {
-	first, _ := o.ranges.Max()
+	first, _ := opaque.Unwrap(o.ranges).Max()
 	if below != "" {
 		first = o.rangeOf(below)
 	}
-	o.ranges.Descend(first, func(r keyRange) bool {
+	opaque.Unwrap(o.ranges).Descend(first, func(r keyRange) bool {
 		numbers := r.leaf.sort(o.objects)
 		if r.leaf == first.leaf && below != "" {
 			numbers = numbers[:searchKey(o.objects, numbers, below)]
@@ -172,8 +172,8 @@ func (o *keyOrder) descend(below string, fn func(*object) bool) {
 
 // copyLeaves returns a copy of all leaves, in order.
 func (o *keyOrder) copyLeaves() []orderLeaf {
-	leaves := make([]orderLeaf, 0, o.ranges.Len())
-	o.ranges.Scan(func(r keyRange) bool {
+	leaves := make([]orderLeaf, 0, opaque.Unwrap(o.ranges).Len())
+	opaque.Unwrap(o.ranges).Scan(func(r keyRange) bool {
 		leaves = append(leaves, *r.leaf)
 		return true
 	})

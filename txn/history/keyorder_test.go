@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // TestKeyOrderMatchesASortedList grows and shrinks a table by many leaves, with scans at irregular intervals.
@@ -37,14 +38,14 @@ func TestKeyOrderMatchesASortedList(t *testing.T) {
 					}
 					if step%keys == 0 {
 						checkScans(t, table, want, "", keys)
-						require.LessOrEqual(t, table.order.ranges.Len(), 2+len(want)/(leafKeysMin/2), "the leaves are too sparse")
+						require.LessOrEqual(t, opaque.Unwrap(table.order.ranges).Len(), 2+len(want)/(leafKeysMin/2), "the leaves are too sparse")
 					}
 				}
 				for _, oid := range want {
 					table.removeIfUnused(table.find(oid))
 				}
 				checkScans(t, table, nil, "", keys)
-				require.Equal(t, 1, table.order.ranges.Len())
+				require.Equal(t, 1, opaque.Unwrap(table.order.ranges).Len())
 			})
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 const (
@@ -94,7 +95,7 @@ func (p *Primary) checkCapacity(t *txn.Transaction, record *txnRecord, onePhase 
 		}
 	}
 	if held := s.HeldBack(); held > p.options.HeldBackBytesMax && len(t.Writes) > 0 {
-		first, _ := s.line.byTS.Min()
+		first, _ := opaque.Unwrap(s.line.byTS).Min()
 		return fmt.Sprintf("%d bytes of old versions are kept because transaction %v of shards %v is not decided",
 			held, first.pending.txn.Attempt, first.pending.txn.Participants)
 	}

@@ -4,9 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // pendingTxn is an undecided transaction: prepared, or in flight at the primary.
@@ -35,7 +34,7 @@ type lineEntry struct {
 // line is a set of undecided transactions, indexed by timestamp and by key. There are two: the history line of State
 // holds the prepared transactions, and the in-flight list of Primary holds the admitted ones that are not yet applied.
 type line struct {
-	byTS *btree.BTreeG[lineEntry]
+	byTS opaque.Tree[lineEntry]
 	// objects holds the index by key. The two lines share it, so validation needs one lookup for each key.
 	objects  *objectTable
 	inFlight bool // this is the in-flight list
@@ -47,7 +46,7 @@ type line struct {
 }
 
 func newLine(objects *objectTable) line {
-	return line{byTS: newTree(entryLess), objects: objects, byParticipant: map[txn.ShardID]usage{}}
+	return line{byTS: opaque.NewTree(entryLess), objects: objects, byParticipant: map[txn.ShardID]usage{}}
 }
 
 func entryLess(a, b lineEntry) bool {
@@ -75,12 +74,12 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-func (l *line) len() int { return l.byTS.Len() }
+func (l *line) len() int { return opaque.Unwrap(l.byTS).Len() }
 
 func (l *line) add(pending *pendingTxn) {
 	l.updateUsage(pending.txn, usage.plus)
 	l.dependents += min(len(pending.txn.Dependencies), 1)
-	l.byTS.Set(lineEntry{ts: pending.txn.TS, pending: pending})
+	opaque.Unwrap(l.byTS).Set(lineEntry{ts: pending.txn.TS, pending: pending})
 	if l.indexed {
 		l.index(pending)
 	}
@@ -89,7 +88,7 @@ func (l *line) add(pending *pendingTxn) {
 func (l *line) remove(pending *pendingTxn) {
 	l.updateUsage(pending.txn, usage.minus)
 	l.dependents -= min(len(pending.txn.Dependencies), 1)
-	l.byTS.Delete(lineEntry{ts: pending.txn.TS, pending: pending})
+	opaque.Unwrap(l.byTS).Delete(lineEntry{ts: pending.txn.TS, pending: pending})
 	if l.indexed {
 		l.unindex(pending)
 	}
@@ -154,7 +153,7 @@ func (l *line) find(oid string) uint32 {
 func (l *line) accessOf(oid string) *keyAccess { return l.objects.accessOf(l.find(oid)) }
 
 func (l *line) each(fn func(*pendingTxn)) {
-	l.byTS.Scan(func(e lineEntry) bool {
+	opaque.Unwrap(l.byTS).Scan(func(e lineEntry) bool {
 		fn(e.pending)
 		return true
 	})
@@ -162,13 +161,13 @@ func (l *line) each(fn func(*pendingTxn)) {
 
 // minTimestamp returns the smallest timestamp on the line.
 func (l *line) minTimestamp() (txn.Timestamp, bool) {
-	first, ok := l.byTS.Min()
+	first, ok := opaque.Unwrap(l.byTS).Min()
 	return first.ts, ok
 }
 
 // otherAt returns a transaction other than self with exactly this timestamp, or nil.
 func (l *line) otherAt(ts txn.Timestamp, self txn.TxnID) (found *pendingTxn) {
-	l.byTS.Ascend(lineEntry{ts: ts}, func(e lineEntry) bool {
+	opaque.Unwrap(l.byTS).Ascend(lineEntry{ts: ts}, func(e lineEntry) bool {
 		if e.ts == ts && e.pending.txn.ID != self {
 			found = e.pending
 		}

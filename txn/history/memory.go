@@ -6,6 +6,7 @@ import (
 
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // The memory limit applies to live data: the newest value of each key. History takes what live data leave, and is
@@ -223,7 +224,7 @@ func (p *Primary) checkSpace(t *txn.Transaction, loads int64) (wait string, exce
 	}
 	if exceeded != nil || p.isSaturated() { // rule: SlowWriters
 		wait = fmt.Sprintf("%s: shard %d has reached its `memory` limit", rows.Slowed, s.options.Shard)
-		if first, ok := s.line.byTS.Min(); ok && first.ts <= s.threshold {
+		if first, ok := opaque.Unwrap(s.line.byTS).Min(); ok && first.ts <= s.threshold {
 			wait += fmt.Sprintf(", and keeps all versions since undecided transaction %v", first.pending.txn.Attempt)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/viewline/viewline/internal/lineage"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // A move transfers some slots, its part, from a source shard to a target shard. Moves are numbered and run one at a
@@ -161,7 +162,7 @@ func (s *State) reassign(r *Reassignment) {
 
 // newestWrite returns the highest timestamp of a prepared transaction, or of a version above the horizon.
 func (s *State) newestWrite() txn.Timestamp {
-	newest, _ := s.line.byTS.Max()
+	newest, _ := opaque.Unwrap(s.line.byTS).Max()
 	if n := len(s.versions.recent); n > 0 {
 		bucket := s.versions.recent[n-1]
 		return max(newest.ts, bucket[len(bucket)-1].ts)

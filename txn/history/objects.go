@@ -3,8 +3,6 @@ package history
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/hashindex"
 )
@@ -47,11 +45,6 @@ func newObjectTable() *objectTable {
 	t := &objectTable{numbers: hashindex.New()}
 	t.order = newKeyOrder(&t.pages)
 	return t
-}
-
-// newTree returns a copy-on-write B-tree. Its items must not be modified.
-func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
 // find returns a key's number, or noNumber.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // pageStepsMax limits the work for one page of a scan or watch.
@@ -205,8 +206,8 @@ func (p *Primary) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(pending *p
 		}
 		return true
 	}
-	p.state.line.byTS.Scan(visit)
-	p.inFlight.byTS.Scan(visit) // rule: InFlight
+	opaque.Unwrap(p.state.line.byTS).Scan(visit)
+	opaque.Unwrap(p.inFlight.byTS).Scan(visit) // rule: InFlight
 }
 
 // rangeFingerprint returns a range's fingerprint in the proposed state at a timestamp, and its most recently written

@@ -5,6 +5,7 @@ import (
 
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // This file moves keys between memory and the base. A key of a spilled state is in memory while it has a version above
@@ -35,7 +36,7 @@ func (p *Primary) SpillStatus() rows.Status {
 		Spilled: b.spilled, Frozen: b.frozen != nil, UnfoldedBytes: b.bytes(), Saturated: p.isSaturated(),
 		FreezeDue:   max(b.pending.bytes, b.pending.replayBytes) > foldBytes || unfinished,
 		Reclaimable: b.pending.hasDeletes || b.stored.hasExpiryUpTo(s.versions.horizon),
-		PendingRows: b.pending.data.Len(), FileBytes: fileBytes + b.bytes(),
+		PendingRows: opaque.Unwrap(b.pending.data).Len(), FileBytes: fileBytes + b.bytes(),
 	}
 }
 
@@ -189,9 +190,9 @@ func (b *base) snapshot() *base {
 		return nil
 	}
 	c := *b
-	c.pending.data = b.pending.data.Copy()
-	c.pending.expiries = nil  // a snapshot does not read them
-	c.reader = b.store.View() // rule: SnapshotHoldsView
+	c.pending.data = opaque.Wrap(opaque.Unwrap(b.pending.data).Copy())
+	c.pending.expiries = opaque.Tree[row]{} // a snapshot does not read them
+	c.reader = b.store.View()               // rule: SnapshotHoldsView
 	return &c
 }
 

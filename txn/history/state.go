@@ -5,6 +5,7 @@ import (
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // Errors of reads and of Restore.
@@ -168,7 +169,9 @@ func (s *State) RecordHorizon() txn.Timestamp { return s.records.horizon }
 
 // Prepared calls fn for the prepared transactions in ascending timestamp order, until fn returns false.
 func (s *State) Prepared(fn func(Prepared) bool) {
-	s.line.byTS.Scan(func(e lineEntry) bool { return fn(Prepared{Txn: e.pending.txn, Op: e.pending.op}) })
+	opaque.Unwrap(s.line.byTS).Scan(func(e lineEntry) bool {
+		return fn(Prepared{Txn: e.pending.txn, Op: e.pending.op})
+	})
 }
 
 // IsPrepared reports whether exactly this attempt is on the history line.

@@ -7,6 +7,7 @@ import (
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // Watch is a request for the changes in some ranges after a timestamp.
@@ -105,7 +106,9 @@ func (c *changeCollector) stopBelowPrepared() {
 // preparedBetween calls fn for the prepared transactions with timestamps in (after, upTo], ascending, until fn returns
 // false.
 func (s *State) preparedBetween(after, upTo txn.Timestamp, fn func(*txn.Transaction) bool) {
-	s.line.byTS.Ascend(lineEntry{ts: after + 1}, func(e lineEntry) bool { return e.ts <= upTo && fn(e.pending.txn) })
+	opaque.Unwrap(s.line.byTS).Ascend(lineEntry{ts: after + 1}, func(e lineEntry) bool {
+		return e.ts <= upTo && fn(e.pending.txn)
+	})
 }
 
 // addWritten adds the writes up to Mark. After pageStepsMax versions it ends the page early.

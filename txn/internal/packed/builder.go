@@ -9,6 +9,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 // hashBytesPerUnit is the number of bytes whose hash counts as one unit of work.
@@ -18,7 +19,7 @@ const hashBytesPerUnit = 1024
 // the run.
 type Builder struct {
 	run    Run
-	sorted *btree.BTreeG[sortEntry]
+	sorted opaque.Tree[sortEntry]
 	hint   btree.PathHint // ids of one clerk arrive almost in order
 	rows   []builderRow   // by rank
 	maxOp  txn.OpNumber
@@ -50,7 +51,7 @@ type builderRow struct {
 // NewBuilder returns a builder with space for the given number of decisions.
 func NewBuilder(rows int) *Builder {
 	return &Builder{
-		sorted: btree.NewBTreeGOptions(func(a, b sortEntry) bool { return a.id.Compare(b.id) < 0 }, btree.Options{NoLocks: true}),
+		sorted: opaque.NewTree(func(a, b sortEntry) bool { return a.id.Compare(b.id) < 0 }),
 		rows:   make([]builderRow, 0, rows), order: make([]sortEntry, 0, rows), shapeIndex: map[string]uint16{}, hash: sha256.New(),
 	}
 }
@@ -61,8 +62,9 @@ func (b *Builder) Len() int { return len(b.rows) }
 // Add adds a decision, unless the builder has one with the same id. Timestamps must not descend, and Len must be below
 // RowsMax.
 func (b *Builder) Add(d Decision) {
-	if earlier, replaced := b.sorted.SetHint(sortEntry{id: d.Attempt.ID, rank: uint16(len(b.rows))}, &b.hint); replaced {
-		b.sorted.Set(earlier)
+	entry := sortEntry{id: d.Attempt.ID, rank: uint16(len(b.rows))}
+	if earlier, replaced := opaque.Unwrap(b.sorted).SetHint(entry, &b.hint); replaced {
+		opaque.Unwrap(b.sorted).Set(earlier)
 		return
 	}
 	if len(b.rows) == 0 {
@@ -134,8 +136,8 @@ func (b *Builder) startsClerk(row int) bool {
 
 // sortRows moves rows from the tree to order, and builds the clerk table.
 func (b *Builder) sortRows(count int) {
-	for range min(count, b.sorted.Len()) {
-		entry, _ := b.sorted.PopMin()
+	for range min(count, opaque.Unwrap(b.sorted).Len()) {
+		entry, _ := opaque.Unwrap(b.sorted).PopMin()
 		row := len(b.order)
 		b.order = append(b.order, entry)
 		if b.startsClerk(row) {
