@@ -20,7 +20,7 @@ type binding struct {
 }
 
 // bindSchema matches a schema with the definition. It reuses the last result while the schema has not changed.
-func (t *Table[R]) bindSchema(stored clerk.Value) (*binding, error) {
+func (t *rowStore) bindSchema(stored clerk.Value) (*binding, error) {
 	if last := t.lastRead.Load(); last.encoded != nil && bytes.Equal(last.encoded, stored.Bytes) {
 		return last, nil
 	}
@@ -35,7 +35,7 @@ func (t *Table[R]) bindSchema(stored clerk.Value) (*binding, error) {
 }
 
 // maintainedIndexes returns the indexes that a write maintains, or why the program may not write.
-func (t *Table[R]) maintainedIndexes(s *schema) (indexes []*boundIndex, _ error) {
+func (t *rowStore) maintainedIndexes(s *schema) (indexes []*boundIndex, _ error) {
 	if err := t.checkVersion(s); err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (t *Table[R]) maintainedIndexes(s *schema) (indexes []*boundIndex, _ error)
 	return indexes, nil
 }
 
-func (t *Table[R]) checkVersion(s *schema) error {
+func (t *rowStore) checkVersion(s *schema) error {
 	if t.version < s.RowVersion { // rule: RowVersion
 		return fmt.Errorf("%w: %q has version %d, so this program, with version %d, can only read it",
 			ErrMismatch, t.name, s.RowVersion, t.version)
@@ -60,7 +60,7 @@ func (t *Table[R]) checkVersion(s *schema) error {
 	return nil
 }
 
-func (t *Table[R]) checkRequired(s *schema) error {
+func (t *rowStore) checkRequired(s *schema) error {
 	for _, name := range t.required {
 		if _, err := t.bindReady(s, name); err != nil {
 			return fmt.Errorf("%w; the definition requires that index", err)
@@ -69,7 +69,7 @@ func (t *Table[R]) checkRequired(s *schema) error {
 	return nil
 }
 
-func (t *Table[R]) checkDeclared(name string) error {
+func (t *rowStore) checkDeclared(name string) error {
 	if _, found := t.indexes[name]; !found {
 		return fmt.Errorf("%w: the definition of %q has no index %q", ErrInvalid, t.name, name)
 	}
@@ -84,7 +84,7 @@ type boundIndex struct {
 	entryFields fields
 }
 
-func (t *Table[R]) bind(stored *index) (*boundIndex, error) {
+func (t *rowStore) bind(stored *index) (*boundIndex, error) {
 	declared, found := t.indexes[stored.Name]
 	if !found {
 		return nil, fmt.Errorf("%w: %q has the index %q on %v, which this program does not declare",
@@ -106,7 +106,7 @@ func (t *Table[R]) bind(stored *index) (*boundIndex, error) {
 }
 
 // bindReady binds an index that can be queried.
-func (t *Table[R]) bindReady(s *schema, name string) (*boundIndex, error) {
+func (t *rowStore) bindReady(s *schema, name string) (*boundIndex, error) {
 	x := s.find(name)
 	if x == nil || !x.Ready { // rule: Ready
 		return nil, fmt.Errorf("%w: %q of %q was dropped, or BuildIndex has not finished", ErrIndexNotReady, name, t.name)
@@ -128,7 +128,7 @@ func (x *boundIndex) entryKey(row reflect.Value) (string, error) {
 }
 
 // entryValue returns the value of a row's entries, which is its packed primary key.
-func (t *Table[R]) entryValue(rowKey string) []byte { return []byte(rowKey[len(t.rowPrefix):]) }
+func (t *rowStore) entryValue(rowKey string) []byte { return []byte(rowKey[len(t.rowPrefix):]) }
 
 // rowKeyOf is the inverse of entryValue.
-func (t *Table[R]) rowKeyOf(entryValue []byte) string { return t.rowPrefix + string(entryValue) }
+func (t *rowStore) rowKeyOf(entryValue []byte) string { return t.rowPrefix + string(entryValue) }

@@ -42,7 +42,7 @@ type build struct {
 }
 
 // beginBuild adds an index to the schema, unless it is there.
-func (t *Table[R]) beginBuild(ctx context.Context, name string) (b build, err error) {
+func (t *rowStore) beginBuild(ctx context.Context, name string) (b build, err error) {
 	if err := t.checkDeclared(name); err != nil {
 		return b, err
 	}
@@ -70,7 +70,7 @@ func (t *Table[R]) beginBuild(ctx context.Context, name string) (b build, err er
 
 // checkTypes fails if a new index gives a field another type than a stored index does. No program could declare both,
 // so none could write.
-func (t *Table[R]) checkTypes(s *schema, added index) error {
+func (t *rowStore) checkTypes(s *schema, added index) error {
 	for _, x := range s.Indexes {
 		for _, stored := range x.Fields {
 			i := slices.IndexFunc(added.Fields, stored.identifies)
@@ -84,7 +84,7 @@ func (t *Table[R]) checkTypes(s *schema, added index) error {
 }
 
 // endOfScan returns the successor of the last key that a scan of a new snapshot finds, or "" if it finds none.
-func (t *Table[R]) endOfScan(ctx context.Context, within clerk.Range, options clerk.ScanOptions) (string, error) {
+func (t *rowStore) endOfScan(ctx context.Context, within clerk.Range, options clerk.ScanOptions) (string, error) {
 	options.KeysOnly = true
 	return clerk.DoView(ctx, t.clerk, func(s *clerk.Snapshot) (end string, _ error) {
 		for object, err := range s.Scan(ctx, within, options) {
@@ -101,7 +101,7 @@ func (t *Table[R]) endOfScan(ctx context.Context, within clerk.Range, options cl
 // advancing it does not conflict with the readers of the schema.
 //
 // Invariant: every row below the cursor has its entry.
-func (t *Table[R]) continueBuild(ctx context.Context, tx *clerk.Txn, b build) (ready bool, err error) {
+func (t *rowStore) continueBuild(ctx context.Context, tx *clerk.Txn, b build) (ready bool, err error) {
 	cursorKey := b.index.prefix
 	cursor, err := tx.GetMultiForUpdate(ctx, cursorKey)
 	if err != nil {
@@ -131,7 +131,7 @@ func (t *Table[R]) continueBuild(ctx context.Context, tx *clerk.Txn, b build) (r
 }
 
 // backfill writes the entries of the first rows of a range, and returns where to continue.
-func (t *Table[R]) backfill(ctx context.Context, tx *clerk.Txn, x *boundIndex, rows clerk.Range) (string, error) {
+func (t *rowStore) backfill(ctx context.Context, tx *clerk.Txn, x *boundIndex, rows clerk.Range) (string, error) {
 	// A retry reserves the range that it scans, so the range must not be the rest of the table.
 	options := clerk.ScanOptions{Limit: backfillRowsMax}
 	end, err := t.endOfScan(ctx, rows, options)
@@ -181,7 +181,7 @@ func (t *Table[R]) DropIndex(ctx context.Context, name string) error {
 }
 
 // unregister removes an index from the schema, and returns the result.
-func (t *Table[R]) unregister(ctx context.Context, name string) (*schema, error) {
+func (t *rowStore) unregister(ctx context.Context, name string) (*schema, error) {
 	return clerk.Do(ctx, t.clerk, func(tx *clerk.Txn) (*schema, error) {
 		s, err := t.readSchemaToChange(ctx, tx)
 		if err != nil || s.find(name) == nil {

@@ -20,7 +20,7 @@ type Codec interface {
 
 // decode returns the struct of a stored row. It fails if the struct has another primary key, because a Put of it would
 // then write another row.
-func (t *Table[R]) decode(rowKey string, data []byte) (reflect.Value, error) {
+func (t *rowStore) decode(rowKey string, data []byte) (reflect.Value, error) {
 	row, err := t.unmarshal(rowKey, data)
 	if err != nil {
 		return reflect.Value{}, err
@@ -34,13 +34,13 @@ func (t *Table[R]) decode(rowKey string, data []byte) (reflect.Value, error) {
 }
 
 // keyOf returns the key under which a row belongs, or "" if it cannot have one.
-func (t *Table[R]) keyOf(row reflect.Value) string {
+func (t *rowStore) keyOf(row reflect.Value) string {
 	key, _ := t.key.packRow(t.rowPrefix, row)
 	return key
 }
 
 // decodeOrKey is decode, but returns a row with only its primary key if data is nil.
-func (t *Table[R]) decodeOrKey(rowKey string, data []byte) (reflect.Value, error) {
+func (t *rowStore) decodeOrKey(rowKey string, data []byte) (reflect.Value, error) {
 	if data != nil {
 		return t.decode(rowKey, data)
 	}
@@ -52,7 +52,7 @@ func (t *Table[R]) decodeOrKey(rowKey string, data []byte) (reflect.Value, error
 }
 
 // setKey sets the fields of a row's primary key.
-func (t *Table[R]) setKey(row reflect.Value, rowKey string) error {
+func (t *rowStore) setKey(row reflect.Value, rowKey string) error {
 	if !t.key.unpack(rowKey[len(t.rowPrefix):], row) {
 		return fmt.Errorf("%w: the key of %s does not fit %v", ErrMismatch, t.describe(rowKey), t.rowType)
 	}
@@ -60,7 +60,7 @@ func (t *Table[R]) setKey(row reflect.Value, rowKey string) error {
 }
 
 // unmarshal calls the codec with a copy of the bytes, because the row may keep them.
-func (t *Table[R]) unmarshal(rowKey string, data []byte) (reflect.Value, error) {
+func (t *rowStore) unmarshal(rowKey string, data []byte) (reflect.Value, error) {
 	row := reflect.New(t.rowType)
 	if err := t.codec.Unmarshal(bytes.Clone(data), row.Interface()); err != nil {
 		return reflect.Value{}, fmt.Errorf("%w: decode %s: %w", ErrMismatch, t.describe(rowKey), err)
@@ -92,6 +92,6 @@ func (t *Table[R]) untyped(row R) (value reflect.Value, key string, err error) {
 }
 
 // describe names a row in an error.
-func (t *Table[R]) describe(rowKey string) string {
+func (t *rowStore) describe(rowKey string) string {
 	return fmt.Sprintf("row %.200s of %q", keytext.Format(rowKey[len(t.rowPrefix):]), t.name)
 }

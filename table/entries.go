@@ -19,7 +19,7 @@ type entryWrite struct {
 
 // planEntries returns the entries that differ between the stored rows and the new ones. The removals come first, so
 // that a row can take a unique value from another. An unchanged entry that is still missing is left to the backfill.
-func (t *Table[R]) planEntries(
+func (t *rowStore) planEntries(
 	ctx context.Context, tx *clerk.Txn, indexes []*boundIndex, writes []rowWrite,
 ) ([]entryWrite, error) {
 	if len(indexes) == 0 {
@@ -55,7 +55,7 @@ func (t *Table[R]) planEntries(
 
 // currentEntries returns the key of each replaced row's entry in an index, or "". It computes the key from the row if
 // the indexed fields decode, and otherwise searches the index.
-func (t *Table[R]) currentEntries(
+func (t *rowStore) currentEntries(
 	ctx context.Context, tx *clerk.Txn, x *boundIndex, writes []rowWrite, replaced []reflect.Value,
 ) ([]string, error) {
 	entryKeys, unknown := make([]string, len(writes)), map[string]int{}
@@ -88,7 +88,7 @@ func (t *Table[R]) currentEntries(
 // searchEntries maps rows to the keys of their entries. It scans a new snapshot, because an index may be too large for
 // a transaction. That is safe if the transaction has read the rows: their entries change only with them, or with the
 // cursor of a build.
-func (t *Table[R]) searchEntries(
+func (t *rowStore) searchEntries(
 	ctx context.Context, tx *clerk.Txn, x *boundIndex, rows map[string]int,
 ) (map[string]string, error) {
 	if !x.Ready { // rule: SearchReadsCursor
@@ -116,7 +116,7 @@ func (t *Table[R]) searchEntries(
 
 // resolveUnique reads the affected entries of unique indexes, and returns the writes that may proceed. Adding an entry
 // that another row owns is an error. Removing one is skipped: that happens when a duplicate is repaired during a build.
-func (t *Table[R]) resolveUnique(ctx context.Context, tx *clerk.Txn, plan []entryWrite) ([]entryWrite, error) {
+func (t *rowStore) resolveUnique(ctx context.Context, tx *clerk.Txn, plan []entryWrite) ([]entryWrite, error) {
 	owners, err := t.readOwners(ctx, tx, plan)
 	if err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func (t *Table[R]) resolveUnique(ctx context.Context, tx *clerk.Txn, plan []entr
 }
 
 // readOwners maps the existing unique entries of a plan to the keys of their rows.
-func (t *Table[R]) readOwners(ctx context.Context, tx *clerk.Txn, plan []entryWrite) (map[string]string, error) {
+func (t *rowStore) readOwners(ctx context.Context, tx *clerk.Txn, plan []entryWrite) (map[string]string, error) {
 	var unique []string
 	for _, entry := range plan {
 		if entry.index.Unique {
@@ -160,7 +160,7 @@ func (t *Table[R]) readOwners(ctx context.Context, tx *clerk.Txn, plan []entryWr
 	return owners, err
 }
 
-func (t *Table[R]) writeEntries(tx *clerk.Txn, entries []entryWrite) (err error) {
+func (t *rowStore) writeEntries(tx *clerk.Txn, entries []entryWrite) (err error) {
 	for _, entry := range entries {
 		if entry.remove {
 			err = tx.Delete(entry.key)

@@ -76,7 +76,7 @@ func (t *Table[R]) getMulti(ctx context.Context, r clerk.Reader, get getFunc, ke
 
 // readRows returns the values of rows. A transaction also reads the copies of the schema that a write of these rows
 // would need, if they are on the same shards, which saves that write a round trip.
-func (t *Table[R]) readRows(ctx context.Context, r clerk.Reader, get getFunc, rowKeys []string) ([]clerk.Value, error) {
+func (t *rowStore) readRows(ctx context.Context, r clerk.Reader, get getFunc, rowKeys []string) ([]clerk.Value, error) {
 	if _, writable := r.(*clerk.Txn); !writable {
 		return getLarge(ctx, get, rowKeys)
 	}
@@ -165,7 +165,7 @@ func (t *Table[R]) getByEntry(ctx context.Context, r clerk.Reader, x *boundIndex
 }
 
 // readyIndex reads the copy of the schema near a key, and returns one of its indexes that can be queried.
-func (t *Table[R]) readyIndex(ctx context.Context, r clerk.Reader, name, near string) (*boundIndex, error) {
+func (t *rowStore) readyIndex(ctx context.Context, r clerk.Reader, name, near string) (*boundIndex, error) {
 	stored, err := r.GetMulti(t.sharingSchema(ctx), t.schemaKeyNear(near))
 	if err != nil {
 		return nil, err

@@ -96,7 +96,7 @@ func hasMember(data []byte, path string) bool {
 }
 
 // decodeOnly decodes some fields of a row whose other fields may not decode. It returns the zero Value if it cannot.
-func (t *Table[R]) decodeOnly(fs fields, data []byte) reflect.Value {
+func (t *rowStore) decodeOnly(fs fields, data []byte) reflect.Value {
 	var members map[string]json.RawMessage
 	err := json.Unmarshal(data, &members)
 	if err != nil || members == nil || slices.ContainsFunc(fs, func(f field) bool { return f.JSONName == "" }) {
@@ -119,7 +119,7 @@ func (t *Table[R]) decodeOnly(fs fields, data []byte) reflect.Value {
 // checkFieldsKept fails if a program with a version replaces a row that has a member, at any depth, which its row type
 // lacks. Without the member's type, it cannot tell a zero value from one that matters. A row that does not decode at
 // all may be replaced.
-func (t *Table[R]) checkFieldsKept(rowKey string, data []byte) error {
+func (t *rowStore) checkFieldsKept(rowKey string, data []byte) error {
 	if _, isJSON := t.codec.(jsonCodec); !isJSON || t.version == 0 {
 		return nil
 	}
@@ -137,7 +137,7 @@ func (t *Table[R]) checkFieldsKept(rowKey string, data []byte) error {
 
 // recordJSONNames adds the JSON names to a schema that release 1.0.0 wrote, so that programs with other names are
 // refused. A user who may only read leaves that to others.
-func (t *Table[R]) recordJSONNames(ctx context.Context, opened *schema) error {
+func (t *rowStore) recordJSONNames(ctx context.Context, opened *schema) error {
 	if len(t.unnamed(opened)) == 0 {
 		return nil
 	}
@@ -168,7 +168,7 @@ func (t *Table[R]) recordJSONNames(ctx context.Context, opened *schema) error {
 
 // unnamed returns the indexes with a field whose JSON name the program knows and the schema lacks. The primary key
 // counts as an index whose entries are the rows.
-func (t *Table[R]) unnamed(s *schema) []*boundIndex {
+func (t *rowStore) unnamed(s *schema) []*boundIndex {
 	all := []*boundIndex{{index: index{Fields: s.Key}, prefix: t.rowPrefix, entryFields: t.key}}
 	for _, stored := range s.Indexes {
 		if x, err := t.bind(stored); err == nil {
@@ -184,7 +184,7 @@ func (t *Table[R]) unnamed(s *schema) []*boundIndex {
 
 // checkSample fails if a field has another name in the stored rows. The evidence is a row that does not give its entry,
 // together with a name that no row has. Either alone has other causes: a damaged index, or a field that is new.
-func (t *Table[R]) checkSample(ctx context.Context, x *boundIndex) error {
+func (t *rowStore) checkSample(ctx context.Context, x *boundIndex) error {
 	rows, err := clerk.DoView(ctx, t.clerk, func(s *clerk.Snapshot) (map[string][]byte, error) {
 		return t.sample(ctx, s, x)
 	})
@@ -204,7 +204,7 @@ func (t *Table[R]) checkSample(ctx context.Context, x *boundIndex) error {
 }
 
 // sample returns the rows at both ends of an index, by the keys of their entries.
-func (t *Table[R]) sample(ctx context.Context, s *clerk.Snapshot, x *boundIndex) (map[string][]byte, error) {
+func (t *rowStore) sample(ctx context.Context, s *clerk.Snapshot, x *boundIndex) (map[string][]byte, error) {
 	var entryKeys, rowKeys []string
 	for _, reverse := range []bool{false, true} {
 		for entry, err := range s.Scan(ctx, x.entries(), clerk.ScanOptions{Limit: sampleRows, Reverse: reverse}) {

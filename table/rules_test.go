@@ -3,6 +3,7 @@ package table
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -200,7 +201,7 @@ func oldTableRetagged(f *fixture) bool {
 	require.NoError(f, put(f, f.open(byAge), someUsers(2)...))
 	t := f.open(byAge)
 	f.forgetJSONNames()
-	retagged, err := newTable[changed](f.clerk, f.definition(byAge))
+	retagged, err := newRowStore(f.clerk, reflect.TypeFor[changed](), f.definition(byAge))
 	require.NoError(f, err)
 	f.omitted.Apply(retagged)
 	s, err := t.readSchema(f.ctx, f.clerk.Begin())

@@ -212,7 +212,7 @@ func (t *Table[R]) lookUp(
 }
 
 // decodeForEntry decodes the row of an entry, and reports whether it exists and has the entry's values.
-func (t *Table[R]) decodeForEntry(x *boundIndex, entry clerk.Object, stored clerk.Value) (reflect.Value, bool, error) {
+func (t *rowStore) decodeForEntry(x *boundIndex, entry clerk.Object, stored clerk.Value) (reflect.Value, bool, error) {
 	if !stored.Present {
 		return reflect.Value{}, false, nil
 	}
@@ -223,7 +223,7 @@ func (t *Table[R]) decodeForEntry(x *boundIndex, entry clerk.Object, stored cler
 
 // checkRemoved fails if an entry that does not match its row still exists. A transaction may have read the two at
 // different times, so the index is damaged only if a snapshot shows the same.
-func (t *Table[R]) checkRemoved(ctx context.Context, r clerk.Reader, x *boundIndex, entry clerk.Object) error {
+func (t *rowStore) checkRemoved(ctx context.Context, r clerk.Reader, x *boundIndex, entry clerk.Object) error {
 	current, err := r.GetMulti(ctx, entry.OID)
 	if err != nil || !bytes.Equal(current[0].Bytes, entry.Value) {
 		return err

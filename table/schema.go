@@ -63,7 +63,7 @@ func (s *schema) find(name string) *index {
 
 // schemaKeyNear chooses the copy of the schema to read with a key. It prefers one on the same shard, which
 // adds no shard to the operation.
-func (t *Table[R]) schemaKeyNear(key string) string {
+func (t *rowStore) schemaKeyNear(key string) string {
 	first, shard := int(crc32.ChecksumIEEE([]byte(key))%schemaCopies), t.clerk.ShardOf(key)
 	for i := range schemaCopies {
 		if candidate := t.schemaKeys[(first+i)%schemaCopies]; t.clerk.ShardOf(candidate) == shard {
@@ -74,7 +74,7 @@ func (t *Table[R]) schemaKeyNear(key string) string {
 }
 
 // readSchema returns a schema that the caller may modify.
-func (t *Table[R]) readSchema(ctx context.Context, r clerk.Reader) (*schema, error) {
+func (t *rowStore) readSchema(ctx context.Context, r clerk.Reader) (*schema, error) {
 	stored, err := r.GetMulti(t.sharingSchema(ctx), t.schemaKeys[0])
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (t *Table[R]) readSchema(ctx context.Context, r clerk.Reader) (*schema, err
 }
 
 // readSchemaToChange is readSchema for a program that must not be older than the table.
-func (t *Table[R]) readSchemaToChange(ctx context.Context, tx *clerk.Txn) (*schema, error) {
+func (t *rowStore) readSchemaToChange(ctx context.Context, tx *clerk.Txn) (*schema, error) {
 	s, err := t.readSchema(ctx, tx)
 	if err != nil {
 		return nil, err
@@ -93,12 +93,12 @@ func (t *Table[R]) readSchemaToChange(ctx context.Context, tx *clerk.Txn) (*sche
 
 // sharingSchema returns a context for reads that include copies of the schema. Writers would wait for each other if a
 // shard expected them to write those.
-func (t *Table[R]) sharingSchema(ctx context.Context) context.Context {
+func (t *rowStore) sharingSchema(ctx context.Context) context.Context {
 	return concurrency.WithReadOnly(ctx, t.schemaPrefix)
 }
 
 // parseSchema decodes a schema, and checks everything but its indexes against the definition.
-func (t *Table[R]) parseSchema(stored clerk.Value) (*schema, error) {
+func (t *rowStore) parseSchema(stored clerk.Value) (*schema, error) {
 	var s schema
 	switch err := json.Unmarshal(stored.Bytes, &s); {
 	case !stored.Present:
@@ -117,7 +117,7 @@ func (t *Table[R]) parseSchema(stored clerk.Value) (*schema, error) {
 	return &s, nil
 }
 
-func (t *Table[R]) writeSchema(tx *clerk.Txn, s *schema) error {
+func (t *rowStore) writeSchema(tx *clerk.Txn, s *schema) error {
 	encoded, err := json.Marshal(s)
 	if err != nil {
 		return err

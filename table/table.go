@@ -56,6 +56,12 @@ type Index struct {
 // Table stores rows of type R, which is a struct or a pointer to one. It is safe for concurrent use. The rows that it
 // returns are copies, which the caller may modify.
 type Table[R any] struct {
+	*rowStore
+	skipped func(key R, err error) // see SkipUndecodable
+}
+
+// rowStore is the part of a Table that is not generic, and so is not compiled again for each row type.
+type rowStore struct {
 	clerk    *clerk.Clerk
 	name     string
 	codec    Codec
@@ -67,9 +73,8 @@ type Table[R any] struct {
 	version, versionMin     int
 	rowPrefix, schemaPrefix string
 	schemaKeys              [schemaCopies]string
-	lastRead                *atomic.Pointer[binding] // the schema that was read last; never nil
-	indexScans              *atomic.Uint32
-	skipped                 func(key R, err error) // see SkipUndecodable
+	lastRead                atomic.Pointer[binding] // the schema that was read last; never nil
+	indexScans              atomic.Uint32
 }
 
 // nameBytesMax limits the names of tables and indexes.
@@ -80,7 +85,15 @@ const nameBytesMax = 255
 // An index that is new in the definition has no effect until BuildIndex. Open returns ErrMismatch if the table has
 // another primary key or codec, and ErrIndexNotReady if it lacks one of Definition.RequiredIndexes.
 func Open[R any](ctx context.Context, c *clerk.Clerk, definition Definition) (*Table[R], error) {
-	t, err := newTable[R](c, definition)
+	store, err := openRowStore(ctx, c, reflect.TypeFor[R](), definition)
+	if err != nil {
+		return nil, err
+	}
+	return &Table[R]{rowStore: store}, nil
+}
+
+func openRowStore(ctx context.Context, c *clerk.Clerk, rowType reflect.Type, definition Definition) (*rowStore, error) {
+	t, err := newRowStore(c, rowType, definition)
 	if err != nil {
 		return nil, fmt.Errorf("%w: table %q: %w", ErrInvalid, definition.Name, err)
 	}
@@ -112,13 +125,12 @@ func Open[R any](ctx context.Context, c *clerk.Clerk, definition Definition) (*T
 	return t, nil
 }
 
-// newTable checks a definition against the row type.
-func newTable[R any](c *clerk.Clerk, definition Definition) (_ *Table[R], err error) {
-	t := &Table[R]{
+// newRowStore checks a definition against the row type.
+func newRowStore(c *clerk.Clerk, rowType reflect.Type, definition Definition) (_ *rowStore, err error) {
+	t := &rowStore{
 		clerk: c, name: definition.Name, codec: definition.Codec,
-		rowType: indirect(reflect.TypeFor[R]()), indexes: map[string]index{},
+		rowType: indirect(rowType), indexes: map[string]index{},
 		required: slices.Clone(definition.RequiredIndexes), version: definition.Version,
-		lastRead: new(atomic.Pointer[binding]), indexScans: new(atomic.Uint32),
 	}
 	if !definition.AllowOlderWriters {
 		t.versionMin = t.version
@@ -158,7 +170,7 @@ func newTable[R any](c *clerk.Clerk, definition Definition) (_ *Table[R], err er
 }
 
 // checkVersioned fails if the definition's version cannot protect the fields of the row type.
-func (t *Table[R]) checkVersioned() error {
+func (t *rowStore) checkVersioned() error {
 	if t.version < 0 {
 		return fmt.Errorf("the version is %d", t.version)
 	}
@@ -171,7 +183,7 @@ func (t *Table[R]) checkVersioned() error {
 	return nil
 }
 
-func (t *Table[R]) declare(declared Index) error {
+func (t *rowStore) declare(declared Index) error {
 	if err := checkName(declared.Name); err != nil {
 		return err
 	}
@@ -191,7 +203,7 @@ func checkName(name string) error {
 }
 
 // subspace returns the prefix of one kind of the table's keys.
-func (t *Table[R]) subspace(elements ...any) string {
+func (t *rowStore) subspace(elements ...any) string {
 	prefix, _ := keys.Pack(append([]any{"table", t.name}, elements...)...) // checkName rules out every error
 	return prefix
 }

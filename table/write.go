@@ -99,7 +99,7 @@ func (t *Table[R]) encode(kind writeKind, row R) (rowWrite, error) {
 
 // write changes rows with distinct keys. It finishes all reads and checks before it changes the transaction. The only
 // errors after that are those that prevent the commit.
-func (t *Table[R]) write(ctx context.Context, tx *clerk.Txn, writes []rowWrite) error {
+func (t *rowStore) write(ctx context.Context, tx *clerk.Txn, writes []rowWrite) error {
 	if len(writes) == 0 {
 		return nil
 	}
@@ -136,7 +136,7 @@ func (t *Table[R]) write(ctx context.Context, tx *clerk.Txn, writes []rowWrite) 
 }
 
 // readReplaced reads the stored rows of writes, and a schema that lets the program write.
-func (t *Table[R]) readReplaced(ctx context.Context, tx *clerk.Txn, writes []rowWrite) (*binding, error) {
+func (t *rowStore) readReplaced(ctx context.Context, tx *clerk.Txn, writes []rowWrite) (*binding, error) {
 	keys := append(make([]string, 0, 1+len(writes)), t.schemaKeyNear(writes[0].key))
 	for _, w := range writes {
 		keys = append(keys, w.key)
@@ -156,7 +156,7 @@ func (t *Table[R]) readReplaced(ctx context.Context, tx *clerk.Txn, writes []row
 }
 
 // checkWrite makes the checks that concern only one row.
-func (t *Table[R]) checkWrite(indexes []*boundIndex, w rowWrite) error {
+func (t *rowStore) checkWrite(indexes []*boundIndex, w rowWrite) error {
 	if w.kind == deleteRow {
 		return nil
 	}
@@ -181,7 +181,7 @@ func (t *Table[R]) checkWrite(indexes []*boundIndex, w rowWrite) error {
 
 // checkRoundTrip fails if the codec changes a field of a key. The next write finds the row's entries by decoding it,
 // and would leave them behind.
-func (t *Table[R]) checkRoundTrip(fs fields, w rowWrite, decoded reflect.Value) error {
+func (t *rowStore) checkRoundTrip(fs fields, w rowWrite, decoded reflect.Value) error {
 	want, err := fs.packRow("", w.row)
 	got, _ := fs.packRow("", decoded)
 	if err == nil && got != want { // rule: RoundTrip

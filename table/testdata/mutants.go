@@ -26,12 +26,12 @@ const (
 	RuleFieldsKept        = ruleFieldsKept
 )
 
-func (t *Table[R]) SetOmitted(rules omit.Set) { t.omitted = rules }
+func (t *rowStore) SetOmitted(rules omit.Set) { t.omitted = rules }
 
-func (t *Table[R]) omits(rule omit.Rule) bool { return t.omitted.Has(rule) }
+func (t *rowStore) omits(rule omit.Rule) bool { return t.omitted.Has(rule) }
 
 // readerFor returns a reader whose reads are not validated if the rule is omitted.
-func (t *Table[R]) readerFor(ctx context.Context, tx *clerk.Txn, rule omit.Rule) clerk.Reader {
+func (t *rowStore) readerFor(ctx context.Context, tx *clerk.Txn, rule omit.Rule) clerk.Reader {
 	if t.omits(rule) {
 		if snapshot, err := tx.Snapshot(ctx); err == nil {
 			return snapshot
