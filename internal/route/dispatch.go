@@ -95,6 +95,9 @@ func (r *Router) handleDue(q *request, now int64) {
 			r.withdraw(q)
 		}
 	}
+	if q.queue != nil {
+		r.leaveUnresponsiveNode(q.group)
+	}
 	quiet := q.isIgnored(now)
 	switch {
 	case q.done == nil: // abandoned
@@ -122,6 +125,15 @@ func (r *Router) handleDue(q *request, now int64) {
 		r.schedule(q, after(q.written, q.timeout))
 	default:
 		r.schedule(q, after(now, q.timeout))
+	}
+}
+
+// leaveUnresponsiveNode continues the search for a primary after a request has timed out in a queue. A hung node
+// completes no handshake and frees no slot, so there may be no request in flight whose timeout would do that.
+func (r *Router) leaveUnresponsiveNode(g *group) {
+	if n := r.nodes[g.choose()]; n != nil && n.isUnresponsive() {
+		g.failed(n.address)
+		r.dispatch(g)
 	}
 }
 
@@ -266,8 +278,9 @@ func (r *Router) enqueueAt(q *request, now int64) {
 
 // dispatch assigns a group's queued requests to its chosen node. If there are other members, it skips a node that waits
 // to reconnect, and an unresponsive one unless that is the known primary: a search that reached a hung node would
-// stay there until a timeout, or until the stream ends if the node has no free slot.
+// stay there until a timeout.
 func (r *Router) dispatch(g *group) {
+	g.releaseIfMoved()
 	if !g.hasQueued() || r.closed {
 		return
 	}
@@ -279,6 +292,7 @@ func (r *Router) dispatch(g *group) {
 		r.keepConnected(n) // so that its recovery is noticed
 		g.failed(n.address)
 	}
+	g.releaseIfMoved()
 	n := r.nodeAt(g.choose())
 	if g.node != n {
 		if g.node != nil {
@@ -334,7 +348,6 @@ func (r *Router) evictNodes(idle time.Duration) {
 // resume retries a group's requests after its primary or members have changed. A former primary may hang until their
 // deadlines, so requests in flight there get only a short grace period.
 func (r *Router) resume(g *group) {
-	g.releaseAll()
 	for _, q := range slices.Clone(r.table) {
 		switch {
 		case q.group != g || q.done == nil || q.queue != nil:

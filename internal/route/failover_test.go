@@ -2,6 +2,7 @@ package route_test
 
 import (
 	"context"
+	"math/rand/v2"
 	"net"
 	"strconv"
 	"testing"
@@ -85,6 +86,48 @@ func TestSearchForThePrimarySkipsAHungNode(t *testing.T) {
 				require.LessOrEqual(t, time.Since(ready), route.DefaultBackoffMax)
 			})
 		}
+	}
+}
+
+// The coordinator reports nothing, as if its primary hung too. Until their election, the backups name the hung primary
+// or are down. Wherever a request waits by then, it must not depend on the end of that stream or handshake.
+func TestQueuedRequestsLeaveAHungNode(t *testing.T) {
+	for seed := range uint64(testutil.Size(24, 500)) {
+		testutil.RunVirtual(t, strconv.FormatUint(seed, 10), func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			roles := []string{"abc", "acb", "bac", "bca", "cab", "cba"}[random.IntN(6)]
+			hung, backup, next := roles[:1], roles[1:2], roles[2:]
+			w, _, r := start(t, hung, func(o *route.Options) { o.StallTimeout = time.Hour })
+			election := time.Duration(random.IntN(1400)) * time.Millisecond
+			isDown := random.IntN(4) == 0
+			if isDown {
+				election *= 10 // the connect timeout grows meanwhile
+			}
+			elected := time.Now().Add(election)
+			w.node(hung, never).mute = isDown
+			stale := deny(&pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, View: 1, PrimaryAddress: hung})
+			if !isDown {
+				w.node(backup, stale)
+				w.node(next, stale)
+			}
+			var answers []<-chan outcome
+			keys := 1 << (3 * random.IntN(4))
+			for i := range 1 + random.IntN(2*route.DefaultOutstandingMax) {
+				call := read(strconv.Itoa(i % keys))
+				call.Paced, call.Deadline = true, elected.Add(3*time.Second)
+				answers = append(answers, send(r, call))
+			}
+			time.Sleep(election)
+			if isDown {
+				w.node(backup, stale)
+				w.node(next, stale)
+			}
+			w.nodes[backup].handler(deny(&pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, View: 2, PrimaryAddress: next}))
+			w.nodes[next].handler(echo)
+			for _, answer := range answers {
+				require.NoError(t, (<-answer).err)
+			}
+		})
 	}
 }
 

@@ -42,6 +42,7 @@ type group struct {
 	// first. Invariant: a read of that key is in flight or in others, and its completion releases them.
 	reading map[readTarget]int
 	held    map[string]*queue
+	heldAt  string // the address of the node that has those reads
 	// youngest is the latest priority of a held read. A held read without a priority takes this one.
 	youngest waitqueue.Priority
 	// node has been the destination of the queued requests since the time moved. It is nil if the queues are empty.
@@ -268,6 +269,7 @@ func (g *group) pick(n *node, free, open int) *request {
 		}
 		g.others.remove(q)
 		g.hold(q, q.keys[crowded])
+		g.heldAt = n.address
 	}
 	return nil
 }
@@ -331,9 +333,9 @@ func (g *group) release(objects []string) {
 	}
 }
 
-// releaseAll requeues all held reads, because the reads that they wait for may be at a former primary.
-func (g *group) releaseAll() {
-	for len(g.held) > 0 {
+// releaseIfMoved requeues all held reads if the group has left the node of the reads that they wait for.
+func (g *group) releaseIfMoved() {
+	for len(g.held) > 0 && g.heldAt != g.choose() {
 		g.release(slices.Sorted(maps.Keys(g.held)))
 	}
 }
