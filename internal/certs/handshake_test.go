@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/access"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 func idOf(t *testing.T, cluster string) [16]byte {
@@ -79,7 +80,7 @@ func call(t *testing.T, address string, with credentials.TransportCredentials, o
 	connection, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(with), grpc.WithNoProxy())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, connection.Close()) }()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testutil.Timeout)
 	defer cancel()
 	_, err = healthpb.NewHealthClient(connection).Check(ctx, &healthpb.HealthCheckRequest{}, options...)
 	return err

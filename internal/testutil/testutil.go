@@ -83,9 +83,13 @@ func Within(t testing.TB, condition func() bool, limit, interval time.Duration, 
 	if !bubble.Inside() {
 		limit = max(limit, Timeout)
 	}
-	for began := time.Now(); !Holds(condition); time.Sleep(interval) {
-		if time.Since(began) >= limit {
+	for began := time.Now(); ; time.Sleep(interval) {
+		holds := Holds(condition)
+		if time.Since(began) > limit { // also if the condition itself has taken that long
 			require.FailNow(t, fmt.Sprintf("timed out after %v waiting for a condition", limit), message...)
+		}
+		if holds {
+			return
 		}
 	}
 }

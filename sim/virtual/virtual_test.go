@@ -26,7 +26,7 @@ func newWorld(t *testing.T, seed uint64) *World {
 	w := New(Options{Seed: seed, Network: healthyNetwork, StepsMax: 1_000_000})
 	t.Cleanup(func() {
 		w.Close()
-		testutil.Within(t, func() bool { return runtime.NumGoroutine() <= before+1 }, time.Second, time.Millisecond, "a World leaves goroutines behind")
+		testutil.Within(t, func() bool { return runtime.NumGoroutine() <= before }, time.Second, time.Millisecond, "a World leaves goroutines behind")
 	})
 	return w
 }

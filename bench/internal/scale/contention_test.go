@@ -97,7 +97,7 @@ func TestWorkloadsThatHoldTheirTurnsLong(t *testing.T) {
 }
 
 // TestOverloadWithoutHotKeys offers twice the load for which the simulated machines have CPU time. Goodput varies by a
-// tenth with the order of events, so the limits apply to the sum of several schedules.
+// tenth with the order of events, so the tight limits apply to the sum of several schedules.
 func TestOverloadWithoutHotKeys(t *testing.T) {
 	model := costs{Node: vector{160, 80, 0, 140, 1200, 90}, Client: vector{220, 110}, Fsync: 150 * time.Microsecond}
 	var capacities, commits, failures int
@@ -110,6 +110,7 @@ func TestOverloadWithoutHotKeys(t *testing.T) {
 		w.Callers, w.Interval, w.Deadline = 0, w.Window/time.Duration(2*capacity), 500*ms
 		got := startLoad(t, w, concurrency.Dependencies, model).finish(t)
 		t.Logf("capacity %d; %+v", capacity, got)
+		assert.Greater(t, got.commits, capacity*8/10, "schedule %d", schedule)
 		capacities, commits, failures = capacities+capacity, commits+got.commits, failures+got.unknown+got.late
 	}
 	assert.Greater(t, commits, capacities*9/10)
