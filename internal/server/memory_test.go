@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/rows/pebblerows"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
@@ -173,7 +174,7 @@ func TestCheckpointsFollowTheBudget(t *testing.T) {
 
 // nodeWithShards returns a node that is not started.
 func nodeWithShards(shards int, options NodeOptions) *RunningNode {
-	n := &RunningNode{options: options}
+	n := &RunningNode{options: options, caches: new(pebblerows.Caches)}
 	for shard := range uint32(shards) {
 		cfg := &config.NodeConfig{Group: 1 + shard, Replica: 1}
 		n.replicas = append(n.replicas, &localReplica{node: n, config: cfg})
