@@ -34,7 +34,7 @@ func (c *call) cancel() error {
 			idempotencyHeader)
 	}
 	if err != nil {
-		return copyError{err}
+		return err
 	}
 	return c.sendJSON(http.StatusOK, commitResponse{At: at})
 }

@@ -57,6 +57,8 @@ func TestCancel(t *testing.T) {
 		f.commit(412, failing, "Idempotency-Key: rejected")
 
 		require.Contains(t, f.cancel(400).field("message"), "send one Idempotency-Key")
+		require.Equal(t, "unknown", f.cancel(400).field("outcome"))
+		require.Equal(t, "unknown", f.do(405, "GET", cancelPath, "", "Idempotency-Key: retried").field("outcome"))
 		clustertest.Unreachable(t, f.cluster, 0)
 		require.Equal(t, "unknown", f.cancel(503, "Idempotency-Key: retried").field("outcome"))
 	})

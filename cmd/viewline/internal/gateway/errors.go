@@ -169,6 +169,8 @@ func classify(err error) (result apiError, status int) {
 // that covers all its copies.
 func (c *call) mayCommit(err error, failure code) bool {
 	switch method, path := c.r.Method, c.r.URL.Path; {
+	case path == cancelPath: // whatever was wrong with it, the key is not cancelled
+		return true
 	case method == http.MethodGet, method == http.MethodHead, path == "/v1/read", path == "/v1/release":
 		return false
 	case c.r.Header[idempotencyHeader] == nil:
