@@ -29,12 +29,12 @@ func main() {
 	tests, err := changedTests(ctx, ".", flag.Arg(0))
 	if err == nil {
 		err = repeat(ctx, ".", tests, 30*time.Second)
-		fmt.Print(summary(tests))
 	}
 	cancel()
 	if err != nil {
 		log.Fatal(err)
 	}
+	fmt.Print(summary(tests))
 }
 
 // repeat runs the tests on all processors until they are done, one fails, or the deadline of ctx passes. A batch
