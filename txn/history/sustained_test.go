@@ -120,7 +120,10 @@ func TestLongBytesAt10000PutsPerSecond(t *testing.T) {
 		t.Logf("after %d s: %d MiB, reported as %d MiB of data and %d MiB for %d decisions",
 			row.seconds, heap>>20, l.Bytes()>>20, l.DecisionBytes()>>20, l.records.len())
 		require.Less(t, heap, int64(row.heapMiB)<<20)
-		require.InEpsilon(t, heap, l.Bytes()+l.DecisionBytes(), 0.2)
+		// The estimate ignores what the archive saves by packing. The memory limit needs it to be no lower than the heap.
+		estimate := l.Bytes() + l.DecisionBytes()
+		require.GreaterOrEqual(t, estimate, heap)
+		require.Less(t, estimate, heap*5/4)
 	}
 	with, decisions := heapBytes(), int64(l.records.len())
 	l.records = recordTable{}
