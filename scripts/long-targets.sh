@@ -12,6 +12,7 @@ forms=(
   "sim-spills SEEDS=10"
   "operations MINUTES=0"
   "sick-nodes MINUTES=0"
+  "fault-pairs MINUTES=0"
   "mixed MINUTES=0"
   "sick-parts CASES=/disk-hang-on-shard HOLD=10s"
   "false-alarms HOLD=5s"

@@ -22,9 +22,16 @@ import (
 )
 
 // fakeDisk is a NodeOptions.diskSpace of 512 MiB. It is empty, or has only a part of its reserve left.
-type fakeDisk struct{ full atomic.Bool }
+type fakeDisk struct {
+	full atomic.Bool
+	// free, if set, is the free space of a disk of 100 GiB instead.
+	free atomic.Uint64
+}
 
 func (d *fakeDisk) Measure(string) (free, total uint64, known bool) {
+	if free := d.free.Load(); free != 0 {
+		return free, 100 << 30, true
+	}
 	if d.full.Load() {
 		return 6 << 20, 512 << 20, true
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -29,7 +30,7 @@ import (
 // and the faults, but not the order of goroutines.
 
 var (
-	firstSeed = flag.Uint64("seed", 1, "first seed of TestOperations, TestMixedWorkload and TestSickNodes")
+	firstSeed = flag.Uint64("seed", 1, "first seed of the seeded tests, such as TestOperations")
 	seedCount = flag.Uint64("seeds", 0, "number of their seeds; 0 selects the default of the tier")
 	logNodes  = flag.Bool("log-nodes", false, "print the logs of their nodes")
 )
@@ -108,7 +109,7 @@ type machine struct {
 
 func newSite(f *fleet) *site {
 	s := &site{fleet: f, began: time.Now(), random: rand.New(rand.NewPCG(0, 0))}
-	f.history = 5 * time.Second
+	f.history = cmp.Or(f.history, 5*time.Second)
 	f.Cleanup(func() {
 		if f.Failed() {
 			f.Log("\n" + strings.Join(s.journal, "\n"))

@@ -45,6 +45,10 @@ type Counts struct {
 
 // History is the mixed workload. It records the results of clients and the events of watchers. It is safe for concurrent use.
 type History struct {
+	// FullDisks allows any snapshot to be too old. A shard shortens its history while a disk is nearly full, and its
+	// next primary does not know that cause.
+	FullDisks bool
+
 	keys      []string
 	ranges    []clerk.Range
 	recorder  *recorder.Recorder
@@ -175,7 +179,7 @@ func (h *History) recordFailure(err error, began time.Time, writes []txn.WriteEn
 		return
 	}
 	h.counts.Refused++
-	if h.err == nil && isUnexpected(err) {
+	if h.err == nil && isUnexpected(err) && !(h.FullDisks && errors.Is(err, clerk.ErrSnapshotTooOld)) {
 		h.err = fmt.Errorf("%w: %w", ErrViolation, err)
 	}
 }
