@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/nonnegative"
 	"github.com/viewline/viewline/internal/omit"
@@ -50,6 +51,8 @@ type Options struct {
 	Leads func(replication.ViewNumber)
 	// Trace, if set, receives the entries that this replica proposes and applies.
 	Trace *trace.Probe
+	// Backlog, if set, counts the unfinished work, by which a node notices that the replica has stalled.
+	Backlog *diskwatch.Backlog
 	// CallShard sends a request to a shard's primary, and retries it until ctx ends, as route.Router.Do does with Resend.
 	// Without it, this replica moves no slots.
 	CallShard func(ctx context.Context, shard uint32, request *pb.Request) (*pb.Response, error)

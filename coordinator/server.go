@@ -49,7 +49,7 @@ func New(options Options) (*Server, error) {
 	}
 	options = options.withDefaults()
 	return &Server{
-		options: options, layout: layout, run: service.New(options.Env), done: make(chan struct{}), changed: make(chan struct{}),
+		options: options, layout: layout, run: service.New(options.Env, options.Backlog), done: make(chan struct{}), changed: make(chan struct{}),
 		state: state.New(state.Options{}), oracle: state.NewOracle(state.Options{}), common: state.NewCommon(state.Options{}),
 		primaries: state.NewPrimaries(state.Options{}), clocks: clocks{origin: options.Env.Now()},
 	}, nil

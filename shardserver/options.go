@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
@@ -68,6 +69,8 @@ type Options struct {
 	ObserveQueueWait func(time.Duration)
 	// Trace, if set, receives the entries that this replica proposes and applies.
 	Trace *trace.Probe
+	// Backlog, if set, counts the unfinished work, by which a node notices that the replica has stalled.
+	Backlog *diskwatch.Backlog
 	// Env provides the clock and runs goroutines. By default, they are the real ones.
 	Env env.Env
 

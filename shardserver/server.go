@@ -71,7 +71,7 @@ func New(options Options) (*Server, error) {
 	}
 	options = options.withDefaults()
 	s := &Server{
-		options: options, loop: service.New(options.Env), proposed: map[*byte]*proposal{}, blocked: map[uint64]*waiter{},
+		options: options, loop: service.New(options.Env, options.Backlog), proposed: map[*byte]*proposal{}, blocked: map[uint64]*waiter{},
 		sharesRequired: options.MovesEnabled || options.Format == history.FormatMoves,
 	}
 	s.started = s.loop.Now()

@@ -1,7 +1,9 @@
-// Package diskwatch times the disk operations that requests wait for, so that a node notices a disk that hangs or is
-// slow. Reading the result never waits for the disk.
+// Package diskwatch measures what requests wait for, so that a node notices a disk that hangs or is slow. Reading the
+// result never waits for the disk.
 //
-// A Monitor is also the replication.DiskMeter of its replica, and reaches the storages as that; see Of.
+// A Backlog shows that work has stalled, whatever the cause. A Monitor times the reads and writes that every replica
+// makes, so that nodes can compare their disks. It is also the replication.DiskMeter of its replica, and reaches the
+// storages as that; see Of.
 package diskwatch
 
 import (
@@ -94,6 +96,11 @@ func Millis(duration time.Duration) health.Millis {
 	return health.Millis(max(duration.Milliseconds(), 0))
 }
 
+// allowance returns the time that a slow, working disk needs for some bytes.
+func allowance(bytes int64) time.Duration {
+	return time.Duration(float64(bytes) / bytesPerSecond * float64(time.Second))
+}
+
 // Of returns the Monitor that a meter is, or nil.
 func Of(meter diskspace.Meter) *Monitor {
 	monitor, _ := meter.(*Monitor)
@@ -121,7 +128,7 @@ func (m *Monitor) Do(operation Operation, bytes int, run func() error) error {
 }
 
 func (t *Timings) begin(operation Operation, bytes int) (slot int) {
-	due := time.Now().Add(time.Duration(bytes) * time.Second / bytesPerSecond)
+	due := time.Now().Add(allowance(int64(bytes)))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	slot = slices.IndexFunc(t.pending, func(p pendingOperation) bool { return p.due.IsZero() })
@@ -179,8 +186,8 @@ func (t *Timings) State() (state health.Disk) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.pending {
-		if age := Millis(now.Sub(p.due)); !p.due.IsZero() && age > state.Pending {
-			state.Pending, state.PendingOperation = age, p.operation.String()
+		if !p.due.IsZero() {
+			state.AddPending(p.operation.String(), Millis(now.Sub(p.due)))
 		}
 	}
 	reads, writes := &t.history[Read], &t.history[Write]

@@ -1,204 +1,223 @@
 package health
 
-import "fmt"
-
-// Millis is a duration in milliseconds.
-type Millis int64
-
-const second Millis = 1000
-
-// A node is sick if its process runs, but its disk hangs or is slow, or it cannot reach the coordinator. Absolute limits
-// cannot tell that from an overload or an outage that affects every node, so a node that suspects it compares itself with
-// the other members of each group. docs/internals/SICK-NODES.md explains the rules.
-const (
-	// A disk is slow if its median latency has been at least SlowLatency for SlowFor.
-	SlowLatency = second / 10
-	SlowFor     = 2 * second
-	// StallMin is the least time for which an operation must be pending to count as stalled.
-	StallMin = second
-	// hungAfter is when a pending operation makes its node unhealthy, even if the others are no better.
-	hungAfter = 5 * second
-	// betterFactor is how many times faster a healthier disk is.
-	betterFactor = 4
-	// ContactInterval is the longest time between two requests of a node to the coordinator.
-	ContactInterval = second
-	// contactLead is how long after a node's first unanswered request a healthier one must have had a response.
-	contactLead = second / 2
-	// SteadyAfter is how long a node must have been in contact with one primary of the coordinator to count as healthier.
-	// Nodes find a new primary at different times.
-	SteadyAfter = 2 * second
+import (
+	"cmp"
+	"slices"
 )
 
-// Disk describes the recent operations of a disk.
-type Disk struct {
-	// Pending is the age of the oldest operation in progress.
-	Pending          Millis
-	PendingOperation string
-	// WriteLatency and ReadLatency are the median durations if the disk is slow, and otherwise 0.
-	WriteLatency, ReadLatency Millis
-	// Delay is the longest duration of a pending operation or a recent write, and ReadDelay the median of the last reads.
-	// Other nodes compare their figures with these.
-	Delay, ReadDelay Millis
-}
+// A node is sick if its process runs, but its work stalls, its disk is slow, or it cannot reach the coordinator. Absolute
+// limits cannot tell that from an overload or an outage that affects every node, so a replica that suspects it compares
+// itself with the other members. docs/internals/SICK-NODES.md explains the rules.
+const (
+	// withdrawalBackoff follows a withdrawal that has produced no successor. It doubles with each further one, up to
+	// backoffDoublingsMax times.
+	withdrawalBackoff   = 60 * second
+	backoffDoublingsMax = 4
+)
 
-// Vitals are what a node knows about itself.
-type Vitals struct {
-	Disk Disk
-	// StallAfter is when a pending operation is stalled: StallMin, or the longest view-change timeout if that is longer.
-	StallAfter Millis
-	// Unanswered is for how long the coordinator's primary, at the address Coordinator, has answered none of the node's
-	// requests.
-	Unanswered  Millis
-	Coordinator string
-}
-
-// stalled allows for a disk that is known to be slow, so that the cause does not alternate.
-func (v *Vitals) stalled() bool {
-	return v.Disk.Pending >= v.StallAfter+betterFactor*v.Disk.WriteLatency
-}
-
-// Suspicious reports whether the node may be sick, and should ask its peers.
-func (v *Vitals) Suspicious() bool {
-	return v.stalled() || v.Disk.Pending >= hungAfter || v.Disk.WriteLatency > 0 || v.Disk.ReadLatency > 0 ||
-		v.Unanswered >= v.StallAfter
-}
-
-// isSlowerThan reports whether a peer is better off than this node with its slow disk. One that is cut off is not: it would
-// hand the role back, and may need this node for a quorum.
-func (v *Vitals) isSlowerThan(p Peer) bool {
-	switch {
-	case p.Silence >= v.Unanswered+2*ContactInterval:
-		return false
-	case v.Disk.WriteLatency > 0:
-		return betterFactor*p.DiskDelay <= v.Disk.WriteLatency
-	default:
-		return betterFactor*max(p.DiskDelay, p.ReadDelay) <= v.Disk.ReadLatency
-	}
-}
-
-// Peer is another member of a group that responds, and could take part in a commit.
+// Peer is the report of another member.
 type Peer struct {
-	Replica              uint32
-	Witness              bool
+	Replica uint32
+	// AskedAt is when the report was requested.
+	AskedAt Millis
+	// Able is set if it could take part in a commit. Current is set if it had also stored this replica's log, and
+	// applied what was committed, so that this replica was not waiting for it.
+	Able, Current bool
+	Witness       bool
+	// HasRoom is set if its disk lets its data grow.
+	HasRoom              bool
 	DiskDelay, ReadDelay Millis
 	// Silence is the time since the coordinator's primary last responded to it. Contact is how long that primary had been
 	// doing so.
 	Silence, Contact Millis
 }
 
-// Group is what a node knows about the group of one of its replicas.
+// Group is what a replica knows about its group.
 type Group struct {
 	IsCoordinator bool
 	Members       int
-	Peers         []Peer
-	// Primary is set if the node's replica has that role, and HandoverFailed if it has tried to hand it over.
+	// Peers are the members that have answered their last poll.
+	Peers []Peer
+	// Primary is set if the replica has that role, and HandoverFailed if it has tried to hand it over.
 	Primary, HandoverFailed bool
+	// HasOtherPrimary is set if the peers follow another primary. The replica may not have learned that.
+	HasOtherPrimary bool
 }
 
-// Cause is the reason why a node is sick. It is a label of a metric.
-type Cause string
-
-// The causes.
-const (
-	DiskStalled Cause = "disk_stalled"
-	DiskSlow    Cause = "disk_slow"
-	CutOff      Cause = "coordinator_unreachable"
-)
-
-// Condition is how the sickness of a node affects one of its replicas. The zero value means that it does not.
+// Condition is the decision for a replica. The zero value means that it works as usual.
 type Condition struct {
-	Cause Cause
-	// Problem is as for Replica.Problem.
+	// Cause and Problem are those of a sickness, as for Replica.Problem.
+	Cause   Cause
 	Problem string
 	// Hung is set if the disk has not responded for so long that it may never do so.
 	Hung bool
 	// Successor is the replica to which a primary must hand over, or 0.
 	Successor uint32
-	// Withdrawn is set if the replica must refuse clients and exchange no messages with its group, which then continues
-	// as it does after a partition. Unlike a handover, that needs no disk.
+	// Withdrawn is set if the replica must exchange no messages with its group, which then continues as it does after a
+	// partition. Unlike a handover, that needs no disk.
 	Withdrawn bool
+	// Refuses is set if it must send clients to other members: it has withdrawn, or may have been deposed.
+	Refuses bool
 }
 
-// Assess returns the condition of a replica after a poll of its peers.
-func Assess(own Vitals, group Group) (condition Condition) {
-	var better []Peer
-	switch {
-	case own.stalled():
-		better = group.peersWith(func(p Peer) bool { return betterFactor*p.DiskDelay <= own.Disk.Pending })
-		condition.Cause = DiskStalled
-	case own.Disk.WriteLatency > 0 || own.Disk.ReadLatency > 0:
-		better = group.peersWith(own.isSlowerThan)
-		condition.Cause = DiskSlow
+// Assessor decides whether one replica gives way to others. The zero value is ready.
+type Assessor struct {
+	// wellAt is when the replica last had no suspicion, and roomAt when it last had room.
+	wellAt, roomAt Millis
+	withdrawn      bool
+	withdrawnAt    Millis
+	// failures counts the consecutive withdrawals that have produced no successor. The last has ended at failedAt.
+	failures int
+	failedAt Millis
+}
+
+// Assess returns the condition of the replica. It must be called regularly. group matters only if own is Suspicious.
+func (a *Assessor) Assess(now Millis, own Vitals, group Group) Condition {
+	if !own.Full {
+		a.roomAt = now
 	}
-	if condition.Hung = own.Disk.Pending >= hungAfter; condition.Hung {
-		condition.Cause = DiskStalled
+	if !own.Suspicious() {
+		a.wellAt, a.withdrawn = now, false
+		return Condition{}
 	}
-	// Without a healthier majority, every commit needs a disk that is no better than this one.
-	if !group.canElect(better) {
-		better = nil
+	if !group.Primary { // its requests end only when it has caught up with its successor
+		own.Waited = 0
 	}
-	if better == nil && !condition.Hung {
-		// One peer suffices here, because this replica can still vote and store entries.
-		better = group.peersWith(func(p Peer) bool {
-			return p.Contact >= SteadyAfter && p.Silence+contactLead <= own.Unanswered
-		})
-		if own.Unanswered < own.StallAfter || group.IsCoordinator || successorAmong(better) == 0 {
-			return Condition{}
-		}
-		condition.Cause = CutOff
-	}
-	condition.Problem = own.describe(condition.Cause)
+	group.Peers = filter(group.Peers, func(p Peer) bool { return p.AskedAt > a.wellAt })
+	c := &comparison{Vitals: own, Group: group, now: now, roomAt: a.roomAt, withdrawn: a.withdrawn}
+	cause, successor, canElect := c.diagnose()
+	condition := Condition{Cause: cause, Problem: own.describe(cause), Hung: own.hung()}
 	// A handover waits for several writes, which on a slow disk takes longer than an election.
-	cannotHandOver := group.Primary && (group.HandoverFailed || own.Disk.WriteLatency > 0)
-	condition.Withdrawn = group.canElect(better) && (own.stalled() || cannotHandOver)
-	if group.Primary && !condition.Withdrawn {
-		condition.Successor = successorAmong(better)
+	mustWithdraw := a.withdrawn || group.HandoverFailed || own.Disk.WriteLatency > 0 || cause == DiskStalled
+	switch {
+	case cause == DiskStalled && own.stalled(): // it is of no use to the others, even if they elect nobody
+		condition.Withdrawn, a.withdrawnAt = canElect, now
+	case group.HasOtherPrimary || !group.Primary && !a.withdrawn:
+		if a.withdrawn {
+			a.failures = 0
+		}
+	case a.withdrawn && (!canElect || now-a.withdrawnAt >= 2*own.StallAfter):
+		a.failures, a.failedAt = a.failures+1, now
+	case canElect && mustWithdraw:
+		condition.Withdrawn = now-a.failedAt >= a.backoff(cause, own.StallAfter)
+	default:
+		condition.Successor = successor
+	}
+	if !a.withdrawn {
+		a.withdrawnAt = now
+	}
+	a.withdrawn = condition.Withdrawn
+	// A stalled replica cannot learn from its group that it was deposed. Its polls take up to StallAfter.
+	isolated := now-a.wellAt > own.StallAfter && 1+len(group.Peers) <= group.Members/2
+	mayBeDeposed := (own.stalled() || own.isStall(own.Waited)) && (group.HasOtherPrimary || isolated)
+	condition.Refuses = condition.Withdrawn || mayBeDeposed
+	if cause == "" && mayBeDeposed && group.Primary && group.HasOtherPrimary {
+		condition.Problem = "has stalled, and has not learned that its group has another primary"
 	}
 	return condition
 }
 
-func (g *Group) peersWith(wanted func(Peer) bool) (peers []Peer) {
-	for _, p := range g.Peers {
-		if wanted(p) {
-			peers = append(peers, p)
-		}
-	}
-	return peers
-}
-
-// canElect reports whether some peers can continue without the other members.
-func (g *Group) canElect(peers []Peer) bool {
-	return len(peers) > g.Members/2 && successorAmong(peers) != 0
-}
-
-// successorAmong returns the peer with the fastest disk that can be primary, or 0.
-func successorAmong(peers []Peer) uint32 {
-	var best Peer
-	for _, p := range peers {
-		if !p.Witness && (best.Replica == 0 || p.DiskDelay < best.DiskDelay) {
-			best = p
-		}
-	}
-	return best.Replica
-}
-
-// describe returns the problem of a replica on a sick node.
-func (v *Vitals) describe(cause Cause) string {
-	switch cause {
-	case DiskStalled:
-		return fmt.Sprintf(hungPrefix+": %s has been pending for %d s",
-			v.Disk.PendingOperation, v.Disk.Pending/second)
-	case DiskSlow:
-		if v.Disk.WriteLatency == 0 {
-			return fmt.Sprintf(slowPrefix+": a read of a table takes %d ms", v.Disk.ReadLatency)
-		}
-		return fmt.Sprintf(slowPrefix+": a write of the log takes %d ms", v.Disk.WriteLatency)
+// backoff returns the time between a failed withdrawal and the next. A primary that serves nobody returns only for long
+// enough to complete its requests, if it can.
+func (a *Assessor) backoff(cause Cause, stallAfter Millis) Millis {
+	switch {
+	case a.failures == 0:
+		return 0
+	case cause == DiskStalled || cause == CutOff:
+		return stallAfter
 	default:
-		where := ""
-		if v.Coordinator != "" {
-			where = " at " + v.Coordinator
-		}
-		return fmt.Sprintf(cutOffPrefix+"%s, although other nodes can: no response for %d s",
-			where, v.Unanswered/second)
+		return withdrawalBackoff << min(a.failures-1, backoffDoublingsMax)
 	}
+}
+
+// comparison compares a replica with its peers.
+type comparison struct {
+	Vitals
+	Group
+	now, roomAt Millis
+	withdrawn   bool
+}
+
+// diagnose returns the first fault from which the group would gain if another member were primary, and the best such
+// member or 0. canElect is set if the members without that fault can continue by themselves.
+//
+// The faults, from the most serious, are: stalled, cut off, full, slow writes and slow reads. A successor has none that
+// is more serious than the one that it relieves, so the role cannot return.
+func (c *comparison) diagnose() (cause Cause, successor uint32, canElect bool) {
+	for _, fault := range []struct {
+		cause     Cause
+		suspected bool
+		isSpared  func(Peer) bool
+	}{
+		{DiskStalled, true, c.progresses},
+		{DiskSlow, c.slow(), c.isFaster},
+		{CutOff, c.cutOff() && !c.IsCoordinator, c.hasContact},
+		{"", c.Full, c.hasRoom}, // no sickness: the replica still stores what the others commit
+	} {
+		spared := filter(c.Peers, func(p Peer) bool { return fault.suspected && p.Able && fault.isSpared(p) })
+		successor = best(filter(spared, func(p Peer) bool {
+			return !p.Witness && p.DiskDelay < hungAfter && (fault.cause != DiskSlow || p.HasRoom || c.Full)
+		}))
+		canElect = successor != 0 && len(spared) > c.Members/2
+		// Without such a majority, every commit needs a disk that is no better than this one. But a replica that is cut
+		// off can still vote and store entries.
+		if canElect || successor != 0 && fault.cause == CutOff {
+			return fault.cause, successor, canElect
+		}
+		if c.hung() {
+			return DiskStalled, 0, false
+		}
+	}
+	return "", 0, false
+}
+
+// progresses reports whether a peer's disk was responding while this replica was stalled. Only what was already wrong
+// when the peer was asked counts against the replica, here and in hasContact.
+func (c *comparison) progresses(p Peer) bool {
+	stall := c.Disk.Pending
+	if (p.Current || c.withdrawn) && !c.HasOtherPrimary {
+		stall = max(stall, c.Waited)
+	}
+	return c.isStall(stall) && betterFactor*p.DiskDelay <= stall-(c.now-p.AskedAt)
+}
+
+func (c *comparison) isFaster(p Peer) bool {
+	if c.Disk.WriteLatency > 0 {
+		return c.isConnected(p) && betterFactor*p.DiskDelay <= c.Disk.WriteLatency
+	}
+	return c.isConnected(p) && p.DiskDelay < SlowLatency && betterFactor*max(p.DiskDelay, p.ReadDelay) <= c.Disk.ReadLatency
+}
+
+// isConnected reports whether a peer reaches the coordinator no worse than this node does.
+func (c *comparison) isConnected(p Peer) bool { return p.Silence < c.Unanswered+2*ContactInterval }
+
+// hasContact reports whether the coordinator has responded to a peer well after it had stopped responding to this node.
+// Nodes find a new primary at different times, so that must not be recent.
+func (c *comparison) hasContact(p Peer) bool {
+	return p.Contact >= 2*ContactInterval && p.Silence+ContactInterval/2 <= c.Unanswered-(c.now-p.AskedAt)
+}
+
+// hasRoom reports whether a peer had room after this node had none. Disks tend to fill together, and a node measures its
+// disk once a second. A primary without a majority could not even serve reads.
+func (c *comparison) hasRoom(p Peer) bool {
+	return p.HasRoom && p.AskedAt > c.roomAt+second && p.DiskDelay < c.StallAfter+betterFactor*c.Disk.Delay &&
+		c.isConnected(p)
+}
+
+// best returns the peer with the fastest disk, or 0. A lack of room counts like a stall.
+func best(peers []Peer) uint32 {
+	if len(peers) == 0 {
+		return 0
+	}
+	cost := func(p Peer) Millis {
+		if p.HasRoom {
+			return p.DiskDelay
+		}
+		return p.DiskDelay + StallMin
+	}
+	return slices.MinFunc(peers, func(a, b Peer) int { return cmp.Compare(cost(a), cost(b)) }).Replica
+}
+
+func filter(peers []Peer, wanted func(Peer) bool) []Peer {
+	return slices.DeleteFunc(slices.Clone(peers), func(p Peer) bool { return !wanted(p) })
 }

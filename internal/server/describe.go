@@ -7,17 +7,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// describeTimeout is how long a status waits for a server while a disk operation is pending.
-const describeTimeout = 250 * time.Millisecond
-
 // promptHandler keeps the status of a server from waiting for the disk: a shard holds its lock while it reads a table.
 type promptHandler struct {
 	rpc.Handler
-	disk *diskwatch.Monitor
+	disk func() health.Disk
 	// stuck counts the abandoned calls of Describe that have not returned. No further call is made meanwhile.
 	stuck atomic.Int32
 	last  atomic.Pointer[pb.ReplicaStatus]
@@ -42,11 +40,11 @@ func (h *promptHandler) describe() *pb.ReplicaStatus {
 		h.Handler.Describe(described, false)
 		h.last.Store(described)
 	}()
-	for waited := false; !waited || h.disk.State().Pending < diskwatch.Millis(describeTimeout); waited = true {
+	for waited := false; !waited || h.disk().Pending < diskwatch.Millis(sicknessTick); waited = true {
 		select {
 		case <-done:
 			return described
-		case <-time.After(describeTimeout):
+		case <-time.After(sicknessTick):
 		}
 	}
 	h.stuck.Add(1)

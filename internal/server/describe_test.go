@@ -35,7 +35,8 @@ func (h *lockedHandler) Describe(status *pb.ReplicaStatus, _ bool) {
 func TestAStatusDoesNotWaitForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner := &lockedHandler{lock: make(chan struct{}, 1)}
-		handler := &promptHandler{Handler: inner, disk: &diskwatch.Monitor{Timings: &diskwatch.Timings{}}}
+		disk := &diskwatch.Monitor{Timings: &diskwatch.Timings{}}
+		handler := &promptHandler{Handler: inner, disk: disk.State}
 		requireDescribed := func(call uint64, after time.Duration) {
 			t.Helper()
 			synctest.Wait()
@@ -47,8 +48,8 @@ func TestAStatusDoesNotWaitForTheDisk(t *testing.T) {
 		go func() { _ = inner.hold(time.Second) }()
 		requireDescribed(1, time.Second) // a busy server is not a hung disk
 
-		go func() { _ = handler.disk.Do(diskwatch.Read, 0, func() error { return inner.hold(time.Minute) }) }()
-		requireDescribed(1, describeTimeout)
+		go func() { _ = disk.Do(diskwatch.Read, 0, func() error { return inner.hold(time.Minute) }) }()
+		requireDescribed(1, sicknessTick)
 		requireDescribed(1, 0)
 		time.Sleep(time.Minute)
 		requireDescribed(3, 0)

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/viewline/viewline/internal/diskspace"
@@ -96,14 +98,38 @@ func diskStateOf(mayGrow bool, writableBytes int64) rows.DiskState {
 	return rows.DiskAvailable
 }
 
-// inform tells a shard the state of the other members' disks, and returns that of its own.
-func (b *diskBudget) inform(group uint32, others memberDisk) (own rows.DiskState) {
+// inform tells a shard the state of the other members' disks.
+func (b *diskBudget) inform(group uint32, others memberDisk) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	a := b.accounts[group]
-	if a == nil {
-		return rows.NoDisk
+	if a := b.accounts[group]; a != nil {
+		a.others = others
 	}
-	a.others = others
-	return a.own
+}
+
+// stateOf returns the state of the disk for a shard, and the approximate size of the shard's data.
+func (b *diskBudget) stateOf(group uint32) (own rows.DiskState, bytes uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if a := b.accounts[group]; a != nil {
+		return a.own, uint64(a.claimed.Bytes + a.claimed.TableBytes)
+	}
+	return rows.NoDisk, 0
+}
+
+// memberDisk is the disk of another member of a shard. Its state is NoDisk if it does not count.
+type memberDisk struct {
+	state         rows.DiskState
+	writableBytes int64
+}
+
+// diskOfQuorum returns the worst disk among the needed members that have the most room. It sorts others.
+func diskOfQuorum(others []memberDisk, needed int) memberDisk {
+	if needed = min(needed, len(others)); needed == 0 {
+		return memberDisk{writableBytes: math.MaxInt64}
+	}
+	slices.SortFunc(others, func(a, b memberDisk) int {
+		return cmp.Or(cmp.Compare(a.state, b.state), cmp.Compare(b.writableBytes, a.writableBytes))
+	})
+	return others[needed-1]
 }

@@ -108,7 +108,7 @@ func TestGrowthNeedsRoomOnAMajority(t *testing.T) {
 			for _, i := range all {
 				volumes[i].low.Store(slices.Contains(low, i))
 			}
-			time.Sleep(diskPollMax + 2*time.Second)
+			time.Sleep(pollIntervalMax + 2*time.Second)
 			keys++
 			return errors.Join(c.Delete(f.ctx, fmt.Sprint(keys-1)), c.Put(f.ctx, fmt.Sprint(keys), []byte("v")))
 		}

@@ -67,6 +67,8 @@ type NodeOptions struct {
 	diskSpace replication.DiskMeter
 	// diskFaults, if set, delays or fails its operations.
 	diskFaults diskwatch.Faults
+	// withoutDiskTimings hides the disk's operations from a test's node, as if they were calls that nothing times.
+	withoutDiskTimings bool
 	// withoutSpilling makes a test's shards refuse writes at their memory limit, as in older formats.
 	withoutSpilling bool
 }
@@ -130,6 +132,7 @@ type RunningNode struct {
 	// sicknessTasks outlast the drain, which a hung disk would otherwise turn into an outage.
 	sicknessTasks tasks
 	diskTimings   diskwatch.Timings
+	stalledStep   atomic.Int64 // health.Millis; the longest among the event loops of its servers
 	conditions    atomic.Pointer[conditions]
 
 	done      chan struct{} // closed when Serve has returned
@@ -234,7 +237,6 @@ func (n *RunningNode) start() error {
 		r.startTasks()
 	}
 	n.sicknessTasks.start(n.watchSickness)
-	n.sicknessTasks.start(n.watchPeerDisks)
 	n.shareMemory()
 	if n.store != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Memory == config.MemoryAuto }) {
 		n.agentTasks.start(n.keepMemoryShared)

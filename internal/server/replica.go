@@ -40,6 +40,7 @@ type localReplica struct {
 	directory *datadir.Directory
 	storage   backend.Storage
 	disk      *diskwatch.Monitor
+	backlog   diskwatch.Backlog
 	// storageErr is why the storage could not be opened at the start of a node that tolerates that.
 	storageErr error
 	probe      *trace.Probe
@@ -74,6 +75,9 @@ func newLocalReplica(node *RunningNode, cfg *config.NodeConfig) *localReplica {
 	r.options.Logger = node.options.Logger.With("node", config.NodeName(cfg.Group, cfg.Replica))
 	r.addresses.configured = addressesOf(cfg.Members)
 	r.disk = &diskwatch.Monitor{Timings: &node.diskTimings, Meter: r.diskMeter(), Faults: r.options.diskFaults}
+	if r.options.withoutDiskTimings {
+		r.disk.Timings = &diskwatch.Timings{}
+	}
 	return r
 }
 
@@ -186,7 +190,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	serving.Attach(replica)
 	hosted := &rpc.Replica{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: identity.Incarnation, AddressOf: r.addresses.lookup, Replicator: replica,
-		Handler: &promptHandler{Handler: serving, disk: r.disk}, Condition: func() health.Condition { return r.node.conditionOf(r.config.Group) },
+		Handler: &promptHandler{Handler: serving, disk: r.node.diskState}, Condition: func() health.Condition { return r.node.conditionOf(r.config.Group) },
 		Shared: r.groupSettings(), StreamHandler: streams, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
 		Disk: r.unwatchedDisk(), Settled: replica.Settled,
 	}
@@ -268,7 +272,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 				clocks.pollNow()
 				r.auditPrimary(view)
 			},
-			CallShard: r.shardCaller(id), MovePartBytes: r.node.options.movePartBytes, Trace: r.probe,
+			CallShard: r.shardCaller(id), MovePartBytes: r.node.options.movePartBytes, Trace: r.probe, Backlog: &r.backlog,
 		})
 		if err != nil {
 			return nil, nil, fmt.Errorf("cluster: %w", err)
@@ -286,7 +290,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(r.node.memoryBudget()), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 		Disk: disk, MovesEnabled: r.directory.MovesEnabled(), ObserveQueueWait: r.node.latencies.ObserveQueueWait,
-		PageBytesMax: r.options.pageBytes,
+		PageBytesMax: r.options.pageBytes, Backlog: &r.backlog,
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("cluster: %w", err)

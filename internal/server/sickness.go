@@ -3,29 +3,20 @@ package server
 import (
 	"context"
 	"errors"
-	"slices"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-
-	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/diskwatch"
-	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health"
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/server/config"
-	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
 
-const (
-	// sicknessTick is how often a node checks its vitals, and the pause between two polls of its peers.
-	sicknessTick = 250 * time.Millisecond
-	// handoverTimeout limits the attempt of a sick primary to hand over, in multiples of Vitals.StallAfter.
-	handoverTimeout = 2
-)
+// sicknessTick is how often a node checks its vitals, and how often it polls its peers while it has a suspicion.
+const sicknessTick = 250 * time.Millisecond
 
 func durationOf(millis health.Millis) time.Duration { return time.Duration(millis) * time.Millisecond }
 
@@ -48,22 +39,17 @@ func (n *RunningNode) passes(group, from, to uint32) bool {
 	return n.options.Pass == nil || n.options.Pass(group, from, to)
 }
 
-// vitals returns the node's vitals. Its replicas usually share a disk, so they are sick together.
-func (n *RunningNode) vitals() health.Vitals {
-	vitals := health.Vitals{Disk: n.diskTimings.State(), StallAfter: health.StallMin}
-	for _, r := range n.local() {
-		vitals.StallAfter = max(vitals.StallAfter, diskwatch.Millis(r.options.Tuning.ViewChangeTimeoutMax))
-	}
-	if n.router != nil {
-		contact := n.router.contact()
-		vitals.Unanswered, vitals.Coordinator = diskwatch.Millis(contact.Unanswered), contact.Primary
-	}
-	return vitals
+// diskState returns how the node's disk is doing. A stalled event loop counts as a pending operation: it waits for
+// nothing but the disk, and blocks the streams that all replicas share.
+func (n *RunningNode) diskState() health.Disk {
+	disk := n.diskTimings.State()
+	disk.AddPending("a step of a server", health.Millis(n.stalledStep.Load()))
+	return disk
 }
 
 // vitalCounters returns the vitals that other nodes compare with their own.
 func (n *RunningNode) vitalCounters() map[string]uint64 {
-	disk := n.diskTimings.State()
+	disk := n.diskState()
 	counted := map[string]uint64{
 		"disk_delay_milliseconds": uint64(disk.Delay), "disk_read_delay_milliseconds": uint64(disk.ReadDelay),
 	}
@@ -75,13 +61,30 @@ func (n *RunningNode) vitalCounters() map[string]uint64 {
 	return counted
 }
 
-// sicknessWatch is the driver of health.Condition. Nothing that it calls waits for the disk.
+// sicknessWatch is the driver of health.Assessor. Its loop calls nothing that may wait for the disk or the network.
 type sicknessWatch struct {
-	node *RunningNode
-	pool operator.Pool
-	// handovers has the attempts of primaries to hand over, by group.
-	handovers map[uint32]*handoverAttempt
-	probing   atomic.Bool // a request to the coordinator is in flight
+	node  *RunningNode
+	began time.Time
+	// vitals are those that all replicas share.
+	vitals   health.Vitals
+	replicas map[*localReplica]*watchedReplica // the open ones
+	peers    map[string]*peerNode              // by address
+	polls    sync.WaitGroup
+	results  chan pollResult
+	probing  atomic.Bool // a request to the coordinator is in flight
+}
+
+// watchedReplica is the state of a sicknessWatch for one replica.
+type watchedReplica struct {
+	*localReplica
+	assessor   health.Assessor
+	waited     health.Millis
+	suspicious bool
+	handover   *handoverAttempt
+	reports    map[string]memberReport // by address
+	// status is the last one that the replica has returned. refreshing is set while it is being asked.
+	status     atomic.Pointer[replication.Status]
+	refreshing atomic.Bool
 }
 
 type handoverAttempt struct {
@@ -89,21 +92,64 @@ type handoverAttempt struct {
 	running, failed atomic.Bool
 }
 
-// watchSickness keeps the conditions of the node's replicas current, until ctx ends.
+// watchSickness keeps the conditions of the node's replicas current, and informs its shards of the other members' disks,
+// until ctx ends.
 func (n *RunningNode) watchSickness(ctx context.Context) {
-	w := &sicknessWatch{node: n, handovers: map[uint32]*handoverAttempt{}}
-	for env.Pause(ctx, sicknessTick) {
-		if n.router != nil && n.router.contact().Silence >= durationOf(health.ContactInterval) {
-			w.probeCoordinator()
+	w := &sicknessWatch{node: n, began: time.Now(), peers: map[string]*peerNode{}, results: make(chan pollResult)}
+	nextTick, timer := w.began.Add(sicknessTick), time.NewTimer(sicknessTick)
+	defer timer.Stop()
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case result := <-w.results:
+			w.record(result)
+			w.assess(result.peer.replicas)
+		case <-timer.C:
+			if !time.Now().Before(nextTick) {
+				w.tick()
+				nextTick = time.Now().Add(sicknessTick)
+			}
 		}
-		vitals := n.vitals()
-		if vitals.Suspicious() {
-			w.compare(ctx, vitals)
-		} else {
-			w.reset()
-		}
+		timer.Reset(time.Until(w.startPolls(ctx, nextTick)))
 	}
-	_ = w.pool.Close() // the connections were only read
+	w.polls.Wait()
+	for _, p := range w.peers {
+		_ = p.pool.Close() // the connections were only read
+	}
+}
+
+func (w *sicknessWatch) now() health.Millis { return diskwatch.Millis(time.Since(w.began)) }
+
+// tick samples the replicas' backlogs, and assesses them all.
+func (w *sicknessWatch) tick() {
+	if router := w.node.router; router != nil && router.contact().Silence >= durationOf(health.ContactInterval) {
+		w.probeCoordinator()
+	}
+	var (
+		open        []*watchedReplica
+		stalledStep health.Millis
+		before      = w.replicas
+	)
+	w.replicas, w.vitals.StallAfter = map[*localReplica]*watchedReplica{}, health.StallMin
+	for _, local := range w.node.local() {
+		if local.hosted.Load() == nil {
+			continue
+		}
+		r := before[local]
+		if r == nil {
+			r = &watchedReplica{localReplica: local, handover: &handoverAttempt{}, reports: map[string]memberReport{}}
+			r.status.Store(&replication.Status{})
+		}
+		if r.waited = r.backlog.Requests.Sample(sicknessTick); r.waited > 0 {
+			r.refreshStatus() // so that it is current when the wait becomes a stall
+		}
+		stalledStep = max(stalledStep, r.backlog.Steps.Sample(sicknessTick))
+		w.vitals.StallAfter = max(w.vitals.StallAfter, diskwatch.Millis(r.options.Tuning.ViewChangeTimeoutMax))
+		w.replicas[local], open = r, append(open, r)
+	}
+	w.node.stalledStep.Store(int64(stalledStep))
+	w.findPeers()
+	w.assess(open)
 }
 
 // probeCoordinator sends a request, because a node without heartbeats, users or primaries sends none otherwise.
@@ -119,111 +165,77 @@ func (w *sicknessWatch) probeCoordinator() {
 	})
 }
 
-// reset makes all replicas well again.
-func (w *sicknessWatch) reset() {
-	if w.node.conditions.Load() != nil {
-		w.publish(nil)
-		clear(w.handovers)
-		_ = w.pool.Close() // the connections were only read
+// assess decides the conditions of some replicas, and acts on them.
+func (w *sicknessWatch) assess(replicas []*watchedReplica) {
+	w.vitals.Disk = w.node.diskState()
+	if w.node.router != nil {
+		contact := w.node.router.contact()
+		w.vitals.Unanswered, w.vitals.Coordinator = diskwatch.Millis(contact.Unanswered), contact.Primary
 	}
-}
-
-// compare polls the node's peers, and acts on the result.
-func (w *sicknessWatch) compare(ctx context.Context, before health.Vitals) {
-	replicas := slices.DeleteFunc(slices.Clone(w.node.local()), func(r *localReplica) bool { return r.hosted.Load() == nil })
-	statuses := w.poll(ctx, replicas, durationOf(before.StallAfter/2))
-	// The peers were measured at some time during the poll. Only what was wrong throughout counts against this node.
-	own := w.node.vitals()
-	own.Disk.Pending, own.Unanswered = min(own.Disk.Pending, before.Disk.Pending), min(own.Unanswered, before.Unanswered)
 	next := conditions{}
-	for _, r := range replicas {
-		id, status := r.config.Group, r.hosted.Load().Replicator.Status()
-		attempt := w.handovers[id]
-		if attempt == nil || attempt.view != status.View {
-			attempt = &handoverAttempt{view: status.View}
-			w.handovers[id] = attempt
-		}
-		group := health.Group{
-			IsCoordinator: id == config.CoordinatorGroup, Members: len(status.Members), Peers: r.peersIn(statuses, status.Members),
-			Primary:        status.Role == replication.RolePrimary && !hasSuccessor(&status, statuses),
-			HandoverFailed: attempt.failed.Load(),
-		}
-		next[id] = health.Assess(own, group)
-		if successor := next[id].Successor; successor != 0 {
-			r.handOver(attempt, successor, durationOf(handoverTimeout*own.StallAfter))
-		}
+	for r := range w.replicas { // without those that have been removed
+		next[r.config.Group] = w.node.conditionOf(r.config.Group)
 	}
-	w.publish(&next)
+	for _, r := range replicas {
+		own := w.vitals
+		room, _ := w.node.disks.stateOf(r.config.Group)
+		own.Waited, own.Full = r.waited, room >= rows.DiskFull
+		if r.suspicious = own.Suspicious(); !r.suspicious && !r.handover.running.Load() {
+			r.handover.failed.Store(false)
+		}
+		group, disks := r.describeGroup()
+		w.node.disks.inform(r.config.Group, diskOfQuorum(disks, group.Members/2))
+		condition := r.assessor.Assess(w.now(), own, group)
+		if condition.Successor != 0 {
+			r.handOver(r.handover, condition.Successor, durationOf(2*own.StallAfter))
+		}
+		r.logChange(next[r.config.Group], condition)
+		next[r.config.Group] = condition
+	}
+	// Clients are refused from the same instant at which a replica withdraws, so its lease reads end before its heartbeats do.
+	if maps.DeleteFunc(next, func(_ uint32, c health.Condition) bool { return c == health.Condition{} }); len(next) == 0 {
+		w.node.conditions.Store(nil)
+	} else {
+		w.node.conditions.Store(&next)
+	}
 }
 
-// poll returns the status of each node that has another member of the replicas' groups, and responds in time.
-func (w *sicknessWatch) poll(
-	ctx context.Context, replicas []*localReplica, timeout time.Duration,
-) map[string]*pb.NodeStatusResponse {
-	groupsAt := map[string][]uint32{}
-	for _, r := range replicas {
-		for _, address := range r.addresses.otherAddresses(r.config.Replica, addressesOf(r.config.Peers)) {
-			groupsAt[address] = append(groupsAt[address], r.config.Group)
-		}
+// refreshStatus asks the replica for its status in the background, because that may wait for its disk.
+func (r *watchedReplica) refreshStatus() {
+	if r.refreshing.Swap(true) {
+		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	cluster, _ := w.node.clusterID() // it was valid at the start
-	dial := append([]grpc.DialOption{&w.pool}, w.node.dial...)
-	var (
-		polls    sync.WaitGroup
-		mu       sync.Mutex
-		statuses = map[string]*pb.NodeStatusResponse{}
-	)
-	for address, groups := range groupsAt {
-		polls.Go(func() {
-			status, err := operator.GroupsStatus(ctx, address, groups, dial...)
-			if err == nil && string(status.GetCluster()) == string(cluster[:]) {
-				mu.Lock()
-				defer mu.Unlock()
-				statuses[address] = status
-			}
-		})
-	}
-	polls.Wait()
-	return statuses
+	r.tasks.start(func(context.Context) {
+		defer r.refreshing.Store(false)
+		r.status.Store(new(r.hosted.Load().Replicator.Status()))
+	})
 }
 
-// peersIn returns the other members that could take part in a commit, according to the statuses of their nodes.
-func (r *localReplica) peersIn(statuses map[string]*pb.NodeStatusResponse, members []replication.ReplicaID) (peers []health.Peer) {
-	overrides := addressesOf(r.config.Peers)
+// describeGroup combines the reports of the current members. It also returns those of their disks that count.
+func (r *watchedReplica) describeGroup() (group health.Group, disks []memberDisk) {
+	own, members, overrides := r.status.Load(), r.addresses.membership().Members, addressesOf(r.config.Peers)
+	if r.handover.view != own.View {
+		r.handover = &handoverAttempt{view: own.View}
+	}
+	group = health.Group{
+		IsCoordinator: r.config.Group == config.CoordinatorGroup, Members: len(members),
+		Primary: own.Role == replication.RolePrimary, HandoverFailed: r.handover.failed.Load(),
+	}
+	current := map[string]memberReport{}
 	for _, member := range members {
-		status := statuses[r.addresses.dialAddress(uint32(member), overrides)]
-		isAble := func(s *pb.ReplicaStatus) bool {
-			return s.GetGroup() == r.config.Group && s.GetReplica() == uint32(member) && s.GetReason() == "" &&
-				(s.GetStatus() == "normal" || s.GetStatus() == "view-change") &&
-				counters.OfReplication(s.GetCounters()).Lag <= health.LagMax
-		}
-		at := slices.IndexFunc(status.GetReplicas(), isAble)
-		if at < 0 || uint32(member) == r.config.Replica {
+		address := r.addresses.dialAddress(uint32(member.ID), overrides)
+		report, found := r.reports[address]
+		if !found || report.Replica != uint32(member.ID) {
 			continue
 		}
-		vitals := counters.OfNode(status.GetCounters())
-		peers = append(peers, health.Peer{
-			Replica: uint32(member), Witness: status.GetReplicas()[at].GetRole() == replication.RoleWitness.String(),
-			DiskDelay: health.Millis(vitals.DiskDelayMillis), ReadDelay: health.Millis(vitals.DiskReadDelayMillis),
-			Silence: health.Millis(vitals.CoordinatorSilenceMillis), Contact: health.Millis(vitals.CoordinatorContactMillis),
-		})
-	}
-	return peers
-}
-
-// hasSuccessor reports whether another replica is the primary of a later view. A withdrawn one cannot learn that.
-func hasSuccessor(own *replication.Status, statuses map[string]*pb.NodeStatusResponse) bool {
-	for _, status := range statuses {
-		for _, other := range status.GetReplicas() {
-			later := other.GetEpoch() > own.Epoch || other.GetEpoch() == own.Epoch && other.GetView() > uint64(own.View)
-			if other.GetGroup() == uint32(own.Group) && other.GetRole() == replication.RolePrimary.String() && later {
-				return true
-			}
+		current[address], group.Peers = report, append(group.Peers, report.Peer)
+		group.HasOtherPrimary = group.HasOtherPrimary || report.followsOtherPrimary(own)
+		if report.disk.state != rows.NoDisk {
+			disks = append(disks, report.disk)
 		}
 	}
-	return false
+	r.reports = current
+	return group, disks
 }
 
 // handOver starts to transfer the primary's role, unless the last attempt is still running.
@@ -243,21 +255,14 @@ func (r *localReplica) handOver(attempt *handoverAttempt, successor uint32, time
 	})
 }
 
-// publish installs the conditions, and logs their changes. Clients are refused from the same instant at which a replica
-// withdraws, so its lease reads end before its heartbeats do.
-func (w *sicknessWatch) publish(next *conditions) {
-	var before conditions
-	if previous := w.node.conditions.Swap(next); previous != nil {
-		before = *previous
-	}
-	for _, r := range w.node.local() {
-		was, is := before[r.config.Group], w.node.conditionOf(r.config.Group)
-		switch {
-		case is.Cause == was.Cause && is.Withdrawn == was.Withdrawn:
-		case is.Cause == "":
-			r.options.Logger.Warn("the replica is no longer affected", "cause", string(was.Cause))
-		default:
-			r.options.Logger.Error("the replica "+is.Problem, "cause", string(is.Cause), "withdrawn", is.Withdrawn)
-		}
+func (r *localReplica) logChange(was, is health.Condition) {
+	switch {
+	case is.Cause == was.Cause && is.Withdrawn == was.Withdrawn && is.Refuses == was.Refuses:
+	case is.Problem != "":
+		r.options.Logger.Error("the replica "+is.Problem, "cause", string(is.Cause), "withdrawn", is.Withdrawn)
+	case is.Refuses:
+		r.options.Logger.Warn("the replica sends its clients to other members", "withdrawn", is.Withdrawn)
+	default:
+		r.options.Logger.Warn("the replica is no longer affected", "cause", string(was.Cause))
 	}
 }

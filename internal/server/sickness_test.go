@@ -98,9 +98,12 @@ func sicknesses() []sickness {
 }
 
 // newUserSite returns a healthy cluster of three nodes, whose clerks belong to an ordinary user.
-func newUserSite(f *fleet) *site {
+func newUserSite(f *fleet) *site { return newUserSiteWith(f, func(*NodeOptions) {}) }
+
+func newUserSiteWith(f *fleet, adjust func(*NodeOptions)) *site {
 	f.adjust = func(o *NodeOptions) {
 		o.Tuning.HeartbeatInterval, o.Tuning.ViewChangeTimeoutMin, o.Tuning.ViewChangeTimeoutMax = 0, 0, 0
+		adjust(o)
 	}
 	f.useNewToken()
 	s := newSite(f)
@@ -461,4 +464,93 @@ func TestALoneNodeReportsItsHungDiskAndWaits(t *testing.T) {
 		time.Sleep(time.Second)
 		require.Empty(s, s.unready(1))
 	})
+}
+
+// Node 1 has both primaries, and hangs in a call that nothing times. It still answers what needs no write.
+func TestAStallIsNoticedWhicheverCallBlocks(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for name, isolated := range map[string]bool{"connected": false, "reached only by clients": true} {
+		t.Run(name, func(t *testing.T) {
+			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+				s := newUserSiteWith(f, func(o *NodeOptions) { o.withoutDiskTimings = true })
+				s.placePrimary(1, 1)
+				s.placePrimary(0, 1)
+				p := s.startPulse()
+				s.pass(time.Second)
+				began, heal := time.Now(), s.impairDisk(1, time.Hour, nil)
+				if isolated {
+					time.Sleep(200 * time.Millisecond)
+					s.network.Partition(s.address(1), s.address(2))
+					s.network.Partition(s.address(1), s.address(3))
+				}
+				time.Sleep(12 * time.Second)
+				require.LessOrEqual(s, p.longestPause(began), pauseMax)
+				require.NotEmpty(s, s.unready(1))
+				heal()
+				s.network.Heal()
+				s.until("all are ready", func(*manage.Status) bool { return s.allReady() })
+			})
+		})
+	}
+}
+
+// Node 1 has both primaries. The others are faster, but have no link to each other.
+func TestASlowPrimaryReturnsIfNoSuccessorIsElected(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for _, latency := range []time.Duration{110 * time.Millisecond, 170 * time.Millisecond} {
+		t.Run(latency.String(), func(t *testing.T) {
+			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+				s := newUserSite(f)
+				s.placePrimary(1, 1)
+				s.placePrimary(0, 1)
+				p, began := s.startPulse(), time.Now()
+				s.network.Partition(s.address(2), s.address(3))
+				s.Cleanup(s.network.Heal)
+				s.impairDisk(1, latency, nil)
+				time.Sleep(15 * time.Second)
+				settled, views := time.Now(), s.views()
+				time.Sleep(15 * time.Second)
+				s.note("pause %v, then %v, views %v", p.longestPause(began), p.longestPause(settled), s.views())
+				require.LessOrEqual(s, p.longestPause(began), pauseMax)
+				require.Less(s, p.longestPause(settled), time.Second)
+				require.Equal(s, views, s.views())
+			})
+		})
+	}
+}
+
+// The slow node has the primary and the most room. It is always a little behind.
+func TestThePrimaryAvoidsBothASlowAndAFullDisk(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for _, full := range []int{2, 3} { // VR elects them in turn
+		t.Run(fmt.Sprint(full), func(t *testing.T) {
+			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+				var (
+					volumes [4]sharedVolume
+					disks   [4]faultyDisk
+				)
+				for i := 1; i <= 3; i++ {
+					f.launchFounder(i, func(o *StoreOptions) { o.Node.diskSpace, o.Node.diskFaults = &volumes[i], &disks[i] })
+				}
+				time.Sleep(10 * time.Second)
+				slow := 1 + slices.IndexFunc([]int{1, 2, 3}, func(i int) bool { return f.shardStatus(i).Leading })
+				full, well := 1+(slow+full-2)%3, 1+(slow+3-full)%3
+				volumes[full].low.Store(true)
+				time.Sleep(pollIntervalMax + time.Second)
+				disks[slow].fault.Store(&diskFault{delay: 300 * time.Millisecond, ended: f.ctx})
+				defer disks[slow].fault.Store(nil)
+				c, view := f.clerk(clerk.Hooks{}, 1, 2, 3), f.shardStatus(well).View
+				for n, began := 0, time.Now(); time.Since(began) < 30*time.Second; n++ {
+					ctx, cancel := context.WithTimeout(f.ctx, time.Second)
+					if err := c.Put(ctx, fmt.Sprint(n), []byte("v")); time.Since(began) > 10*time.Second {
+						require.NoError(f, err)
+					}
+					cancel()
+					time.Sleep(100 * time.Millisecond)
+				}
+				require.True(f, f.shardStatus(well).Leading)
+				require.LessOrEqual(f, f.shardStatus(well).View, view+3)
+			})
+		})
+	}
 }

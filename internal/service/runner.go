@@ -10,11 +10,13 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"sync"
 	"time"
 
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 )
@@ -22,16 +24,18 @@ import (
 // Runner is the event loop of one service. Step, Attach and Close may be called from any goroutine, but not within a
 // step. All other methods may be called only within a step.
 type Runner struct {
-	env    env.Env
-	ctx    context.Context // canceled by Close
-	cancel context.CancelFunc
-	calls  env.Group // all goroutines that the Runner has started
+	env     env.Env
+	ctx     context.Context // canceled by Close
+	cancel  context.CancelFunc
+	calls   env.Group // all goroutines that the Runner has started
+	backlog *diskwatch.Backlog
 
 	mu         sync.Mutex
 	replicator replication.Replicator // nil before Attach
 	wake       func()
 	closed     bool
-	now        time.Time // cached for the current step; zero until Now is called
+	step       diskwatch.Work // the current one
+	now        time.Time      // cached for the current step; zero until Now is called
 	timer      env.Timer
 	due        time.Time // when the timer fires; zero if it is not set
 	// effects are queued to run after the step, and spare is a buffer for reuse. runningEffects is set while a
@@ -40,9 +44,9 @@ type Runner struct {
 	runningEffects bool
 }
 
-// New returns a Runner without a Replicator.
-func New(e env.Env) *Runner {
-	r := &Runner{env: env.Or(e)}
+// New returns a Runner without a Replicator. It counts its unfinished work in backlog, which may be nil.
+func New(e env.Env, backlog *diskwatch.Backlog) *Runner {
+	r := &Runner{env: env.Or(e), backlog: cmp.Or(backlog, &diskwatch.Backlog{})}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
@@ -85,10 +89,11 @@ func (r *Runner) Step(do func()) {
 
 func (r *Runner) begin() {
 	r.mu.Lock()
-	r.now = time.Time{}
+	r.now, r.step = time.Time{}, r.backlog.Steps.Begin(0)
 }
 
 func (r *Runner) end() {
+	r.step.End()
 	if r.runningEffects {
 		r.mu.Unlock()
 		return // that goroutine will see the new effects
@@ -162,7 +167,9 @@ func (r *Runner) Replicator() replication.Replicator {
 func (r *Runner) Propose(view replication.ViewNumber, operation []byte, done func(replication.Result)) {
 	replicator := r.replicator
 	r.Then(func() {
+		work := r.backlog.Requests.Begin(len(operation))
 		replicator.Submit(view, operation, func(result replication.Result) {
+			work.End()
 			r.begin() // Step would allocate a closure for each operation
 			done(result)
 			r.end()
@@ -174,7 +181,9 @@ func (r *Runner) Propose(view replication.ViewNumber, operation []byte, done fun
 func (r *Runner) ReadBarrier(view replication.ViewNumber, done func(error)) {
 	replicator := r.replicator
 	r.Then(func() {
+		work := r.backlog.Requests.Begin(0)
 		replicator.ReadBarrier(view, func(err error) {
+			work.End()
 			r.begin()
 			done(err)
 			r.end()

@@ -31,7 +31,7 @@ func (r *replicator) ReadBarrier(_ replication.ViewNumber, done func(error)) { d
 
 // Effects run after their step, in order, and their results are separate steps.
 func TestStepsDoNotOverlap(t *testing.T) {
-	r, runner := &replicator{events: make(chan replication.Event)}, service.New(env.Machine())
+	r, runner := &replicator{events: make(chan replication.Event)}, service.New(env.Machine(), nil)
 	require.True(t, runner.Attach(r, func(replication.Event) {}, func() {}))
 	require.False(t, runner.Attach(r, nil, nil), "it has a Replicator")
 	var order []string
@@ -52,7 +52,7 @@ func TestStepsDoNotOverlap(t *testing.T) {
 // The earliest requested time wins.
 func TestWakeAtAndEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, runner, began := &replicator{events: make(chan replication.Event)}, service.New(env.Machine()), time.Now()
+		r, runner, began := &replicator{events: make(chan replication.Event)}, service.New(env.Machine(), nil), time.Now()
 		var woken []time.Duration
 		var views []replication.ViewNumber
 		runner.Attach(r, func(event replication.Event) { views = append(views, event.View) }, func() {
@@ -76,7 +76,7 @@ func TestWakeAtAndEvents(t *testing.T) {
 // Close cancels the contexts of calls and waits for them.
 func TestCallsEndWithClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		runner, ended := service.New(env.Machine()), []error{}
+		runner, ended := service.New(env.Machine(), nil), []error{}
 		call := func(ctx context.Context) func() {
 			<-ctx.Done()
 			return func() { ended = append(ended, ctx.Err()) }
@@ -94,7 +94,7 @@ func TestCallsEndWithClose(t *testing.T) {
 // A caller of Step returns even if other callers keep queueing effects.
 func TestStepReturnsUnderContinuousLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		runner, returned, count := service.New(env.Machine()), make(chan struct{}), 0
+		runner, returned, count := service.New(env.Machine(), nil), make(chan struct{}), 0
 		var again func()
 		again = func() {
 			if count++; count == 1000 {
@@ -113,7 +113,7 @@ func TestStepReturnsUnderContinuousLoad(t *testing.T) {
 // A WakeAt before Attach is not lost.
 func TestWakeBeforeAttach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		runner, woken := service.New(env.Machine()), 0
+		runner, woken := service.New(env.Machine(), nil), 0
 		runner.Step(func() { runner.WakeAt(runner.Now()) })
 		time.Sleep(time.Second)
 		runner.Attach(&replicator{events: make(chan replication.Event)}, func(replication.Event) {}, func() { woken++ })

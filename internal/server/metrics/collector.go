@@ -116,7 +116,7 @@ func (r *Replica) report() *replicaReport {
 		asked.measures.Values = map[string]uint64{}
 	}
 	r.Describe(asked.server, false)
-	asked.server.Serving = asked.server.GetServing() && !r.Condition.Withdrawn
+	asked.server.Serving = asked.server.GetServing() && !r.Condition.Refuses
 	asked.problem = local.Problem(&asked.status, asked.measures.Values, asked.server.GetServing(), r.Disk, r.Condition)
 	return asked
 }

@@ -68,7 +68,7 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 		condition := replica.CurrentCondition()
 		recorded.Problem = local.Problem(&status, status.Counters, described.GetServing(), replica.Disk, condition)
 		recorded.Failed = status.Failure != nil || condition.Hung
-		if !status.Leading || condition.Withdrawn || condition.Hung {
+		if !status.Leading || condition.Refuses || condition.Hung {
 			continue
 		}
 		history := r.primaries[recorded.Group]

@@ -86,7 +86,7 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	maps.Copy(described.Counters, s.Counters)
 	r.Handler.Describe(described, stateHash)
 	condition := r.CurrentCondition()
-	described.Serving = described.GetServing() && !condition.Withdrawn
+	described.Serving = described.GetServing() && !condition.Refuses
 	described.Problem = local.Problem(&s, s.Counters, described.GetServing(), r.Disk, condition)
 	return described
 }

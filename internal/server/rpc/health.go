@@ -77,7 +77,7 @@ func (h *health) refresh() {
 	for group, replica := range h.groups {
 		status := replica.Replicator.Status()
 		h.SetServingStatus(HealthService(group), servingStatus(accepting && status.Leading && status.Failure == nil &&
-			!replica.CurrentCondition().Withdrawn))
+			!replica.CurrentCondition().Refuses))
 		overall = overall && status.Failure == nil
 	}
 	h.SetServingStatus("", servingStatus(overall))

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -369,8 +370,9 @@ func (s *clientStream) checkRequest(request *pb.Request, host *Replica) *pb.Erro
 		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "the node is shutting down"}
 	case host == nil:
 		return &pb.Error{Code: pb.Code_CODE_UNKNOWN_GROUP, Message: fmt.Sprintf("this node has no replica of group %d", request.GetGroup())}
-	case host.CurrentCondition().Withdrawn:
-		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "this replica has withdrawn: it " + host.CurrentCondition().Problem}
+	case host.CurrentCondition().Refuses:
+		problem := cmp.Or(host.CurrentCondition().Problem, "may no longer be the primary")
+		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "this replica has withdrawn: it " + problem}
 	case pending >= most:
 		return &pb.Error{
 			Code: pb.Code_CODE_OVERLOADED, Message: "too many requests in flight on one stream",

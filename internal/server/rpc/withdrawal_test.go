@@ -13,7 +13,7 @@ import (
 func TestAWithdrawnReplicaRefusesReads(t *testing.T) {
 	stream := &clientStream{node: &StreamServer{options: Options{RequestsMax: 1}}}
 	replica := &Replica{Condition: func() replicahealth.Condition {
-		return replicahealth.Condition{Withdrawn: true, Problem: "has a slow disk"}
+		return replicahealth.Condition{Refuses: true, Problem: "has a slow disk"}
 	}}
 	refusal := stream.checkRequest(&pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{}}}, replica)
 	require.Equal(t, pb.Code_CODE_UNAVAILABLE, refusal.GetCode())

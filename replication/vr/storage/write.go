@@ -94,11 +94,12 @@ func (d *Disk) write(c *change) error {
 	return nil
 }
 
+// hintsOnly reports whether a batch may be deferred. One that restarts the log at a checkpoint may not. The log is
+// asked last, because that waits for its background writes, and only write times such a wait.
 func (d *Disk) hintsOnly(batch *vr.Batch) bool {
-	// A batch that restarts the log at a checkpoint is not a hint.
-	restart := batch.TruncateBelow > d.log.extent().last+1
-	return !batch.Sync && !batch.Truncate && batch.Replace == nil && !restart && len(batch.Entries) == 0 &&
-		(batch.HardState == nil || samePromises(batch.HardState, &d.hardState))
+	return !batch.Sync && !batch.Truncate && batch.Replace == nil && len(batch.Entries) == 0 &&
+		(batch.HardState == nil || samePromises(batch.HardState, &d.hardState)) &&
+		(batch.TruncateBelow == 0 || batch.TruncateBelow <= d.log.extent().last+1)
 }
 
 // samePromises reports whether two hard states differ only in hints.
