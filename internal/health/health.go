@@ -5,7 +5,10 @@
 // that the replica responds, and measure its lag against the other members.
 package health
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 const (
 	// LagMax is the largest lag, in operations, of a healthy replica. A loaded group commits thousands per second.
@@ -15,17 +18,14 @@ const (
 	stalenessMaxMillis = 5000
 )
 
-// CannotSave is the problem of a replica that still accepts operations on a full disk.
-const CannotSave = "may be unable to save its votes and its log: the disk is full"
-
 // Replica is what is known about a replica.
 type Replica struct {
 	// Failure, State and Reason are as in replication.Status. A full disk is a Reason if it stops operations,
 	// and otherwise sets DiskFull.
 	Failure, State, Reason string
 	DiskFull               bool
-	// Sickness is the Problem of its Condition.
-	Sickness string
+	// Condition has the replica's sickness or, without a Problem, the cause of Failure or Reason.
+	Condition Condition
 	// IdlePrimary is set for a primary that does not serve.
 	IdlePrimary bool
 	Lag         uint64
@@ -34,30 +34,34 @@ type Replica struct {
 	NeverCurrent    bool
 }
 
-// Problem returns "" for a healthy replica, and otherwise the rest of a sentence that begins with the replica's name.
-func (r Replica) Problem() string {
+// Problem returns zero values for a healthy replica. Otherwise problem is the rest of a sentence that begins with the
+// replica's name.
+func (r Replica) Problem() (cause Cause, problem string) {
+	given := cmp.Or(r.Condition.Cause, Other)
 	switch {
+	case r.Failure != "" && given.IsSickness():
+		return Other, "has stopped: " + r.Failure
 	case r.Failure != "":
-		return "has stopped: " + r.Failure
-	case r.Sickness != "":
-		return r.Sickness
+		return given, "has stopped: " + r.Failure
+	case r.Condition.Problem != "":
+		return given, r.Condition.Problem
 	case r.State != "normal" && r.Reason != "":
-		return "is " + r.State + ": " + r.Reason
+		return given, "is " + r.State + ": " + r.Reason
 	case r.State != "normal":
-		return "is in state " + r.State
+		return Other, "is in state " + r.State
 	case r.Reason != "":
-		return "is rejecting operations: " + r.Reason
+		return Other, "is rejecting operations: " + r.Reason
 	case r.IdlePrimary:
-		return "is the primary, but is not serving: it is waiting for a majority or for the coordinator"
+		return Other, "is the primary, but is not serving: it is waiting for a majority or for the coordinator"
 	case r.Lag > LagMax:
-		return fmt.Sprintf("lags by %d operations", r.Lag)
+		return Other, fmt.Sprintf("lags by %d operations", r.Lag)
 	case r.NeverCurrent:
-		return "has not caught up with a primary since it started"
+		return Other, "has not caught up with a primary since it started"
 	case r.StalenessMillis > stalenessMaxMillis:
-		return fmt.Sprintf(unheardPrefix+" for %d s", r.StalenessMillis/1000)
+		return PrimaryUnheard, fmt.Sprintf(unheardPrefix+" for %d s", r.StalenessMillis/1000)
 	case r.DiskFull:
-		return CannotSave
+		return DiskFull, cannotSave
 	default:
-		return ""
+		return "", ""
 	}
 }

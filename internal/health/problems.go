@@ -5,57 +5,83 @@ import (
 	"strings"
 )
 
-// A problem travels between nodes only as text, so these beginnings are part of the protocol.
+// Cause classifies the problem of a replica. It travels between nodes, and that of a sickness is a label of a metric.
+type Cause string
+
+// The causes. A healthy replica has none, and a later release may add some.
+const (
+	// These are sicknesses of the node's disk or network. DiskStalled keeps the replica out of every quorum.
+	DiskStalled Cause = "disk_stalled"
+	DiskSlow    Cause = "disk_slow"
+	CutOff      Cause = "coordinator_unreachable"
+	// DiskFailing: it has stopped after an I/O error, and restarts by itself.
+	DiskFailing Cause = "disk_failing"
+	// DiskFull: it still accepts operations on a full disk.
+	DiskFull Cause = "disk_full"
+	// CheckpointDamaged: it waits for the checkpoint of another replica.
+	CheckpointDamaged Cause = "checkpoint_damaged"
+	// PrimaryUnheard: it is a backup that hears no primary.
+	PrimaryUnheard Cause = "primary_unheard"
+	// Other is any problem without a cause of its own.
+	Other Cause = "other"
+)
+
+// IsSickness reports whether the cause is in the node's disk or network. The problem can then follow the name of the node
+// too, and the replica keeps its data.
+func (c Cause) IsSickness() bool { return c == DiskStalled || c == DiskSlow || c == CutOff }
+
+// Releases before 1.2.0 send no cause, and recognize one by these phrases. So they are part of the protocol.
 const (
 	hungPrefix    = "has a disk that does not respond"
 	slowPrefix    = "has a slow disk"
 	cutOffPrefix  = "cannot reach the coordinator"
 	unheardPrefix = "has not heard from its primary"
-)
-
-// sicknessKind returns the beginning of a problem that is a sickness, and otherwise "".
-func sicknessKind(problem string) string {
-	for _, prefix := range []string{hungPrefix, slowPrefix, cutOffPrefix} {
-		if strings.HasPrefix(problem, prefix) {
-			return prefix
-		}
-	}
-	return ""
-}
-
-// IsSickness reports whether the problem of a replica is one of its node's disk or network. It can follow the name of
-// the node too, and the replica keeps its data.
-func IsSickness(problem string) bool { return sicknessKind(problem) != "" }
-
-// IsHung reports whether a problem is a sickness that keeps the replica out of every quorum.
-func IsHung(problem string) bool { return sicknessKind(problem) == hungPrefix }
-
-// AwaitsDisk begins the failure of a replica that has stopped after an I/O error, and restarts by itself.
-const AwaitsDisk = "waiting for its disk to work"
-
-// IsAwaitingDisk reports whether a failure, or the problem that quotes it, is an AwaitsDisk.
-func IsAwaitingDisk(text string) bool { return strings.Contains(text, AwaitsDisk) }
-
-// AwaitsCheckpoint begins the reason of a replica that waits for another's checkpoint, and CheckpointRemedy is the
-// advice if too many replicas do.
-const (
+	cannotSave    = "may be unable to save its votes and its log: the disk is full"
+	// AwaitsDisk begins the failure of DiskFailing, and AwaitsCheckpoint the reason of CheckpointDamaged.
+	AwaitsDisk       = "waiting for its disk to work"
 	AwaitsCheckpoint = "its checkpoint is damaged"
-	CheckpointRemedy = `keep all directories, start any replica that is down, and see "A damaged disk" in ` +
-		"docs/operate/FAILURES.md"
 )
 
-// IsAwaitingCheckpoint reports whether a reason, or the problem that quotes it, is an AwaitsCheckpoint.
-func IsAwaitingCheckpoint(text string) bool { return strings.Contains(text, AwaitsCheckpoint) }
+// CheckpointRemedy is the advice if too many replicas have a damaged checkpoint.
+const CheckpointRemedy = `keep all directories, start any replica that is down, and see "A damaged disk" in ` +
+	"docs/operate/FAILURES.md"
 
-// IsUnheard reports whether a problem is that of a backup which hears no primary.
-func IsUnheard(problem string) bool { return strings.HasPrefix(problem, unheardPrefix) }
-
-// AddSickness adds the problem of a replica to the sicknesses of its node, unless it is none, or only its figures
-// differ from one in the list.
-func AddSickness(sicknesses []string, problem string) []string {
-	kind := sicknessKind(problem)
-	if kind == "" || slices.ContainsFunc(sicknesses, func(known string) bool { return sicknessKind(known) == kind }) {
-		return sicknesses
+// ParseCause returns the cause that a node has sent with a problem. Nothing else may interpret the text of a problem.
+func ParseCause(code, problem string) Cause {
+	switch {
+	case code != "" || problem == "":
+		return Cause(code)
+	case strings.HasPrefix(problem, hungPrefix):
+		return DiskStalled
+	case strings.HasPrefix(problem, slowPrefix):
+		return DiskSlow
+	case strings.HasPrefix(problem, cutOffPrefix):
+		return CutOff
+	case strings.HasPrefix(problem, unheardPrefix):
+		return PrimaryUnheard
+	case problem == cannotSave:
+		return DiskFull
+	case strings.Contains(problem, AwaitsDisk):
+		return DiskFailing
+	case strings.Contains(problem, AwaitsCheckpoint):
+		return CheckpointDamaged
+	default:
+		return Other
 	}
-	return append(sicknesses, problem)
 }
+
+// Sicknesses collects those of a node from the problems of its replicas.
+type Sicknesses struct {
+	causes   []Cause
+	problems []string
+}
+
+// Add adds a problem, unless it is no sickness or its cause is already known.
+func (s *Sicknesses) Add(cause Cause, problem string) {
+	if cause.IsSickness() && !slices.Contains(s.causes, cause) {
+		s.causes, s.problems = append(s.causes, cause), append(s.problems, problem)
+	}
+}
+
+// String returns the rest of a sentence that begins with the node's name, or "".
+func (s *Sicknesses) String() string { return strings.Join(s.problems, "; it also ") }

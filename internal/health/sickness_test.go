@@ -3,6 +3,7 @@ package health
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -105,7 +106,7 @@ func TestCondition(t *testing.T) {
 			c.own.StallAfter = StallMin
 			require.True(t, c.own.Suspicious())
 			got := new(Assessor).Assess(now, c.own, answered(now, c.group))
-			require.Equal(t, c.want.Cause != "", IsSickness(got.Problem), got.Problem)
+			require.Equal(t, string(c.want.Cause), strings.TrimPrefix(string(ParseCause("", got.Problem)), string(Other)), got.Problem)
 			got.Problem = ""
 			require.Equal(t, c.want, got)
 		})

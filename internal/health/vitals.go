@@ -21,16 +21,6 @@ const (
 	ContactInterval = second
 )
 
-// Cause is the reason why a node is sick. It is a label of a metric.
-type Cause string
-
-// The causes.
-const (
-	DiskStalled Cause = "disk_stalled"
-	DiskSlow    Cause = "disk_slow"
-	CutOff      Cause = "coordinator_unreachable"
-)
-
 // Disk describes the recent operations of a disk.
 type Disk struct {
 	// Pending is the age of the oldest operation in progress.

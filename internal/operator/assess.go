@@ -114,14 +114,14 @@ func assessGroup(replicas []Replica) GroupHealth {
 		switch {
 		case Sickness(&r) != "":
 			g.lasting = true
-			if r.Status == "normal" && r.viewID() == newest && !health.IsHung(r.ownProblem) {
+			if r.Status == "normal" && r.viewID() == newest && r.cause != health.DiskStalled {
 				atRisk++
 			}
-		case health.IsAwaitingDisk(r.Failure):
+		case r.cause == health.DiskFailing:
 			g.lasting = true
-		case health.IsAwaitingCheckpoint(r.Reason):
+		case r.cause == health.CheckpointDamaged:
 			g.damaged = true
-		case problem == health.CannotSave:
+		case r.cause == health.DiskFull && problem == r.ownProblem:
 			atRisk++
 		case r.isRecovering():
 			g.recovering = append(g.recovering, r.Replica)
@@ -262,7 +262,7 @@ func (r *Replica) isRecovering() bool {
 
 // problem describes what is wrong with a replica, given the latest view of its group, or returns "".
 func (r *Replica) problem(newest viewID) string {
-	observed := health.Replica{Failure: r.Failure, State: r.Status, Reason: r.Reason, Lag: r.Lag}.Problem()
+	_, observed := health.Replica{Failure: r.Failure, State: r.Status, Reason: r.Reason, Lag: r.Lag}.Problem()
 	switch {
 	case r.foreignCluster != "":
 		return "is unreachable: a node of another cluster is using its address, stop that node"
@@ -272,7 +272,7 @@ func (r *Replica) problem(newest viewID) string {
 		return fmt.Sprintf("was created with backend %s, but its group uses %s: it cannot participate, put back its original directory", r.Backend, newest.backend)
 	case Sickness(r) != "": // describeSickNodes gives the cause
 		return "is on the sick node " + r.Address
-	case health.IsAwaitingCheckpoint(r.Reason):
+	case r.cause == health.CheckpointDamaged:
 		return "has a damaged checkpoint and waits for that of another replica"
 	case r.isRecovering() && r.Reason != "":
 		return "is recovering from the others: " + r.Reason

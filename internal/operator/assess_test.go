@@ -356,7 +356,7 @@ func TestAssessReportsFullDisk(t *testing.T) {
 func TestAssessReportsDamagedCheckpoints(t *testing.T) {
 	replicas := []Replica{{Group: 1, Replica: 1, Status: "normal"}}
 	for id := uint32(2); id <= 3; id++ {
-		replicas = append(replicas, Replica{Group: 1, Replica: id, Status: "transferring", Reason: health.AwaitsCheckpoint})
+		replicas = append(replicas, Replica{Group: 1, Replica: id, Status: "transferring", cause: health.CheckpointDamaged})
 	}
 	said := Assess(replicas).Sentence
 	require.Regexp(t, "replica 3 has a damaged checkpoint.*keep all directories.*FAILURES.md", said)

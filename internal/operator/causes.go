@@ -13,7 +13,7 @@ import (
 
 // Sickness returns the problem of a replica if it is one of its node's disk or network, and otherwise "".
 func Sickness(r *Replica) string {
-	if !health.IsSickness(r.ownProblem) {
+	if !r.cause.IsSickness() {
 		return ""
 	}
 	return r.ownProblem
@@ -21,14 +21,15 @@ func Sickness(r *Replica) string {
 
 // describeSickNodes returns a sentence for each node whose replicas report a sickness, or "".
 func describeSickNodes(replicas []Replica) (text string) {
-	sicknesses := map[string][]string{}
+	sicknesses := map[string]health.Sicknesses{}
 	for i := range replicas {
-		r := &replicas[i]
-		sicknesses[r.Address] = health.AddSickness(sicknesses[r.Address], r.ownProblem)
+		r, found := &replicas[i], sicknesses[replicas[i].Address]
+		found.Add(r.cause, r.ownProblem)
+		sicknesses[r.Address] = found
 	}
 	for _, r := range OnePerProcess(replicas) {
-		if found := sicknesses[r.Address]; len(found) > 0 {
-			text += fmt.Sprintf("Node %s %s. ", r.Address, strings.Join(found, "; it also "))
+		if found := sicknesses[r.Address]; found.String() != "" {
+			text += fmt.Sprintf("Node %s %s. ", r.Address, found.String())
 		}
 	}
 	return text
@@ -88,7 +89,7 @@ func describeHiddenPrimary(g *GroupHealth, replicas []Replica, newest viewID) st
 // missesPrimary reports whether a replica that is not sick hears no primary.
 func (r *Replica) missesPrimary() bool {
 	return r.Error == "" && r.Failure == "" && r.Reason == "" && Sickness(r) == "" &&
-		(r.Status == "view-change" || health.IsUnheard(r.ownProblem))
+		(r.Status == "view-change" || r.cause == health.PrimaryUnheard)
 }
 
 // unmarkDeposed clears Serving for each primary whose group has a primary in a later view. It may not know that yet.

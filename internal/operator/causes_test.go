@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+
+	"github.com/viewline/viewline/internal/health"
 )
 
 func withAddresses(replicas []Replica) {
@@ -21,7 +23,7 @@ func withAddresses(replicas []Replica) {
 func reporting(problem string, at ...int) func([]Replica) {
 	return func(replicas []Replica) {
 		for _, i := range at {
-			replicas[i].ownProblem = problem
+			replicas[i].ownProblem, replicas[i].cause = problem, health.ParseCause("", problem)
 		}
 	}
 }

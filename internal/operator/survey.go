@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -105,8 +106,9 @@ type Replica struct {
 	movesEnabled, movesConfirmed bool
 	// managed is set if the planner places the replicas of its node.
 	managed bool
-	// ownProblem is why the replica considers itself unhealthy. Older releases do not say.
+	// ownProblem and cause are why the replica considers itself unhealthy. Older releases do not say.
 	ownProblem string
+	cause      health.Cause
 	// foreignCluster is the cluster of the node at Address, if it is not the expected one.
 	foreignCluster string
 	// connectionProblem describes Error if its cause may be on this machine.
@@ -195,6 +197,7 @@ func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err
 	r.Applied, r.Checkpoint, r.Settings = status.GetApplied(), status.GetCheckpoint(), status.GetSettings()
 	r.StateHash, r.Counters = hex.EncodeToString(status.GetStateHash()), status.GetCounters()
 	r.supportsMoves, r.ownProblem = response.GetSupportsMoves(), status.GetProblem()
+	r.cause = health.ParseCause(status.GetCause(), r.ownProblem)
 	r.Format, r.movesEnabled = wire.ParseFormat(status.GetFormat(), status.GetActualFormat())
 	r.DirectoryFormat, r.movesConfirmed = wire.ParseFormat(status.GetDirectoryFormat(), status.GetActualDirectoryFormat())
 	r.NewestFormat = status.GetNewestFormat()

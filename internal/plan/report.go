@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/roster"
 )
 
@@ -38,8 +39,9 @@ type Replica struct {
 	// Damaged is set if it has failed because its files lack data. It can never vote again, so its node may create a
 	// later replica of the group, and keeps the damaged directory until that is healthy.
 	Damaged bool
-	// Problem says why it is not healthy; see package health.
+	// Problem says why it is not healthy, and Cause classifies that.
 	Problem string
+	Cause   health.Cause
 	// Report is set while it is the serving primary.
 	Report *GroupReport
 }

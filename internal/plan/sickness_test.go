@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/health"
 )
 
 const hungDisk = "has a disk that does not respond: a write of the log has been pending for "
@@ -14,6 +16,7 @@ const hungDisk = "has a disk that does not respond: a write of the log has been 
 func (n *modelNode) hang() {
 	for i := range n.Replicas {
 		n.Replicas[i].Failed, n.Replicas[i].Problem = true, fmt.Sprintf("%s%d s", hungDisk, 12+i)
+		n.Replicas[i].Cause = health.DiskStalled
 	}
 }
 
@@ -30,8 +33,10 @@ func (w *world) requireNoDrasticAdvice(t *testing.T) {
 
 func TestThePlanTheNodesAndARefusalNameASickNode(t *testing.T) {
 	for cause, fault := range map[string]func(*modelNode){
-		hungDisk + "12 s":              (*modelNode).hang,
-		"has a slow disk: 500 ms":      func(n *modelNode) { n.Replicas[0].Problem = "has a slow disk: 500 ms" },
+		hungDisk + "12 s": (*modelNode).hang,
+		"has a slow disk: 500 ms": func(n *modelNode) {
+			n.Replicas[0].Cause, n.Replicas[0].Problem = health.DiskSlow, "has a slow disk: 500 ms"
+		},
 		"cannot reach the coordinator": func(n *modelNode) { n.cut = true },
 	} {
 		t.Run(cause, func(t *testing.T) {
@@ -97,7 +102,7 @@ func TestAReplicaWhoseDiskStaysHungIsRebuilt(t *testing.T) {
 func TestThePlanNamesBothEndsOfABrokenLink(t *testing.T) {
 	w := grownWorld(Options{}, 1, "b", "c")
 	n := w.backup()
-	n.Replicas[1].Problem = "has not heard from its primary for 6 s"
+	n.Replicas[1].Cause, n.Replicas[1].Problem = health.PrimaryUnheard, "has not heard from its primary for 6 s"
 	w.run(2)
 	w.checkBlocked(n.Address+" does not hear its primary on "+w.holder(1, w.groups[1].primary).Address, "network")
 	w.requireNoDrasticAdvice(t)

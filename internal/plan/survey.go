@@ -3,7 +3,6 @@ package plan
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/health"
@@ -59,16 +58,16 @@ func (h *host) accepts() bool { return h.health == Up && !h.Draining }
 // sickness says what is wrong with the disk or the network of a node that runs, or returns "". It follows the
 // node's name.
 func (h *host) sickness() string {
-	var found []string
+	var found health.Sicknesses
 	switch {
 	case h.cutOff:
 		return "cannot reach the coordinator, although the primaries of its groups hear it"
 	case h.health == Up:
 		for _, replica := range h.report.Replicas {
-			found = health.AddSickness(found, replica.Problem)
+			found.Add(replica.Cause, replica.Problem)
 		}
 	}
-	return strings.Join(found, "; it also ")
+	return found.String()
 }
 
 // group is a group, with the latest report of its primary.
@@ -313,8 +312,8 @@ func (r *Report) fails(a roster.Assignment) bool {
 
 // hasStopped is fails, except for a replica that only waits for its disk.
 func (r *Report) hasStopped(a roster.Assignment) bool {
-	problem := r.replicaOf(a.Group).Problem
-	return r.fails(a) && !health.IsSickness(problem) && !health.IsAwaitingDisk(problem)
+	cause := r.replicaOf(a.Group).Cause
+	return r.fails(a) && !cause.IsSickness() && cause != health.DiskFailing
 }
 
 func (h *host) add(g *group) {

@@ -143,7 +143,7 @@ func (s *seat) problem(g *group) string {
 		return name + " has a full disk"
 	case !member && g.report.Obstacle != "":
 		return name + " cannot become a member: " + g.report.Obstacle
-	case member && health.IsUnheard(own.Problem):
+	case member && own.Cause == health.PrimaryUnheard:
 		return name + " does not hear its primary on " + g.primary.Address
 	case member && own.Problem != "":
 		return name + " " + own.Problem
@@ -164,15 +164,15 @@ func (s *seat) remedy(g *group) string {
 		evict = "run viewline nodes remove " + node
 	}
 	switch {
-	case s.host.cutOff || s.host.health == Up && health.IsSickness(own.Problem):
+	case s.host.cutOff || s.host.health == Up && own.Cause.IsSickness():
 		return sicknessRemedy
 	case s.host.health != Up:
 		return "start the node or, if its data is lost, run viewline nodes remove " + node
-	case health.IsAwaitingDisk(own.Problem) && !s.host.report.full():
+	case own.Cause == health.DiskFailing && !s.host.report.full():
 		return sicknessRemedy
 	case s.host.report.full():
 		return "free disk space, or " + evict
-	case health.IsAwaitingCheckpoint(own.Problem):
+	case own.Cause == health.CheckpointDamaged:
 		return health.CheckpointRemedy
 	case own.Replica == s.Replica && own.Failed:
 		return "run viewline nodes stop " + node + ", repair its disk or delete the replica's directory, and start it"
@@ -197,8 +197,8 @@ func (r *round) explain(g *group) {
 		if s.healthy || s.lost || s.host.health != Up && !s.host.cutOff {
 			continue
 		}
-		own := s.host.report.replicaOf(g.ID).Problem
-		if !s.running || health.IsSickness(own) || health.IsUnheard(own) || r.overdue(g, s) {
+		cause := s.host.report.replicaOf(g.ID).Cause
+		if !s.running || cause.IsSickness() || cause == health.PrimaryUnheard || r.overdue(g, s) {
 			r.step(g, GoalRepair, Blocked, "%s; %s", s.problem(g), s.remedy(g))
 			return
 		}
@@ -213,7 +213,7 @@ func (r *round) explainNoPrimary(g *group) {
 	})
 	damaged := slices.ContainsFunc(g.assignments, func(a roster.Assignment) bool {
 		h := r.host(a.Node)
-		return !a.Retired && h.health == Up && health.IsAwaitingCheckpoint(h.report.replicaOf(g.ID).Problem)
+		return !a.Retired && h.health == Up && h.report.replicaOf(g.ID).Cause == health.CheckpointDamaged
 	})
 	switch lost := r.isLost(g); {
 	case lost && r.isEmpty(g):

@@ -101,6 +101,7 @@ func (r *localReplica) standIn(cause error) *rpc.Replica {
 	hosted := &rpc.Replica{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: max(r.config.Incarnation, 1),
 		AddressOf: r.addresses.lookup, Handler: failed, Replicator: failed, Settled: failed.Settled,
+		Condition: failed.condition,
 	}
 	r.hosted.Store(hosted)
 	return hosted
@@ -125,6 +126,11 @@ func isStandIn(replica *rpc.Replica) bool {
 
 func (f *failedReplica) closedError() error {
 	return fmt.Errorf("%w: %w", replication.ErrClosed, cmp.Or(f.status.Failure, errors.New(f.status.Reason)))
+}
+
+// condition returns the cause of the stand-in's failure or reason.
+func (f *failedReplica) condition() health.Condition {
+	return health.Condition{Cause: health.ParseCause("", f.closedError().Error())}
 }
 
 // Submit implements replication.Replicator.

@@ -9,14 +9,14 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// Problem returns why a replica is not healthy, or "". values are its counters or its measures, and serving is the
+// Problem returns why a replica is not healthy, if it is not. values are its counters or its measures, and serving is the
 // state of its server. disk is nil if the backend itself watches the free space.
 func Problem(
 	status *replication.Status, values map[string]uint64, serving bool, disk *diskspace.Gauge, condition health.Condition,
-) string {
+) (cause health.Cause, problem string) {
 	backend := counters.OfReplication(values)
 	r := health.Replica{
-		State: status.Protocol, Reason: status.Reason, Lag: backend.Lag, Sickness: condition.Problem,
+		State: status.Protocol, Reason: status.Reason, Lag: backend.Lag, Condition: condition,
 		IdlePrimary: status.Role == replication.RolePrimary && !serving,
 		DiskFull:    disk != nil && disk.Admit(0) != nil,
 	}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/roster"
@@ -29,6 +30,18 @@ func TestAReportSurvivesTheWire(t *testing.T) {
 	parsed, err := ParseReport(Report(sampleReport()))
 	require.NoError(t, err)
 	require.Equal(t, sampleReport(), parsed)
+}
+
+func TestOnlyTheProblemOfAnOlderNodeIsParsed(t *testing.T) {
+	for sent, want := range map[health.Cause]health.Cause{
+		"": health.DiskSlow, health.Other: health.Other, "of_a_later_release": "of_a_later_release",
+	} {
+		report := sampleReport()
+		report.Replicas[0].Cause, report.Replicas[0].Problem = sent, "has a slow disk: a write of the log takes 500 ms"
+		parsed, err := ParseReport(Report(report))
+		require.NoError(t, err)
+		require.Equal(t, want, parsed.Replicas[0].Cause)
+	}
 }
 
 // FuzzHeartbeat checks that no heartbeat makes the planner panic, or makes the roster invalid.

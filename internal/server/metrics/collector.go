@@ -117,7 +117,7 @@ func (r *Replica) report() *replicaReport {
 	}
 	r.Describe(asked.server, false)
 	asked.server.Serving = asked.server.GetServing() && !r.Condition.Refuses
-	asked.problem = local.Problem(&asked.status, asked.measures.Values, asked.server.GetServing(), r.Disk, r.Condition)
+	_, asked.problem = local.Problem(&asked.status, asked.measures.Values, asked.server.GetServing(), r.Disk, r.Condition)
 	return asked
 }
 

@@ -51,7 +51,7 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 		replica := r.host.Replica(recorded.Group)
 		if replica == nil || replica.Replica.Replica != recorded.Replica {
 			if recorded.Present {
-				recorded.Problem = cmp.Or(recorded.Problem, "is not open yet")
+				recorded.Cause, recorded.Problem = health.Other, cmp.Or(recorded.Problem, "is not open yet")
 			}
 			continue
 		}
@@ -66,7 +66,7 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 			replica.Handler.Describe(described, false)
 		}
 		condition := replica.CurrentCondition()
-		recorded.Problem = local.Problem(&status, status.Counters, described.GetServing(), replica.Disk, condition)
+		recorded.Cause, recorded.Problem = local.Problem(&status, status.Counters, described.GetServing(), replica.Disk, condition)
 		recorded.Failed = status.Failure != nil || condition.Hung
 		if !status.Leading || condition.Refuses || condition.Hung {
 			continue

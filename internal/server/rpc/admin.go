@@ -87,7 +87,8 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	r.Handler.Describe(described, stateHash)
 	condition := r.CurrentCondition()
 	described.Serving = described.GetServing() && !condition.Refuses
-	described.Problem = local.Problem(&s, s.Counters, described.GetServing(), r.Disk, condition)
+	cause, problem := local.Problem(&s, s.Counters, described.GetServing(), r.Disk, condition)
+	described.Cause, described.Problem = string(cause), problem
 	return described
 }
 

@@ -289,6 +289,7 @@ type ReplicaStatus struct {
 	// at 6 until they are, and these fields have the actual values. 0: see those fields.
 	ActualFormat          uint32 `protobuf:"varint,25,opt,name=actual_format,json=actualFormat,proto3" json:"actual_format,omitempty"`
 	ActualDirectoryFormat uint32 `protobuf:"varint,26,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"`
+	Cause                 string `protobuf:"bytes,27,opt,name=cause,proto3" json:"cause,omitempty"` // classifies problem, such as disk_stalled; empty from an older release
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -503,6 +504,13 @@ func (x *ReplicaStatus) GetActualDirectoryFormat() uint32 {
 		return x.ActualDirectoryFormat
 	}
 	return 0
+}
+
+func (x *ReplicaStatus) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
 }
 
 type NodeStatusResponse struct {
@@ -1880,7 +1888,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x11NodeStatusRequest\x12\x1d\n" +
 	"\n" +
 	"state_hash\x18\x01 \x01(\bR\tstateHash\x12\x16\n" +
-	"\x06groups\x18\x02 \x03(\rR\x06groups\"\xad\a\n" +
+	"\x06groups\x18\x02 \x03(\rR\x06groups\"\xc3\a\n" +
 	"\rReplicaStatus\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12\x12\n" +
@@ -1913,7 +1921,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\bsettings\x18\x17 \x03(\v2(.viewline.v1.ReplicaStatus.SettingsEntryR\bsettings\x12\x18\n" +
 	"\aproblem\x18\x18 \x01(\tR\aproblem\x12#\n" +
 	"\ractual_format\x18\x19 \x01(\rR\factualFormat\x126\n" +
-	"\x17actual_directory_format\x18\x1a \x01(\rR\x15actualDirectoryFormat\x1a;\n" +
+	"\x17actual_directory_format\x18\x1a \x01(\rR\x15actualDirectoryFormat\x12\x14\n" +
+	"\x05cause\x18\x1b \x01(\tR\x05cause\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +

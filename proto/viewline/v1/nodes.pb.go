@@ -1279,6 +1279,7 @@ type HostedReplica struct {
 	Report        *GroupReport           `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`     // set while it is the serving primary
 	Problem       string                 `protobuf:"bytes,20,opt,name=problem,proto3" json:"problem,omitempty"`  // why it is not healthy, if it is not
 	Damaged       bool                   `protobuf:"varint,21,opt,name=damaged,proto3" json:"damaged,omitempty"` // it has failed because its files lack data; the node can create a later replica beside it
+	Cause         string                 `protobuf:"bytes,22,opt,name=cause,proto3" json:"cause,omitempty"`      // classifies problem, as in ReplicaStatus
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1367,6 +1368,13 @@ func (x *HostedReplica) GetDamaged() bool {
 		return x.Damaged
 	}
 	return false
+}
+
+func (x *HostedReplica) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
 }
 
 // GroupReport is a group as its serving primary sees it.
@@ -2238,7 +2246,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"disk_bytes\x18\x14 \x01(\x04R\tdiskBytes\x12&\n" +
 	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\x12-\n" +
 	"\x12possible_addresses\x18\x16 \x03(\tR\x11possibleAddresses\x12%\n" +
-	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\"\xf9\x01\n" +
+	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\"\x8f\x02\n" +
 	"\rHostedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +
@@ -2247,7 +2255,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06failed\x18\x05 \x01(\bR\x06failed\x120\n" +
 	"\x06report\x18\x06 \x01(\v2\x18.viewline.v1.GroupReportR\x06report\x12\x18\n" +
 	"\aproblem\x18\x14 \x01(\tR\aproblem\x12\x18\n" +
-	"\adamaged\x18\x15 \x01(\bR\adamaged\"\xf5\x02\n" +
+	"\adamaged\x18\x15 \x01(\bR\adamaged\x12\x14\n" +
+	"\x05cause\x18\x16 \x01(\tR\x05cause\"\xf5\x02\n" +
 	"\vGroupReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12'\n" +
