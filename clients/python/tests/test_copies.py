@@ -111,6 +111,24 @@ class CopiesTest(StoreTest):
                         self.assertTrue(self.db.resolve(caught.exception))
                     self.assertEqual(self.db.get(self.key), b"3")
 
+    def test_changed_copy_leaves_the_outcome_unknown(self):
+        def repeat_changed(exchange):
+            for body, send in ((exchange.body + b"\n", exchange.drop_response), (exchange.body, exchange.forward)):
+                exchange.body = body
+                exchange.headers.replace_header("Content-Length", str(len(body)))
+                send()
+
+        self.assertRaises(viewline.OutcomeUnknownError, self.client(self.proxy(repeat_changed).url).add, self.key, 1)
+        self.assertEqual(self.db.get(self.key), b"1")
+
+    def test_any_refusal_of_the_path_by_a_proxy_is_avoided(self):
+        for status in (401, 403, 404, 405, 503):
+            with self.subTest(status):
+                db = self.client(self.proxy(lambda exchange, status=status: refuse(exchange, status, None)).url)
+                db._transport.has_access = False
+                with self.attempts(1):
+                    db.add(self.key, 1)
+
     def test_cancellation_goes_to_the_gateway_that_answered(self):
         other = self.proxy(lambda _: None)
         db = self.client([self.proxy(lambda exchange: refuse(exchange, 429, "overloaded")).url, other.url])

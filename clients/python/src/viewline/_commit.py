@@ -16,8 +16,9 @@ from ._signals import reraise_from_handler
 from ._transport import Pinned, Transport, encode_request
 
 _KEY_REUSED = "idempotency_key_reused"
-# Every release of the gateway ensures that these results hold for all copies of a request.
-_REJECTIONS = {"conflict", "condition_failed", "operation_failed", "out_of_bounds", "limit_exceeded", _KEY_REUSED}
+# Every release of the gateway ensures that these results hold for all copies of a request. _KEY_REUSED does not: a
+# proxy may have changed the bytes of a copy that has committed.
+_REJECTIONS = {"conflict", "condition_failed", "operation_failed", "out_of_bounds", "limit_exceeded"}
 # How long a cancellation may outlast the client's timeout.
 _CANCEL_SECONDS = 2
 # A commit that does nothing. Its seen is that of a read of no keys.
@@ -38,10 +39,15 @@ def _cancel(transport: Transport, headers: dict[str, str], endpoint: Endpoint, d
         transport.post(transport.connect(endpoint, deadline), "/v1/cancel", b"", headers)
     except Error as error:
         reraise_from_handler(error)
-        if error._status not in (403, 404, 405) or error.code not in ("unknown_path", None):
+        if error._status is None or error.code not in ("unknown_path", None):
             raise
-        # A gateway before 1.2.0, or a proxy in front of it, lacks that path. Another request can use up the key.
-        transport.post(transport.connect(endpoint, deadline), "/v1/commit", _EMPTY_COMMIT, headers)
+        # A gateway before 1.2.0, or a proxy in front of it, lacks that path.
+        _use_up_key(transport, headers, endpoint, deadline)
+
+
+def _use_up_key(transport: Transport, headers: dict[str, str], endpoint: Endpoint, deadline: float) -> None:
+    """Cancel a key with a commit that does nothing, which every gateway accepts."""
+    transport.post(transport.connect(endpoint, deadline), "/v1/commit", _EMPTY_COMMIT, headers)
 
 
 def check_access(transport: Transport, idempotency_ttl: float) -> None:
@@ -108,11 +114,16 @@ class Commit:
             return transport.retry_until(deadline, first, functools.partial(self._send_copy, transport, None, {}))
         except Error as error:
             reraise_from_handler(error)
-            if not _is_rejection(error):
-                raise self._unknown(failure) from error
-            if error.code != _KEY_REUSED:
+            if _is_rejection(error):
                 raise
-            return None  # the record is that of another copy of the cancellation
+            if error.code != _KEY_REUSED:
+                raise self._unknown(failure) from error
+        try:  # the record is that of a changed copy, or of an earlier cancellation at an older gateway
+            transport.retry_until(deadline, first, functools.partial(_use_up_key, transport, self._headers))
+        except Error as error:
+            reraise_from_handler(error)
+            raise self._unknown(failure) from error
+        return None
 
     def _unknown(self, failure: Error) -> OutcomeUnknownError:
         unknown = OutcomeUnknownError(f"the commit may have taken effect: {failure}")
