@@ -91,6 +91,8 @@ func TestARefusalDescribesOnlyItsCopy(t *testing.T) {
 			headers = append(headers, "Idempotency-Key: 1")
 			assert.Equal(t, row.outcome, f.try(method, path, row.body, headers...).field("outcome"), "%.80v", row)
 		}
+		doubled := f.try("POST", "/v1/commit", increment, "Idempotency-Key: 1", "Idempotency-Key: 1")
+		assert.Equal(t, []any{"invalid", "unknown"}, []any{doubled.field("code"), doubled.field("outcome")})
 	})
 }
 

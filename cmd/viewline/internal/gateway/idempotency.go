@@ -46,8 +46,7 @@ type recordSlot struct {
 func (c *call) recordSlot() (recordSlot, error) {
 	keys := c.r.Header[idempotencyHeader]
 	if len(keys) != 1 || keys[0] == "" || len(keys[0]) > idempotencyKeyBytesMax {
-		return recordSlot{}, errorf(codeInvalid, "send one %s of 1 to %d bytes",
-			idempotencyHeader, idempotencyKeyBytesMax)
+		return recordSlot{}, refusef("send one %s of 1 to %d bytes", idempotencyHeader, idempotencyKeyBytesMax)
 	}
 	ttl, err := c.durationHeader(idempotencyTTLHeader)
 	return recordSlot{c.recordPrefix() + keys[0], max(ttl, c.options.IdempotencyTTL)}, err
