@@ -139,8 +139,7 @@ func askShard(ctx context.Context, router *route.Router, shard txn.ShardID, requ
 	})
 	ids := response.GetTerms().GetIds()
 	switch {
-	// Releases before 1.2.0 call the request invalid or, with TLS, deny it.
-	case errors.Is(err, route.ErrVersion), errors.Is(err, route.ErrInvalidArgument), errors.Is(err, route.ErrDenied):
+	case lacksTerms(err):
 		return nil, fmt.Errorf("%w: shard %d does not record its history until you upgrade its nodes and run "+
 			"`viewline upgrade`", errUnidentified, shard)
 	case err != nil:
@@ -156,6 +155,15 @@ func askShard(ctx context.Context, router *route.Router, shard txn.ShardID, requ
 		terms[i] = fmt.Sprintf("%016x", id)
 	}
 	return terms, nil
+}
+
+// lacksTerms reports whether a shard's error means that it records no terms. Releases before 1.2.0 call the request
+// invalid or, with TLS, deny it. A node of any release may not know a new token yet.
+func lacksTerms(err error) bool {
+	if refusal, ok := errors.AsType[*route.Error](err); ok && refusal.Unauthenticated {
+		return false
+	}
+	return errors.Is(err, route.ErrVersion) || errors.Is(err, route.ErrInvalidArgument) || errors.Is(err, route.ErrDenied)
 }
 
 func timeOf(ts txn.Timestamp) time.Time { return time.UnixMilli(int64(ts.Millis())).UTC() }

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"encoding/json"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/backup/order"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/testkit/model"
 	"github.com/viewline/viewline/internal/testkit/oldformat"
 	"github.com/viewline/viewline/internal/testutil"
@@ -247,4 +249,10 @@ func TestClusterAndClockReturnToACopy(t *testing.T) {
 	pruned, err := Prune(t.Context(), store, PruneOptions{KeepSince: m.Backups[2].Time.Add(-time.Second)})
 	require.NoError(t, err)
 	require.Equal(t, m.Backups[1:], pruned.Kept, "the last backup is older than the window, but the one before is not")
+}
+
+// A backup that took it for an older release would be saved without any check for lost writes.
+func TestANodeThatDoesNotKnowTheTokenYetMayHaveTerms(t *testing.T) {
+	require.True(t, lacksTerms(fmt.Errorf("shard 1: %w", &route.Error{Code: pb.Code_CODE_DENIED})))
+	require.False(t, lacksTerms(fmt.Errorf("shard 1: %w", &route.Error{Code: pb.Code_CODE_DENIED, Unauthenticated: true})))
 }
