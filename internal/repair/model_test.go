@@ -2,6 +2,7 @@ package repair
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -65,16 +66,39 @@ func (g group) steps(m member, omitted omit.Set) (next []member) {
 	return next
 }
 
-// check requires that a member that can vote has all that it has acknowledged, and that a damaged member accepts the
-// checkpoint that any member with all committed operations can write.
+// check requires that a member that can vote has all that it has acknowledged, and that a damaged member can be repaired
+// by any member with all committed operations, or with some of its log. That member may have restarted, and then knows
+// only that its own checkpoint is committed.
 func (g group) check() error {
 	for _, m := range g.members {
-		damage := &Error{Checkpoint: m.checkpoint, LogBase: m.base, LogEnd: m.end}
-		if m.damaged && !damage.Accepts(g.committed) || !m.damaged && m.has() < m.acknowledged {
+		if !m.damaged && m.has() < m.acknowledged {
 			return fmt.Errorf("member %+v of %+v", m, g)
+		}
+		damage := &Error{Checkpoint: m.checkpoint, Term: 1, LogBase: m.base, LogEnd: m.end}
+		for _, from := range g.members {
+			suffices := from.has() >= g.committed || from.has() >= max(m.base, 1) && m.end >= m.checkpoint
+			if !m.damaged || from.damaged || !suffices {
+				continue
+			}
+			learned := learn(damage, from.base, from.has(), func(uint64) uint64 { return 1 })
+			if !damage.Accepts(max(from.checkpoint, learned)) {
+				return fmt.Errorf("member %+v cannot repair %+v", from, m)
+			}
 		}
 	}
 	return nil
+}
+
+// learn returns up to where a log with the operations in (base, end] is committed, according to the requests for a
+// repair.
+func learn(damage *Error, base, end uint64, termOf func(uint64) uint64) (committed uint64) {
+	for attempt := range 1 + len(damage.TermEnds) {
+		op, term, _ := ParseRequest(damage.Request(attempt))
+		if op = (Position{Op: op, Term: term}).LastUpTo(base, end, termOf); op > base && termOf(op) == term {
+			committed = max(committed, op)
+		}
+	}
+	return committed
 }
 
 func explore(omitted omit.Set) error {
@@ -116,6 +140,6 @@ func TestRepairKeepsWhatWasAcknowledged(t *testing.T) { require.NoError(t, explo
 func TestEachRuleIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for rule := range ruleCount {
-		require.Error(t, explore(omit.Of(rule)), "rule %d", rule)
+		require.Error(t, errors.Join(explore(omit.Of(rule)), exploreTerms(omit.Of(rule))), "rule %d", rule)
 	}
 }

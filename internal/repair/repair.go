@@ -9,6 +9,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"slices"
+	"sort"
 
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
@@ -17,6 +19,9 @@ import (
 // ErrDisabled accompanies the damage that a VR replica with RefuseDamage has found, before it has changed anything.
 var ErrDisabled = sentinel.New("automatic repair is disabled")
 
+// Position identifies a log entry. Term is 0 with VR.
+type Position struct{ Op, Term uint64 }
+
 // Error is the damage of a checkpoint, in a storage whose log is intact.
 type Error struct {
 	Err error
@@ -24,6 +29,8 @@ type Error struct {
 	Checkpoint, Term uint64
 	// The log has the operations above LogBase, up to LogEnd.
 	LogBase, LogEnd uint64
+	// TermEnds has the last entry of each term in a Raft log, oldest first.
+	TermEnds []Position
 	// Store makes a fetched checkpoint the newest one, if Accepts allows it. It must be called before the storage is
 	// closed. It is nil if the replica cannot be repaired in this way.
 	Store func(header []byte, chunks replication.ChunkReader) error
@@ -59,18 +66,45 @@ func (e *Error) Accepts(op uint64) bool {
 // requestPrefix begins CheckpointRequest.Resume in a request for a repair. Earlier releases refuse such a request.
 const requestPrefix = "repair"
 
+// committed returns entries that the damaged replica knows to be committed: the last one of its checkpoint, and the
+// last one of each earlier term in its log. A crash can leave a log that contradicts a received checkpoint.
+func (e *Error) committed() []Position {
+	known := []Position{{Op: e.Checkpoint, Term: e.Term}}
+	n := slices.IndexFunc(e.TermEnds, func(end Position) bool { return end.Op >= e.Checkpoint })
+	if n < 0 {
+		return known
+	}
+	if e.TermEnds[n].Term == e.Term { // rule: LogMatches (true)
+		known = append(known, e.TermEnds[:n]...)
+	}
+	return known
+}
+
 // Request returns the request for a replacement. A member whose checkpoint is too old refuses it, and writes a new one.
-func (e *Error) Request() replication.CheckpointRequest {
-	resume := binary.LittleEndian.AppendUint64([]byte(requestPrefix), e.Checkpoint)
-	resume = binary.LittleEndian.AppendUint64(resume, e.Term)
+//
+// A Raft member forgets in a restart which of its entries are committed, so each request names a committed entry. The
+// attempts, which count from 0, go through the terms, because the member's log may end in any of them.
+func (e *Error) Request(attempt int) replication.CheckpointRequest {
+	known := e.committed()
+	named := known[attempt%len(known)]
+	resume := binary.LittleEndian.AppendUint64([]byte(requestPrefix), named.Op)
+	resume = binary.LittleEndian.AppendUint64(resume, named.Term)
 	return replication.CheckpointRequest{AtLeast: replication.OpNumber(e.oldest()), Resume: resume}
 }
 
-// ParseRequest returns the position of the damaged checkpoint, which is committed, if Request has made a request.
-func ParseRequest(request replication.CheckpointRequest) (checkpoint, term uint64, ok bool) {
+// ParseRequest returns the committed entry that a request names, if Request has made it.
+func ParseRequest(request replication.CheckpointRequest) (op, term uint64, ok bool) {
 	rest, found := bytes.CutPrefix(request.Resume, []byte(requestPrefix))
 	if !found || len(rest) != 16 {
 		return 0, 0, false
 	}
 	return binary.LittleEndian.Uint64(rest), binary.LittleEndian.Uint64(rest[8:]), true
+}
+
+// LastUpTo returns the last operation in (base, end] whose op-number and term do not exceed those of p, or base.
+//
+// If p is committed and that operation has the same term, it is committed too: one leader has appended both.
+func (p Position) LastUpTo(base, end uint64, termOf func(op uint64) uint64) uint64 {
+	count := max(min(end, p.Op), base) - base
+	return base + uint64(sort.Search(int(count), func(n int) bool { return termOf(base+1+uint64(n)) > p.Term }))
 }

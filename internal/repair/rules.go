@@ -8,6 +8,8 @@ const (
 	RuleReachesLog omit.Rule = iota
 	// RuleCoversCheckpoint: an older checkpoint replaces a damaged one only if the log has the operations between them.
 	RuleCoversCheckpoint
+	// RuleLogMatches: a request names an entry of the log as committed only if the log has the checkpoint's last entry.
+	RuleLogMatches
 
 	ruleCount
 )

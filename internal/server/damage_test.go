@@ -372,3 +372,48 @@ func TestLoneReplicaExplainsItsDamage(t *testing.T) {
 		}
 	}))
 }
+
+// The intact replica has crashed before the others wrote their checkpoints, and perhaps before they changed the view.
+// So its log lacks the last entry of those.
+func TestDamagedMajorityIsRepairedFromACrashedReplica(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for log, wasPrimary := range map[string]bool{"bbolt": true, "wal": true, "": false} {
+		layout := spilledLayout()
+		layout.Log = log
+		onBothBackends(t, layout, withSpilledShard(3, func(s *spilledFleet) {
+			intact := s.primary()
+			if !wasPrimary {
+				intact = 1 + intact%3
+			}
+			others := []int{1 + intact%3, 1 + (intact+1)%3}
+			for range 2 { // each of the others truncates its log up to its previous checkpoint
+				require.NoError(s, s.client.Put(s.ctx, "a/early", nil))
+				time.Sleep(time.Second)
+				for _, i := range others {
+					require.NoError(s, s.replica(i).hosted.Load().Replicator.Checkpoint(s.ctx))
+				}
+			}
+			require.NoError(s, s.client.Put(s.ctx, "a/in all logs", nil))
+			time.Sleep(2 * time.Second)
+			s.kill(intact)
+			require.NoError(s, s.client.Put(s.ctx, "a/last", []byte("acknowledged")))
+			time.Sleep(time.Second)
+			for _, i := range others {
+				require.NoError(s, s.replica(i).hosted.Load().Replicator.Checkpoint(s.ctx))
+				damage := s.openTables(i)
+				require.NoError(s, filelink.RequestVerification(s.replica(i).config.Data))
+				s.kill(i)
+				damage()
+			}
+			for _, i := range s.all {
+				s.start(i, s.all...)
+			}
+			limited, cancel := context.WithTimeout(s.ctx, 20*time.Second)
+			defer cancel()
+			value, err := s.clerk(clerk.Hooks{}, s.all...).Get(limited, "a/last")
+			require.NoError(s, err, "log %q", log)
+			require.Equal(s, "acknowledged", string(value))
+			s.requireRepaired()
+		}))
+	}
+}

@@ -63,7 +63,7 @@ func (r *localReplica) repairCheckpoint(ctx context.Context, damage *repair.Erro
 		}
 		r.transport.Load().Reach(addresses)
 		for _, member := range others.Members {
-			failure := r.fetchReplacement(ctx, damage, member.Replica)
+			failure := r.fetchReplacement(ctx, damage, round-1, member.Replica)
 			if failure == nil {
 				r.repairs++
 				r.options.Logger.Info("the damaged checkpoint has been replaced", "from", member.Replica)
@@ -93,12 +93,12 @@ func (r *localReplica) serves(ctx context.Context, group config.Group) bool {
 }
 
 // fetchReplacement fetches and stores the checkpoint of one member.
-func (r *localReplica) fetchReplacement(ctx context.Context, damage *repair.Error, from uint32) error {
+func (r *localReplica) fetchReplacement(ctx context.Context, damage *repair.Error, attempt int, from uint32) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	idle := time.AfterFunc(repairTimeout, cancel)
 	defer idle.Stop()
-	header, chunks, err := r.transport.Load().FetchCheckpoint(ctx, from, damage.Request())
+	header, chunks, err := r.transport.Load().FetchCheckpoint(ctx, from, damage.Request(attempt))
 	if err != nil {
 		return err
 	}

@@ -5,16 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/wal"
 )
 
 // This file has both sides of the repair of a damaged snapshot; see package repair.
 
-// offerRepair adds a repair.Error to the damage of the newest snapshot. The log has been verified.
+// offerRepair adds a repair.Error to the damage of the newest snapshot, or to a failed read of it. The log has been
+// verified.
 func (s *Storage) offerRepair(damage error) error {
 	offer, backend := &repair.Error{Err: damage}, s.disk
 	complete, _, listErr := backend.names()
@@ -29,10 +32,44 @@ func (s *Storage) offerRepair(damage error) error {
 		return errors.Join(damage, err)
 	}
 	offer.LogBase, offer.LogEnd = max(first, 1)-1, last
+	offer.TermEnds = s.termEnds(offer.LogBase, last)
 	offer.Store = func(header []byte, chunks replication.ChunkReader) error {
 		return backend.storeReplacement(offer, header, chunks)
 	}
 	return offer
+}
+
+// termEnds returns the last entry of each term in (base, end], or none if it cannot read an entry.
+func (s *Storage) termEnds(base, end uint64) (ends []repair.Position) {
+	if s.wal != nil {
+		return slices.DeleteFunc(s.wal.loadedTermEnds, func(p repair.Position) bool { return p.Op <= base })
+	}
+	intact := true
+	termOf := func(index uint64) uint64 {
+		var entry hraft.Log
+		err := catchPanic(func() error { return s.logs.GetLog(index, &entry) })
+		intact = intact && err == nil && stripChecksum(index, &entry)
+		return entry.Term
+	}
+	for base < end {
+		term := termOf(base + 1)
+		base = max(repair.Position{Op: end, Term: term}.LastUpTo(base, end, termOf), base+1)
+		if !intact {
+			return nil
+		}
+		ends = append(ends, repair.Position{Op: base, Term: term})
+	}
+	return ends
+}
+
+// recordTermEnds adds loaded entries to loadedTermEnds.
+func (w *walStore) recordTermEnds(entries []wal.Entry) {
+	for _, entry := range entries {
+		if n := len(w.loadedTermEnds) - 1; n >= 0 && w.loadedTermEnds[n].Term == entry.View {
+			w.loadedTermEnds = w.loadedTermEnds[:n]
+		}
+		w.loadedTermEnds = append(w.loadedTermEnds, repair.Position{Op: entry.Op, Term: entry.View})
+	}
 }
 
 // lacksSnapshot reports whether a used storage has neither a snapshot nor the start of its log, which Open refuses.
@@ -85,7 +122,7 @@ func (s *Storage) enterSnapshotTerm() error {
 	return s.stable.SetUint64([]byte(keyCurrentTerm), term) // rule: SnapshotTerm
 }
 
-// serveRepair opens the newest snapshot for a replica whose own, at index and term, is damaged.
+// serveRepair opens the newest snapshot for a replica whose own is damaged. It has named a committed entry.
 func (r *Replica) serveRepair(atLeast, index, term uint64) ([]byte, replication.ChunkReader, error) {
 	store := r.options.Storage.snapshots
 	newest, newestTerm := store.lastEntry()
@@ -106,12 +143,19 @@ func (r *Replica) serveRepair(atLeast, index, term uint64) ([]byte, replication.
 	return header, repairReader{chunks, state}, nil
 }
 
-// learnCommit tells the library that an entry is committed. After a restart it applies nothing until a leader says so,
-// but there may be no leader before the repair. The library checks the request against its log.
+// learnCommit tells the library that an entry is committed, and so are the earlier ones of its term. After a restart it
+// applies nothing until a leader says so, but there may be no leader before the repair. The library checks the request
+// against its log.
 func (r *Replica) learnCommit(index, term uint64) {
 	if _, leader := r.raft.LeaderWithID(); leader != "" {
 		return
 	}
+	first, last := r.guard.bounds()
+	index = repair.Position{Op: index, Term: term}.LastUpTo(max(first, 1)-1, last, func(index uint64) uint64 {
+		var entry hraft.Log
+		_ = r.guard.GetLog(index, &entry) // a wrong result fails the library's check
+		return entry.Term
+	})
 	request := &hraft.AppendEntriesRequest{
 		RPCHeader: hraft.RPCHeader{ProtocolVersion: hraft.ProtocolVersionMax},
 		Term:      r.raft.CurrentTerm(), LeaderCommitIndex: index,

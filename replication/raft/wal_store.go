@@ -10,6 +10,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/replication/internal/wal"
 )
 
@@ -28,6 +29,8 @@ type walStore struct {
 	// first and last are the bounds of the log; it is empty if first is larger. The segments may have older entries.
 	first, last atomic.Uint64
 	encoder     walEncoder
+	// loadedTermEnds has the last entry of each term that openWAL has found. A repair cannot read the log.
+	loadedTermEnds []repair.Position
 
 	mu   sync.Mutex // guards runs, and is held while entries are read or removed
 	runs runCache
@@ -49,7 +52,7 @@ func openWAL(s *Storage, tuning wal.Tuning) (*walStore, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: record %s: %w", ErrDamaged, w.database.path(), keySegments, err)
 	}
-	loaded, err := w.log.Load(func([]wal.Entry) {})
+	loaded, err := w.log.Load(w.recordTermEnds)
 	if err != nil {
 		return nil, walError(err)
 	}
