@@ -25,7 +25,7 @@ func (c completions) outcome(path string, size int) error {
 		return &os.PathError{Op: "write", Path: path, Err: syscall.Errno(-c.write)}
 	case c.write == canceled && wasRefused(c.sync): // the kernel rejects both if it rejects one
 		return errNotSynced
-	case c.sync != 0 && !wasInterrupted(c.sync):
+	case c.sync != 0 && !wasInterrupted(c.sync) && !wasOrphaned(c.sync):
 		return os.NewSyscallError("fdatasync", syscall.Errno(-c.sync))
 	default:
 		return errNotSynced
@@ -34,6 +34,10 @@ func (c completions) outcome(path string, size int) error {
 
 // wasInterrupted reports whether a request has not run, or has ended as a call that the standard library repeats.
 func wasInterrupted(result int32) bool { return result == canceled || result == -int32(unix.EINTR) }
+
+// wasOrphaned reports whether a linked sync has not run, because the thread that had submitted it was exiting. A sync
+// accesses no memory of the process, so it has no other reason to return EFAULT.
+func wasOrphaned(result int32) bool { return result == -int32(unix.EFAULT) }
 
 // wasRefused reports whether a result may mean only that io_uring cannot or may not run the request on this file.
 func wasRefused(result int32) bool {

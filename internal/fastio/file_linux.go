@@ -29,7 +29,8 @@ func syncData(file *os.File) error {
 
 const (
 	// ringsMax bounds the open files that rings take, however many logs there are. It is also the number of requests that
-	// the kernel runs at once on a machine with one core, so no write queues behind one to a hung disk.
+	// the kernel runs at once on a machine with one core, so no write lacks a worker. It can still wait behind one to
+	// another, hung disk, because the kernel serializes buffered writes by a hash of the inode, in 64 buckets.
 	ringsMax = 4
 	// ringWriteBytesMax is below the size at which Linux shortens every write.
 	ringWriteBytesMax = 1 << 30

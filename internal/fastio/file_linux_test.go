@@ -91,6 +91,8 @@ func TestOutcome(t *testing.T) {
 		{size, 0}:                           nil,
 		{size, canceled}:                    errNotSynced,
 		{size, failed(unix.EINTR)}:          errNotSynced,
+		{size, failed(unix.EFAULT)}:         errNotSynced,
+		{failed(unix.EFAULT), canceled}:     unix.EFAULT,
 		{size, failed(unix.EIO)}:            unix.EIO,
 		{size, failed(unix.ENOSPC)}:         unix.ENOSPC,
 		{size, failed(unix.EAGAIN)}:         unix.EAGAIN,
