@@ -91,19 +91,18 @@ type ForcedReplica struct {
 	index   int // its index in the input of the plan
 }
 
-// ReplicasToForce returns the arguments of PlanForce for each group. If all paths are directories of nodes that have
-// joined, wholeNodes is set, and the groups are those of their replicas. Otherwise the paths belong to one group.
+// ReplicasToForce returns the arguments of PlanForce for each group. If all paths are directories of viewline start,
+// wholeNodes is set, and the groups are those of their replicas. Otherwise the paths belong to one group.
 func ReplicasToForce(paths []string) (groups [][]string, wholeNodes bool, err error) {
 	byGroup := map[uint32][]string{}
 	for _, path := range paths {
-		if !datadir.Exists(path, recordFile) {
-			return [][]string{paths}, false, nil
-		}
-		record, err := ReadRecord(path)
+		replicas, isNode, err := replicasOfNode(path)
 		if err != nil {
 			return nil, false, err
+		} else if !isNode {
+			return [][]string{paths}, false, nil
 		}
-		for _, replica := range record.Replicas {
+		for _, replica := range replicas {
 			if directory := replica.Directory(path); !replica.Deleted && datadir.Exists(directory, ".") {
 				byGroup[replica.Group] = append(byGroup[replica.Group], directory)
 			}
@@ -116,6 +115,29 @@ func ReplicasToForce(paths []string) (groups [][]string, wholeNodes bool, err er
 		groups = append(groups, byGroup[group])
 	}
 	return groups, true, nil
+}
+
+// replicasOfNode returns the replicas in a directory of viewline start, whether or not other nodes have joined it.
+func replicasOfNode(path string) (replicas []RecordedReplica, isNode bool, err error) {
+	if info, err := os.Stat(path); err == nil && !info.IsDir() { // a node file
+		return nil, false, nil
+	}
+	switch record, err := ReadRecord(path); {
+	case err != nil:
+		return nil, false, err
+	case record != nil:
+		return record.Replicas, true, nil
+	case !datadir.Exists(path, standaloneFile):
+		return nil, false, nil
+	}
+	for _, file := range StandaloneFiles(path) {
+		cfg, err := config.ReadNodeConfig(file)
+		if err != nil {
+			return nil, false, err
+		}
+		replicas = append(replicas, RecordedReplica{Group: cfg.Group, Replica: cfg.Replica})
+	}
+	return replicas, true, nil
 }
 
 // PlanForce examines the directories of a group's nodes, given as directories or node files. All must belong to one
