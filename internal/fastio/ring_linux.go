@@ -25,8 +25,8 @@ const (
 
 	requestBytes, completionBytes = 64, 16
 
-	// ringEntries also limits the kernel's workers. Each submitting thread has its own pool, which serves all rings that
-	// it uses. At most two requests are in flight, so the completion queue cannot overflow.
+	// ringEntries also limits the kernel's workers. Each submitting thread has its own pool, which serves all rings
+	// that it uses. At most two requests are in flight, so the completion queue cannot overflow.
 	ringEntries = 2 * ringsMax
 )
 

@@ -66,9 +66,9 @@ func (g group) steps(m member, omitted omit.Set) (next []member) {
 	return next
 }
 
-// check requires that a member that can vote has all that it has acknowledged, and that a damaged member can be repaired
-// by any member with all committed operations, or with some of its log. That member may have restarted, and then knows
-// only that its own checkpoint is committed.
+// check requires that a member that can vote has all that it has acknowledged, and that a damaged member can be
+// repaired by any member with all committed operations, or with some of its log. That member may have restarted, and
+// then knows only that its own checkpoint is committed.
 func (g group) check() error {
 	for _, m := range g.members {
 		if !m.damaged && m.has() < m.acknowledged {

@@ -59,13 +59,12 @@ func histories(term uint64) (all [][]termLog) {
 func checkRequests(checkpoint, log, member termLog, omitted omit.Set) error {
 	op := uint64(len(checkpoint))
 	for base := range min(op, uint64(len(log))) + 1 {
-		damage := &Error{
-			Checkpoint: op, Term: checkpoint.termOf(op), LogBase: base, LogEnd: uint64(len(log)), TermEnds: log.termEnds(base),
-		}
+		damage := &Error{Checkpoint: op, Term: checkpoint.termOf(op), LogBase: base, LogEnd: uint64(len(log))}
+		damage.TermEnds = log.termEnds(base)
 		omitted.Apply(damage)
 		learned, committed := learn(damage, 0, uint64(len(member)), member.termOf), member.shared(checkpoint)
 		if learned > committed || learned < committed && committed > base && log.shared(checkpoint) == op {
-			return fmt.Errorf("%v learns %d from checkpoint %v and log %v above %d", member, learned, checkpoint, log, base)
+			return fmt.Errorf("%v learns %d from %v and log %v above %d", member, learned, checkpoint, log, base)
 		}
 	}
 	return nil

@@ -245,6 +245,9 @@ func (n *RunningNode) joining() string {
 func (a *agent) changeRecord(change func(*provision.Record) *provision.Record) error {
 	a.writeMu.Lock()
 	defer a.writeMu.Unlock()
+	if err := a.checkDirectory(); err != nil {
+		return err
+	}
 	next := change(a.currentRecord())
 	err := next.Write(a.store.options.Directory)
 	if err == nil {
@@ -253,12 +256,23 @@ func (a *agent) changeRecord(change func(*provision.Record) *provision.Record) e
 	return err
 }
 
+// checkDirectory returns an error while the node's directory is missing. A write would create another in its place.
+func (a *agent) checkDirectory() error {
+	if directory := a.store.options.Directory; !provision.HasRecord(directory) {
+		return missingError(directory)
+	}
+	return nil
+}
+
 func (a *agent) directory(task roster.Assignment) string {
 	return provision.RecordedReplica{Group: task.Group, Replica: task.Replica}.Directory(a.store.options.Directory)
 }
 
 // Create implements reconcile.Host.
 func (a *agent) Create(ctx context.Context, task roster.Assignment) error {
+	if err := a.checkDirectory(); err != nil {
+		return err
+	}
 	current := a.node.router.connected().Map() // a heartbeat has succeeded
 	groupOf := func(id uint32) config.Group {
 		return config.Group{ID: id, Cluster: a.store.Cluster, Members: wire.Each(current.Members(id), func(m route.Member) config.GroupMember {
@@ -331,7 +345,7 @@ func (a *agent) Replica(group uint32) *reconcile.Replica {
 		Replica: r.hosted.Load(), MembersMin: config.MembersMin(r.config.Durability),
 		CheckMembers: func(members []replication.Member) error { return config.CheckMembers(r.config, members) },
 	}
-	replica.Damaged = isDamaged(replica.Replicator.Status().Failure)
+	replica.Damaged = needsRebuild(replica.Replicator)
 	if formats, can := replica.Formats.(*formatUpgrader); can {
 		replica.UpgradeLearners = formats.upgradeLearners
 	}

@@ -11,10 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/plan"
-	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
@@ -39,9 +38,6 @@ func (r *localReplica) tolerates(err error) bool {
 	}
 	return config.IsDiskError(err)
 }
-
-// isDamaged reports whether a replica has failed because its files lack data that they once had.
-func isDamaged(err error) bool { return backend.IsDamaged(err) || errors.Is(err, datadir.ErrDamaged) }
 
 // openOrFail is open, but returns a stand-in if the node tolerates the error of that, or of openStorage.
 func (r *localReplica) openOrFail() (*rpc.Replica, error) {
@@ -71,30 +67,44 @@ func (r *localReplica) closeFailed() {
 	}
 }
 
+// classOf classifies the error for which a replica is closed.
+func (r *localReplica) classOf(cause error) failureClass {
+	facts := failureFacts{absent: datadir.IsAbsent(r.config.Data), mayRepair: r.mayRepair()}
+	if !r.options.RefuseDamage { // it forbids every repair
+		facts.strikes = r.strikes
+	}
+	return classify(cause, facts)
+}
+
 // standIn returns a failedReplica that reports why the replica is not open. It closes what is open of it, unless a
 // repair needs that.
 func (r *localReplica) standIn(cause error) *rpc.Replica {
-	failed := &failedReplica{replication.Status{
+	failed := &failedReplica{status: replication.Status{
 		Group: replication.GroupID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica),
 		Protocol: "stopped",
 		Backend:  r.config.Backend, Durability: r.config.Durability, Failure: cause,
 	}}
+	class := r.classOf(cause)
 	message, logged := "the replica has stopped; it restarts and checks its files", cause
-	switch damage := r.repairOf(cause); {
-	case damage != nil:
-		message, logged = "the checkpoint is damaged; it is fetched from another replica", damage
+	switch class {
+	case diskFailure:
+		message, cause = "the replica has stopped; it restarts when its disk works", withoutDamage(cause, r.config.Data)
+		failed.status.Failure, logged = fmt.Errorf("%s: %w", health.AwaitsDisk, cause), cause
+	case checkpointFailure:
+		message, logged = "the checkpoint is damaged; it is fetched from another replica", repair.Of(cause)
 		failed.status.Protocol, failed.status.Reason, failed.status.Failure = "transferring", repairReason, nil
-	case isDamaged(cause):
+	case damageFailure:
 		message, cause = "the replica cannot be opened; the node runs without it", adviseRestore(cause)
 		failed.status.Failure, logged = cause, cause
-	case fsutil.IsIOError(cause):
-		message = "the replica has stopped; it restarts when its disk works"
-		failed.status.Failure = fmt.Errorf("%s: %w", health.AwaitsDisk, cause)
+	case persistentFailure:
+		message = "the replica keeps failing although its disk works; it is kept until it is rebuilt"
+		failed.status.Failure = adviseRestore(fmt.Errorf("a file keeps failing although the disk works: %w", cause))
+	case noFailure, otherFailure:
 	}
-	if r.closedBy == nil || r.closedBy.Error() != cause.Error() {
+	if class != r.closedAs || r.closedBy.Error() != cause.Error() {
 		r.options.Logger.Error(message, "data", r.config.Data, "error", logged)
 	}
-	r.closedBy = cause
+	r.closedBy, r.closedAs, failed.class = cause, class, class
 	if failed.status.Failure != nil {
 		r.closeFailed()
 	}
@@ -117,7 +127,18 @@ func (r *localReplica) failure() error {
 
 // failedReplica stands in for a replica that is closed, and for its server. The node reports it like any
 // replica that has stopped.
-type failedReplica struct{ status replication.Status }
+type failedReplica struct {
+	status replication.Status
+	class  failureClass
+}
+
+// needsRebuild reports whether the planner is to replace a replica without waiting for it. It does no I/O.
+func needsRebuild(replica replication.Replicator) bool {
+	if failed, is := replica.(*failedReplica); is {
+		return failed.class == damageFailure || failed.class == persistentFailure
+	}
+	return classify(replica.Status().Failure, failureFacts{running: true}) == damageFailure
+}
 
 func isStandIn(replica *rpc.Replica) bool {
 	_, is := replica.Replicator.(*failedReplica)

@@ -39,7 +39,7 @@ func (r *localReplica) mayHavePeers() bool {
 	return len(r.config.Members) > 1 || r.config.Joining
 }
 
-// repairOf returns the repair that an error of open calls for, or nil.
+// repairOf returns the repair that may cure an error of open, or nil.
 func (r *localReplica) repairOf(err error) *repair.Error {
 	if !r.mayRepair() {
 		return nil
@@ -50,7 +50,10 @@ func (r *localReplica) repairOf(err error) *repair.Error {
 // repairCheckpoint asks the other members for a checkpoint until it has stored one, the disk fails or ctx ends.
 //
 // It gives up if there are none, or if the group serves without this replica. A VR replica then recovers from the
-// group, and a Raft replica is reported as damaged. Both need a majority, and neither can be taken back.
+// group, and a Raft replica is reported as damaged. Both need a majority, and neither can be taken back. It gives up as
+// well if the replacements keep failing.
+//
+// For a checkpoint that is only unreadable it returns after repairRounds, because the error may have passed.
 func (r *localReplica) repairCheckpoint(ctx context.Context, damage *repair.Error) {
 	router, err := r.node.router.await(ctx)
 	for round := 1; err == nil && ctx.Err() == nil; round++ {
@@ -66,6 +69,8 @@ func (r *localReplica) repairCheckpoint(ctx context.Context, damage *repair.Erro
 			failure := r.fetchReplacement(ctx, damage, round-1, member.Replica)
 			if failure == nil {
 				r.repairs++
+				r.repairsSinceOpen++
+				r.strikes, r.skipsRepair = 0, r.repairsSinceOpen >= strikesMax
 				r.options.Logger.Info("the damaged checkpoint has been replaced", "from", member.Replica)
 				return
 			}
@@ -78,6 +83,9 @@ func (r *localReplica) repairCheckpoint(ctx context.Context, damage *repair.Erro
 		}
 		if round >= repairRounds && (len(addresses) == 0 || r.serves(ctx, others)) {
 			r.skipsRepair = true
+			return
+		}
+		if round >= repairRounds && !isDamaged(damage) {
 			return
 		}
 		env.Pause(ctx, reopenInterval)

@@ -54,11 +54,16 @@ type localReplica struct {
 	closers []func() error
 	// tasks run until the replica is removed, or the node stops.
 	tasks tasks
-	// closedBy is why a stand-in has replaced the replica, or nil. Once the tasks run, only keepOpen uses it.
+	// closedBy is why a stand-in has replaced the replica, or nil, and closedAs is its class. Once the tasks run, only
+	// keepOpen uses these and the fields below.
 	closedBy error
-	// skipsRepair makes the next open do without repairCheckpoint, and repairs counts the successes of that.
-	skipsRepair bool
-	repairs     uint64
+	closedAs failureClass
+	strikes  int // see strikesMax
+	// skipsRepair makes the next open do without repairCheckpoint. repairs counts the successes of that, and
+	// repairsSinceOpen those that have not let the replica open.
+	skipsRepair      bool
+	repairs          uint64
+	repairsSinceOpen int
 }
 
 // replicaServer is a coordinator or a shard server.

@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
 )
@@ -61,63 +63,98 @@ func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) 
 	return n.Drain(limited)
 }
 
-// keepOpen reopens the replica after each failure of its disk, until ctx ends or opening it finds damage. It returns an
+// keepOpen handles each failure of the replica by its class, until ctx ends or opening it finds damage. It returns an
 // error if that must end the node.
 func (r *localReplica) keepOpen(ctx context.Context) error {
 	for {
-		switch damage := r.repairOf(r.closedBy); {
-		case damage != nil:
-			r.repairCheckpoint(ctx, damage)
-			r.closeFailed()
-		case r.closedBy == nil:
+		pause := reopenInterval
+		switch r.closedAs {
+		case noFailure:
 			failure := r.awaitFailure(ctx)
 			if failure == nil {
 				return nil
 			}
 			r.replaceWithStandIn(failure)
-		case isDamaged(r.closedBy) && r.options.RefuseDamage:
-			return r.closedBy
-		case isDamaged(r.closedBy):
+		case checkpointFailure:
+			r.repairCheckpoint(ctx, repair.Of(r.closedBy))
+			r.closeFailed()
+		case damageFailure:
+			if r.options.RefuseDamage {
+				return r.closedBy
+			}
 			return nil
+		case diskFailure, persistentFailure, otherFailure:
 		}
-		if !env.Pause(ctx, reopenInterval) {
+		if r.closedAs == persistentFailure { // if it fails only after it has opened, the planner must see it closed
+			pause *= strikesMax
+		}
+		if !env.Pause(ctx, pause) {
 			return nil
 		}
 		r.reopen()
 	}
 }
 
-// awaitFailure waits for a failure that reopening may cure. It returns nil if ctx ends first.
+// stopNotifier is a replica that reports at once when it stops.
+type stopNotifier interface{ Done() <-chan struct{} }
+
+// awaitFailure waits for a failure that reopening may cure. It returns nil if ctx ends first. After any other failure
+// the stopped replica stays in its place, and reports that itself.
 func (r *localReplica) awaitFailure(ctx context.Context) error {
 	ticker := time.NewTicker(reopenInterval)
 	defer ticker.Stop()
-	for {
+	var stopped <-chan struct{} // until its class is known, status takes a failure for permanent
+	if replica, notifies := r.hosted.Load().Replicator.(stopNotifier); notifies {
+		stopped = replica.Done()
+	}
+	for checks := 1; ; checks++ {
 		select {
 		case <-ctx.Done():
 			return nil
 		case failure := <-r.tableFailure:
 			r.requestVerification(failure)
 			return failure
+		case <-stopped:
+			stopped = nil
 		case <-ticker.C:
-			if failure := r.failure(); fsutil.IsIOError(failure) {
-				return failure
-			}
+		}
+		if failure := r.failure(); classify(failure, failureFacts{running: true}) == diskFailure {
+			return withoutDamage(failure, r.config.Data)
+		}
+		if checks == strikeExpiryChecks {
+			r.strikes = 0
 		}
 	}
 }
 
-// reopen makes one attempt to open a closed replica. The probe spares a failing disk the much larger work of that.
+// reopen makes one attempt to open a closed replica. The probe spares a failing disk the much larger work of that, and
+// tells its errors from those of a file.
 func (r *localReplica) reopen() {
-	err := probeDisk(r.config.Data)
-	if err == nil {
+	err := r.probeDisk()
+	if err != nil {
+		r.strikes = 0
+	} else {
+		r.countStrike()
 		err = r.openAgain()
 	}
 	if err != nil {
 		r.replaceWithStandIn(err)
 		return
 	}
-	r.closedBy, r.skipsRepair = nil, false
+	r.closedBy, r.closedAs, r.skipsRepair, r.repairsSinceOpen = nil, noFailure, false, 0
 	r.options.Logger.Warn("the replica has restarted") // it ends an error, so the default level shows it
+}
+
+// countStrike is called when the disk works. A replica that is known to have no copy is not verified, because the keys
+// in its readable blocks would become unavailable too.
+func (r *localReplica) countStrike() {
+	if !fsutil.IsFileFault(r.closedBy) {
+		return
+	}
+	r.strikes++
+	if r.strikes >= strikesToVerify && (r.hasCopy() || len(r.addresses.membership().Members) == 0) {
+		r.verifyAtNextStart()
+	}
 }
 
 // openAgain opens the replica in a running node.
@@ -132,13 +169,24 @@ func (r *localReplica) openAgain() error {
 	return r.node.rpc.ReplaceReplica(*replica)
 }
 
-// probeDisk writes and syncs a small file.
-func probeDisk(data string) error {
-	path := filepath.Join(data, probeFile)
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+// probeDisk writes, syncs and reads a small file. It never creates the directory.
+func (r *localReplica) probeDisk() error {
+	path := filepath.Join(r.config.Data, probeFile)
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	_, err = file.Write(make([]byte, probeBytes))
-	return errors.Join(err, file.Sync(), file.Close(), os.Remove(path))
+	data := make([]byte, probeBytes)
+	err = r.disk.Do(diskwatch.Write, len(data), func() error {
+		_, err := file.Write(data)
+		return errors.Join(err, file.Sync())
+	})
+	if err == nil {
+		fsutil.Evict(file)
+		err = r.disk.Do(diskwatch.Read, len(data), func() error {
+			_, err := file.ReadAt(data, 0)
+			return err
+		})
+	}
+	return errors.Join(err, file.Close(), os.Remove(path))
 }

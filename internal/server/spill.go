@@ -88,17 +88,22 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 	return disk, nil
 }
 
-// tableUnverified handles an error of the daily pass. Damage stops the replica only if another one can repair it:
-// otherwise the keys in its intact blocks would become unreadable too.
-func (r *localReplica) tableUnverified(err error, stop func(error)) {
-	members := r.addresses.membership().Members
-	hasCopy := slices.ContainsFunc(members, func(m replication.Member) bool {
+// hasCopy reports whether the replica knows of another member that has the data.
+func (r *localReplica) hasCopy() bool {
+	return slices.ContainsFunc(r.addresses.membership().Members, func(m replication.Member) bool {
 		return uint32(m.ID) != r.config.Replica && !m.Witness
 	})
+}
+
+// tableUnverified handles an error of the daily pass. A damaged or unreadable table stops the replica only if another
+// one can repair it: otherwise the keys in its intact blocks would become unreadable too.
+func (r *localReplica) tableUnverified(err error, stop func(error)) {
 	switch {
+	case fsutil.IsFileFault(err) && r.hasCopy():
+		stop(err)
 	case !errors.Is(err, filelink.ErrDamaged):
 		r.options.Logger.Warn("cannot verify a table; retrying", "error", err)
-	case hasCopy || r.options.RefuseDamage:
+	case r.hasCopy() || r.options.RefuseDamage:
 		stop(err)
 	default:
 		r.options.Logger.Error("a table is damaged, and the shard has no other replica; "+
@@ -123,13 +128,17 @@ func unpinTables(ctx context.Context, r *localReplica, engine *pebblerows.Engine
 	}
 }
 
-// requestVerification makes the replica's next start read all files, unless a table has failed with an I/O error. That
-// start finds the damage as it finds any other, or continues from the checkpoint if only the working copy was affected.
+// requestVerification makes the replica's next start read all files. That start finds the damage as it finds any other,
+// or continues from the checkpoint if only the working copy was affected. An I/O error is left to countStrike.
 func (r *localReplica) requestVerification(failure error) {
 	if fsutil.IsIOError(failure) {
 		return
 	}
 	r.options.Logger.Error("a table cannot be read; the replica restarts and verifies its files", "error", failure)
+	r.verifyAtNextStart()
+}
+
+func (r *localReplica) verifyAtNextStart() {
 	if err := filelink.RequestVerification(r.config.Data); err != nil {
 		r.options.Logger.Warn("cannot request a verification", "error", err)
 	}

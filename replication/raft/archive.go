@@ -2,6 +2,7 @@ package raft
 
 import (
 	"errors"
+	"io/fs"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -104,7 +105,7 @@ func (c *catchUpLog) read(index uint64, log *hraft.Log) error {
 		return err
 	}
 	if err = c.stores.wal.getArchived(index, c.leaderApplied(), log); err != nil {
-		if !fsutil.IsIOError(err) {
+		if !fsutil.IsIOError(err) || fsutil.IsFileFault(err) || errors.Is(err, fs.ErrNotExist) {
 			storeMax(&c.missing, index)
 		}
 		if !errors.Is(err, hraft.ErrLogNotFound) {

@@ -9,12 +9,16 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/wal"
 )
 
 // This file has both sides of the repair of a damaged snapshot; see package repair.
+
+// needsReplacement reports whether another snapshot may cure the error of reading one.
+func needsReplacement(err error) bool { return errors.Is(err, ErrDamaged) || fsutil.IsFileFault(err) }
 
 // offerRepair adds a repair.Error to the damage of the newest snapshot, or to a failed read of it. The log has been
 // verified.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/internal/filestore"
 )
@@ -93,6 +94,9 @@ func repairScenarios() map[omit.Rule]func(*testing.T, omit.Set) error {
 			replica.learnCommit(3, 2)
 			time.Sleep(time.Millisecond)
 			require.EqualValues(t, 3, replica.Status().Commit)
+			replica.learnCommit(9, 2)
+			time.Sleep(time.Millisecond)
+			require.EqualValues(t, 4, replica.Status().Commit, "its log ends within the term")
 			return nil
 		},
 	}
@@ -122,4 +126,28 @@ func TestFilesOfAMissingSnapshotAreKept(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, storage.Close())
 	require.FileExists(t, table)
+}
+
+func TestTermEndsOfBothLogs(t *testing.T) {
+	for _, create := range []func(string) error{CreateWAL, func(d string) error { return Create(d, DurabilitySync) }} {
+		directory := t.TempDir()
+		require.NoError(t, create(directory))
+		storage, err := OpenStorage(directory, DurabilitySync)
+		require.NoError(t, err)
+		if storage.wal != nil {
+			require.NoError(t, storage.wal.start(nil))
+		}
+		for i, term := range []uint64{1, 2, 2, 2, 4, 5, 5} {
+			entry := &hraft.Log{Index: uint64(i + 1), Term: term, Type: hraft.LogNoop}
+			if storage.checksummed {
+				entry = addChecksum(entry)
+			}
+			require.NoError(t, storage.logs.StoreLog(entry))
+		}
+		require.NoError(t, storage.Close())
+		storage, err = OpenStorage(directory, DurabilitySync)
+		require.NoError(t, err)
+		require.Equal(t, []repair.Position{{Op: 4, Term: 2}, {Op: 5, Term: 4}, {Op: 7, Term: 5}}, storage.termEnds(1, 7))
+		require.NoError(t, storage.Close())
+	}
 }

@@ -169,7 +169,7 @@ func (r *offerReader) Next() (replication.Chunk, error) {
 	n, err := io.ReadFull(o.data, r.buffer)
 	env.Notify(o.progressed)
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
-		if err = fmt.Errorf("raft: read the snapshot: %w", err); errors.Is(err, ErrDamaged) {
+		if err = fmt.Errorf("raft: read the snapshot: %w", err); needsReplacement(err) {
 			r.rpc.onDamagedSnapshot(err)
 		}
 		return replication.Chunk{}, err

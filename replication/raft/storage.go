@@ -233,7 +233,7 @@ func (s *Storage) load() error {
 	case !s.inMemory && s.lacksSnapshot():
 		return nil // loading would remove the files of the missing snapshot
 	case !s.inMemory:
-		if err = s.snapshots.load(); errors.Is(err, ErrDamaged) {
+		if err = s.snapshots.load(); needsReplacement(err) && s.snapshots.newest == nil {
 			return s.offerRepair(err)
 		}
 		return err

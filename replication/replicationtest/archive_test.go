@@ -3,6 +3,7 @@ package replicationtest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -39,6 +40,7 @@ func TestCatchUpFromArchive(t *testing.T) {
 				backup := g.backups(primary)[0]
 				require.Zero(t, g.fetchesAfterOutage(backup, func() {}), "within a view")
 				require.EqualValues(t, 1, g.fetchesAfterOutage(backup, g.damageArchives), "with damaged archives")
+				require.EqualValues(t, 1, g.fetchesAfterOutage(backup, g.spoilArchives), "with unreadable archives")
 				g.replaceUnderLoad(backup)
 			})
 		})
@@ -106,11 +108,21 @@ func (g *archiveGroup) restartOthers() {
 }
 
 func (g *archiveGroup) damageArchives() {
+	g.changeArchives(func(path string) error { return os.Truncate(path, 1000) })
+}
+
+// spoilArchives makes reads fail.
+func (g *archiveGroup) spoilArchives() {
+	g.changeArchives(func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) })
+}
+
+// changeArchives changes the newest file of each running replica's archive.
+func (g *archiveGroup) changeArchives(change func(path string) error) {
 	time.Sleep(2 * time.Second) // truncation is lazy
 	for _, i := range g.backups(-1) {
 		paths, _ := filepath.Glob(filepath.Join(g.directories[i], "archive-*"))
 		require.NotEmpty(g.t, paths)
-		require.NoError(g.t, os.Truncate(paths[len(paths)-1], 1000))
+		require.NoError(g.t, change(paths[len(paths)-1]))
 	}
 }
 

@@ -109,6 +109,10 @@ func (e *Engine) newDirectory() (string, error) {
 	if e.stores == nil {
 		return "", rows.ErrClosed
 	}
+	// MkdirAll would put an empty directory in the place of a replica's that is missing.
+	if _, err := os.Stat(filepath.Dir(e.options.Directory)); err != nil {
+		return "", err
+	}
 	e.created++
 	directory := filepath.Join(e.options.Directory, strconv.Itoa(e.created))
 	return directory, e.options.disk.MkdirAll(directory, 0o700)

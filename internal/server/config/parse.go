@@ -63,7 +63,7 @@ func misplacedKeyHint(key toml.Key, into any) string {
 // IsDiskError reports whether a file is unusable because of its disk, and not because of its path or permissions.
 func IsDiskError(err error) bool {
 	return fsutil.IsIOError(err) && !errors.Is(err, os.ErrPermission) && !errors.Is(err, syscall.ENOTDIR) &&
-		!errors.Is(err, syscall.ENAMETOOLONG) && !errors.Is(err, syscall.ELOOP)
+		!errors.Is(err, syscall.ENAMETOOLONG) && !errors.Is(err, syscall.ELOOP) && !errors.Is(err, os.ErrNotExist)
 }
 
 // ReadText reads a text file of at most 16 MiB, in any encoding that package textfile supports.

@@ -17,6 +17,9 @@ func Exists(data, name string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
+// IsAbsent reports whether a data directory is missing as a whole, or is an empty mount point.
+func IsAbsent(data string) bool { return !Exists(data, identityFile) && !Exists(data, lockFile) }
+
 // WriteFile atomically and durably writes a small file, creating its directory if necessary.
 func WriteFile(path string, text []byte) error {
 	err := fsutil.MkdirAll(filepath.Dir(path))

@@ -101,6 +101,9 @@ func (r *Record) Write(directory string) error {
 	return datadir.WriteFile(filepath.Join(directory, recordFile), append(text, '\n'))
 }
 
+// HasRecord reports whether a directory has a record, or may have one.
+func HasRecord(directory string) bool { return datadir.Exists(directory, recordFile) }
+
 // ReadRecord returns the record in a directory, or nil if there is none. An error about its content is a config.ErrConfig.
 func ReadRecord(directory string) (*Record, error) {
 	path := filepath.Join(directory, recordFile)

@@ -17,6 +17,10 @@ import (
 // err means that the file could not be checked, and is bbolt's errors.ErrTimeout if another process held the lock for
 // the whole timeout. The check runs even if bbolt cannot open the file, because it describes the damage better.
 func CheckFile(path string, timeout time.Duration) (broken, err error) {
+	// bbolt reads the meta pages through its mapping, where a failed read would end the process.
+	if _, err := lastTransaction(path); fsutil.IsIOError(err) {
+		return nil, err
+	}
 	holder, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: max(timeout, 1), ReadOnly: true, NoStatistics: true}) // 0: no timeout
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return nil, err

@@ -22,10 +22,15 @@ type DamageError struct {
 	// Name is the file's name in its FS.
 	Name   string
 	Reason string
+	// Err is the error of opening a file that is missing, and otherwise nil.
+	Err error
 }
 
 // Error implements error.
 func (e *DamageError) Error() string { return fmt.Sprintf("checkpoint file %s %s", e.Name, e.Reason) }
 
-// Unwrap returns ErrDamaged.
-func (e *DamageError) Unwrap() error { return ErrDamaged }
+// Is makes it match ErrDamaged.
+func (*DamageError) Is(target error) bool { return target == ErrDamaged }
+
+// Unwrap returns Err.
+func (e *DamageError) Unwrap() error { return e.Err }

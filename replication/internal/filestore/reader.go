@@ -72,7 +72,9 @@ func (v *verifier) open() (err error) {
 		v.in, err = v.store.fs.Open(FileName(v.file.ID))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return v.damaged("is missing")
+		damage := v.damaged("is missing")
+		damage.Err = err
+		return damage
 	}
 	return err
 }
@@ -94,7 +96,7 @@ func (v *verifier) fill(data []byte, offset int64) error {
 }
 
 // damaged also resets the hash, because a later checkpoint may replace the file.
-func (v *verifier) damaged(reason string) error {
+func (v *verifier) damaged(reason string) *DamageError {
 	v.store.setIntact(v.file, false)
 	v.close()
 	v.hash.Reset()

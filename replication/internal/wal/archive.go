@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"os"
 	"slices"
 	"sync"
@@ -74,7 +75,7 @@ func (l *Log) ReadArchived(op uint64) ([]Entry, error) {
 		}
 	}
 	entries, err := s.read(op, l.owner)
-	if err != nil && !fsutil.IsIOError(err) {
+	if err != nil && !fsutil.IsIOError(err) || errors.Is(err, os.ErrNotExist) {
 		l.archive.drop(func() int { return slices.Index(l.archive.segments, s) + 1 })
 	}
 	return entries, err

@@ -34,6 +34,14 @@ func (e *DamageError) Error() string {
 	return text
 }
 
+// Unwrap returns Err.
+func (e *DamageError) Unwrap() error { return e.Err }
+
+// missing keeps the cause, because the whole directory may be missing for a moment.
+func missing(file string, op uint64, cause error) *DamageError {
+	return &DamageError{File: file, Op: op, What: "the file is missing", Err: cause}
+}
+
 func damaged(file string, op uint64, format string, arguments ...any) *DamageError {
 	return &DamageError{File: file, Op: op, What: fmt.Sprintf(format, arguments...)}
 }

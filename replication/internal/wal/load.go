@@ -100,7 +100,7 @@ func (l *Log) loadSegments(visit func([]Entry)) (last Position, err error) {
 func readSegment(path string, id uint64, first uint64) ([]byte, segmentHeader, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, segmentHeader{}, damaged(path, first, "the file is missing")
+		return nil, segmentHeader{}, missing(path, first, err)
 	} else if err != nil {
 		return nil, segmentHeader{}, fmt.Errorf("storage: load: %w", err)
 	}

@@ -70,9 +70,12 @@ func (l *Log) Read(op uint64) ([]Entry, error) {
 	}
 	path := SegmentPath(l.options.Directory, s.id)
 	data, err := l.readRange(s.id, start.at, int64(s.end))
-	if errors.Is(err, io.EOF) || errors.Is(err, os.ErrNotExist) {
-		return nil, damaged(path, op, "the file is missing or too short")
-	} else if err != nil {
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return nil, missing(path, op, err)
+	case errors.Is(err, io.EOF):
+		return nil, damaged(path, op, "the file is too short")
+	case err != nil:
 		return nil, err
 	}
 	return decodeRun(path, data, start, s.last)

@@ -110,7 +110,9 @@ func fileError(directory string, op core.OpNumber, err error) error {
 	if !errors.As(err, &found) {
 		return err
 	}
-	return damaged(filepath.Join(directory, found.Name), op, "this file of the checkpoint %s", found.Reason)
+	damage := damaged(filepath.Join(directory, found.Name), op, "this file of the checkpoint %s", found.Reason)
+	damage.Err = found.Err
+	return damage
 }
 
 // restorerFunc adapts a function to replication.FileRestorer.
@@ -158,7 +160,8 @@ func (s *servedFiles) Chunk(index uint64) (replication.Chunk, error) {
 	offset := int64(index) * chunkBytesMax
 	data := make([]byte, min(s.stream.Size()-offset, chunkBytesMax))
 	if _, err := s.stream.ReadAt(data, offset); err != nil {
-		return replication.Chunk{}, fmt.Errorf("storage: chunk %d: %w", index, fileError(s.directory, s.meta.Op, err))
+		err = unreadable(s.directory, s.meta.Op, fileError(s.directory, s.meta.Op, err))
+		return replication.Chunk{}, fmt.Errorf("storage: chunk %d: %w", index, err)
 	}
 	return replication.Chunk{Index: index, Checksum: chunkSum(uint32(index), data), Data: data}, nil
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"
@@ -437,4 +438,25 @@ func TestAbortedTransferKeepsADamagedCheckpoint(t *testing.T) {
 		require.ErrorIs(t, receiveAll(disk, identity, chunks), vr.ErrChunk)
 		require.Equal(t, before, storedFiles(t, directory))
 	}
+}
+
+// A running replica rewrites an unreadable checkpoint as it does a damaged one. A start must not give it up.
+func TestUnreadableCheckpoint(t *testing.T) {
+	directory := created(t, LogDefault)
+	disk := loadedDisk(t, directory)
+	writeFiles(t, disk, 1, "a")
+	path := pathOf(directory, "a")
+	require.NoError(t, errors.Join(os.Rename(path, path+".aside"), os.Mkdir(path, 0o700)))
+	held, err := disk.HoldCheckpoint()
+	require.NoError(t, err)
+	_, err = held.Chunk(0)
+	require.ErrorIs(t, err, ErrDamaged)
+	require.NoError(t, errors.Join(held.Close(), disk.Close()))
+
+	disk = notLoaded(t, directory)
+	_, err = disk.Load()
+	require.ErrorAs(t, err, new(*repair.Error))
+	require.NotErrorIs(t, err, ErrDamaged)
+	require.NoError(t, errors.Join(disk.Close(), os.Remove(path), os.Rename(path+".aside", path)))
+	requireFiles(t, loadedDisk(t, directory), 1, "a")
 }

@@ -52,7 +52,8 @@ func checkpointOp(name string) (core.OpNumber, bool) {
 }
 
 // newestCheckpoint reads the header of the newest checkpoint, and removes the temporary files of an interrupted
-// writer. Older checkpoints stay until the next Commit. It returns a *DamageError if the newest file is damaged.
+// writer. Older checkpoints stay until the next Commit. It returns a *DamageError if the newest file is damaged or
+// unreadable.
 func newestCheckpoint(directory string) (core.CheckpointMeta, error) {
 	leftovers, err := filepath.Glob(filepath.Join(directory, checkpointPrefix+"*"+temporarySuffix))
 	if err != nil {
@@ -74,7 +75,7 @@ func newestCheckpoint(directory string) (core.CheckpointMeta, error) {
 	op, _ := checkpointOp(name)
 	reader, err := openCheckpoint(filepath.Join(directory, name), op)
 	if err != nil {
-		return core.CheckpointMeta{}, err
+		return core.CheckpointMeta{}, unreadable(directory, op, err)
 	}
 	return reader.meta, reader.Close()
 }

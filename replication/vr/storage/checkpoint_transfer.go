@@ -285,11 +285,12 @@ func (d *Disk) HoldCheckpoint() (vr.HeldCheckpoint, error) {
 	}
 	reader, err := d.openState()
 	if err != nil {
-		return nil, err
+		return nil, unreadable(d.directory, 0, err)
 	}
 	h := &servedFile{reader: reader, file: reader.source, identity: vr.CheckpointIdentity{Meta: reader.meta}}
 	if err := h.computeDigest(); err != nil {
-		return nil, errors.Join(reader.wrapError(reader.meta.Op, err), reader.Close())
+		op := reader.meta.Op
+		return nil, errors.Join(unreadable(reader.path, op, reader.wrapError(op, err)), reader.Close())
 	}
 	return h, nil
 }
@@ -374,7 +375,8 @@ func (f *servedFile) Chunk(index uint64) (replication.Chunk, error) {
 	}
 	data := make([]byte, chunkHeaderBytes+f.length(index))
 	if err := f.readAt(data, index); err != nil {
-		return replication.Chunk{}, f.reader.wrapError(f.identity.Meta.Op, err)
+		op := f.identity.Meta.Op
+		return replication.Chunk{}, unreadable(f.reader.path, op, f.reader.wrapError(op, err))
 	}
 	chunk := replication.Chunk{Index: index, Checksum: binary.LittleEndian.Uint32(data[8:]), Data: data[chunkHeaderBytes:]}
 	if binary.LittleEndian.Uint32(data) != f.length(index) || uint64(binary.LittleEndian.Uint32(data[4:])) != index ||

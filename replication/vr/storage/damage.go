@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -32,11 +33,34 @@ func damagedCheckpoint(damage *DamageError) *DamageError {
 	return damage
 }
 
-// verifyCheckpoint reads the whole newest checkpoint. A damaged checkpoint is reported in the first result and then
-// treated as missing. The error is for I/O failures.
+// unreadable converts a failed read of a checkpoint to a *DamageError, if a new checkpoint may cure it. It returns
+// other errors unchanged.
+func unreadable(path string, op core.OpNumber, err error) error {
+	if !fsutil.IsFileFault(err) {
+		return err
+	}
+	return &DamageError{File: path, Op: op, What: "the checkpoint cannot be read", Remedy: remedyRepair, Err: err}
+}
+
+// failedRead returns the error with which Load fails if the checkpoint is unreadable, or nil. The error may pass, so
+// the replica must not start as a damaged one. If the log is intact it is a *repair.Error, which a node uses once it
+// lasts.
+func (d *Disk) failedRead() error {
+	switch {
+	case d.checkpointDamage == nil || !fsutil.IsFileFault(d.checkpointDamage.Err):
+		return nil
+	case d.repair == nil:
+		return d.checkpointDamage.Err
+	}
+	d.repair.Err = d.checkpointDamage.Err
+	return d.repair
+}
+
+// verifyCheckpoint reads the whole newest checkpoint. A damaged or unreadable checkpoint is reported in the first
+// result and then treated as missing. The error is for other I/O failures.
 func (d *Disk) verifyCheckpoint() ([]*DamageError, error) {
-	if d.checkpointMeta().Op > 0 {
-		if err := d.readNewest(); err != nil && !errors.As(err, &d.checkpointDamage) {
+	if op := d.checkpointMeta().Op; op > 0 {
+		if err := unreadable(d.directory, op, d.readNewest()); err != nil && !errors.As(err, &d.checkpointDamage) {
 			return nil, err
 		}
 	}

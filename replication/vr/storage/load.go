@@ -89,13 +89,10 @@ func (d *Disk) Load() (vr.Loaded, error) {
 	if err == nil && len(loaded.Damage) == 0 {
 		err = d.persistLoaded(loaded.HardState)
 	}
-	if err != nil {
-		return vr.Loaded{}, err
-	}
-	return loaded, nil
+	return loaded, err
 }
 
-// readAll is the read-only part of Load.
+// readAll is the read-only part of Load. The error of failedRead comes with what else it has found.
 func (d *Disk) readAll() (vr.Loaded, error) {
 	findings, err := d.verifyCheckpoint()
 	if err != nil {
@@ -130,7 +127,7 @@ func (d *Disk) readAll() (vr.Loaded, error) {
 	} else if err := d.store.Preserve(); err != nil {
 		return vr.Loaded{}, fmt.Errorf("storage: %w", err)
 	}
-	return loaded, nil
+	return loaded, d.failedRead()
 }
 
 // persistLoaded makes the loaded state durable, because the replica will acknowledge it. If the previous process was
