@@ -206,22 +206,21 @@ func TestForceTakesTheDirectoriesOfStart(t *testing.T) {
 }
 
 func TestForceTakesTheDirectoryOfASingleNode(t *testing.T) {
-	testutil.RunVirtual(t, "async", func(t *testing.T) {
+	testutil.RunVirtual(t, "vr", func(t *testing.T) {
 		const address = "127.0.0.1:9001"
 		t.Setenv("VIEWLINE_COORDINATORS", address)
-		running, crashed := tempdir.New(t), tempdir.New(t)
-		stop := startInProcess(t, running, address, "--durability", "async")
+		directory := tempdir.New(t)
+		stop := startInProcess(t, directory, address)
 		eventually(t, "put", "k", "v")
-		time.Sleep(time.Second)
-		synctest.Wait()
-		require.NoError(t, os.CopyFS(crashed, os.DirFS(running)))
 		stop()
+		require.Regexp(t, "(?s)== coordinator.*== shard 1.*without force", succeed(t, "", "force", directory))
 
-		require.Regexp(t, "(?s)== coordinator.*== shard 1.*without force", succeed(t, "", "force", running))
-		require.Equal(t, cli.ExitRefused, execute(t, "", "force", crashed).code)
-		require.Contains(t, succeed(t, "", "force", crashed, "--accept-loss"), "Done: group 1")
-		startInProcess(t, crashed, address)
-		require.Equal(t, "v\n", eventually(t, "get", "k").out)
+		segments, _ := filepath.Glob(filepath.Join(directory, "shard-1-1", "data", "segment-*"))
+		require.NoError(t, os.Remove(segments[0]))
+		require.Equal(t, cli.ExitRefused, execute(t, "", "force", directory).code)
+		require.Contains(t, succeed(t, "", "force", directory, "--accept-loss"), "Done: group 1")
+		startInProcess(t, directory, address)
+		eventually(t, "put", "k", "again")
 	})
 }
 

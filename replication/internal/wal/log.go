@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"sync"
 	"time"
@@ -254,6 +255,9 @@ func (l *Log) removeObsolete(before *segmentList) error {
 		var err error
 		if path := SegmentPath(l.options.Directory, s.id); !stays {
 			removed, err = true, l.options.Files.Remove(path)
+			if errors.Is(err, fs.ErrNotExist) { // its loss is the damage that this change repairs
+				err = nil
+			}
 		} else if !l.isTail(s.id) && (written || end != s.end) {
 			err = l.options.Files.Truncate(path, int64(end))
 		}
