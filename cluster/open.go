@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/logqueue"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/datadir"
 )
@@ -30,7 +30,8 @@ type OpenOptions struct {
 	// user of the machine can connect. By default the store opens no port until Store.Addr is called, unless other
 	// nodes have joined its directory with `viewline start --join`.
 	Listen string
-	// Logger receives the log messages of the node and the clerk. By default they are discarded.
+	// Logger receives the log messages of the node and the clerk. By default they are discarded. Its handler is
+	// called from a separate goroutine, and misses the oldest messages if it is too slow.
 	Logger *slog.Logger
 	// Network replaces TCP, for tests.
 	Network Network
@@ -41,6 +42,7 @@ type Store struct {
 	node   listeningStore
 	clerk  *clerk.Clerk
 	logger *slog.Logger
+	log    *logqueue.Queue // in front of logger
 	close  func() error
 
 	mu      sync.Mutex // held while Addr listens, and while the store closes
@@ -60,9 +62,10 @@ type listeningStore interface {
 // unchanged, including one created by `viewline init`. The error is an ErrInUse if the store is open elsewhere. Open also fails
 // if the store was created with `viewline start --for-restore` and the restore has not finished.
 func Open(ctx context.Context, directory string, options OpenOptions) (*Store, error) {
+	logger, queue := logqueue.Wrap(options.Logger)
 	node, err := server.OpenStore(ctx, server.StoreOptions{
 		Directory: directory, Listen: options.Listen, Embedded: true,
-		Node: NodeOptions{Logger: options.Logger, Network: options.Network},
+		Node: NodeOptions{Logger: logger, Network: options.Network},
 	})
 	if err != nil {
 		return nil, err
@@ -78,14 +81,13 @@ func Open(ctx context.Context, directory string, options OpenOptions) (*Store, e
 		return nil, errors.Join(fmt.Errorf("cluster: the restore into %s has not finished: run viewline start on it, and then viewline restore", directory), stopNode())
 	}
 	connected, err := clerk.Dial(ctx, clerk.Options{
-		Coordinators: []string{node.Address}, Logger: options.Logger, DialOptions: node.DialOptions(),
+		Coordinators: []string{node.Address}, Logger: logger, DialOptions: node.DialOptions(),
 	})
 	if err != nil {
 		return nil, errors.Join(err, stopNode())
 	}
 	closeAll := func() error { return errors.Join(connected.Close(), stopNode()) }
-	logger := cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
-	return &Store{node: node, clerk: connected, logger: logger, close: sync.OnceValue(closeAll)}, nil
+	return &Store{node: node, clerk: connected, logger: logger, log: queue, close: sync.OnceValue(closeAll)}, nil
 }
 
 // Clerk returns the store's client, which connects inside the process. All goroutines may share it. Close closes it.
@@ -104,6 +106,7 @@ func (s *Store) Addr() string {
 		var err error
 		if s.address, err = s.node.Listen(ctx); err != nil {
 			s.logger.Error("the store cannot listen for other processes", "error", err)
+			s.log.Wait()
 		}
 	}
 	return s.address

@@ -41,6 +41,7 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/threads"
+	"github.com/viewline/viewline/internal/logqueue"
 )
 
 func main() {
@@ -50,7 +51,11 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second interrupt kills the process
-	code := run(ctx, os.Args[1:], cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Program: cli.ProgramName(os.Args[0])})
+	queue := new(logqueue.Queue)
+	redirectLibraryLogs(queue.Writer(os.Stderr))
+	code := run(ctx, os.Args[1:], cli.Streams{
+		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Log: queue, Program: cli.ProgramName(os.Args[0]),
+	})
 	stop()
 	os.Exit(code)
 }

@@ -117,6 +117,10 @@ func (n *RunningNode) openAdmin() (err error) {
 // counters returns the node's counters, and the expiry and lifetime of its certificate.
 func (n *RunningNode) counters() map[string]uint64 {
 	counted := n.rpc.Counters()
+	counted["dropped_lines.log"] = n.options.logQueue.Dropped()
+	if n.audit != nil {
+		counted["dropped_lines.audit"] = n.audit.queue.Dropped()
+	}
 	if n.certificates != nil {
 		identity := n.certificates.Identity()
 		counted["certificate_ends"], counted["certificate_lifetime"] = uint64(identity.Expires.Unix()), uint64(identity.Lifetime.Seconds())

@@ -6,21 +6,21 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"sync"
 
+	"github.com/viewline/viewline/internal/logqueue"
 	"github.com/viewline/viewline/internal/server/config"
 )
 
 // auditBytesMax is the size at which the audit file is rotated. One older file is kept, with the suffix .1.
 const auditBytesMax = 64 << 20
 
-// auditFile is a file of JSON lines with size-based rotation.
+// auditFile is a file of JSON lines with size-based rotation. Only the goroutine of its queue may call Write.
 type auditFile struct {
 	path     string
 	maxBytes int64
 	logger   *slog.Logger // receives write errors
+	queue    logqueue.Queue
 
-	mu   sync.Mutex
 	file *os.File // nil if reopening after a rotation failed
 	size int64
 }
@@ -48,8 +48,6 @@ func (a *auditFile) open() error {
 
 // Write appends a record. If that fails, the node's log still has the record, and also gets the error.
 func (a *auditFile) Write(record []byte) (n int, err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
 	if a.file != nil && a.size > 0 && a.size+int64(len(record)) > a.maxBytes {
 		err = errors.Join(a.file.Close(), os.Rename(a.path, a.path+".1"))
 		a.file = nil
@@ -69,10 +67,18 @@ func (a *auditFile) Write(record []byte) (n int, err error) {
 	return n, err
 }
 
-// Close closes the file.
+// Close closes the file after the queued records. If they take too long, it leaves that to the queue.
 func (a *auditFile) Close() error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	closed := make(chan error, 1)
+	a.queue.Then(func() { closed <- a.closeFile() })
+	if !a.queue.Wait() {
+		a.logger.Warn("the audit file is blocked; its last records may be lost", "file", a.path)
+		return nil
+	}
+	return <-closed
+}
+
+func (a *auditFile) closeFile() error {
 	if a.file == nil {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -8,10 +9,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 )
 
@@ -57,4 +60,33 @@ func TestAuditFileSizeLimit(t *testing.T) {
 	rotated, err := os.Stat(path + ".1")
 	require.NoError(t, err)
 	require.EqualValues(t, 64<<20, rotated.Size())
+}
+
+func TestBlockedAuditFileStopsOnlyAdministration(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		f.useNewToken()
+		f.start(1)
+		audit, blocked, c := f.nodes[1].node.audit, make(chan struct{}), f.manager(1)
+		audit.queue.Then(func() { <-blocked })
+		_, _, err := c.CreateToken(f.ctx, time.Hour)
+		require.NoError(f, err, "its record is queued")
+		for !audit.queue.Full() {
+			audit.queue.Then(func() {})
+		}
+		limited, cancel := context.WithTimeout(f.ctx, 2*time.Second)
+		defer cancel()
+		_, _, err = c.CreateToken(limited, time.Hour)
+		require.ErrorContains(f, err, "audit log is blocked")
+		f.put(1)
+		tokens, err := c.Tokens(f.ctx)
+		require.NoError(f, err)
+		require.Len(f, tokens, 2, "with the founding token")
+
+		require.NoError(f, f.stop(1))
+		close(blocked)
+		require.True(f, audit.queue.Wait())
+		text, err := os.ReadFile(audit.path)
+		require.NoError(f, err)
+		require.Equal(f, len(tokens), strings.Count(string(text), `"audit":"add-join-token"`))
+	})
 }

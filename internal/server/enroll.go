@@ -155,6 +155,9 @@ func (n *RunningNode) respondToJoiner(from net.Addr, id uint64, message []byte) 
 	if err := proto.Unmarshal(message, request); err != nil || len(request.GetJoiner()) > roster.AddressBytesMax {
 		return nil, errors.New("cluster: malformed probe")
 	}
+	if rejection := n.rpc.CheckAudit(); rejection != nil && request.GetJoiner() != "" {
+		return nil, errors.New(rejection.GetMessage())
+	}
 	response, err := nodeService{node: n}.Probe(context.Background(), request)
 	if err != nil {
 		return nil, err

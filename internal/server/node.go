@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/internal/buildinfo"
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/logqueue"
 	"github.com/viewline/viewline/internal/openfiles"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
@@ -35,7 +36,8 @@ import (
 
 // NodeOptions are the options of a node that are not in its configuration file. The zero value is valid.
 type NodeOptions struct {
-	// Logger receives messages for operators. By default they are discarded.
+	// Logger receives messages for operators. By default they are discarded. The node calls its handler from a separate
+	// goroutine, and drops the oldest messages if that is too slow.
 	Logger *slog.Logger
 	// Insecure allows plaintext connections on an address that other machines can reach.
 	Insecure bool
@@ -54,6 +56,8 @@ type NodeOptions struct {
 	// transport.Options.
 	Pass func(group, from, to uint32) bool
 
+	logQueue *logqueue.Queue // in front of Logger; see queueLog
+
 	withoutTap bool // for the baseline of BenchmarkTrace
 	// In tests, memoryBudget replaces the budget of MemoryAuto, and movePartBytes the default of coordinator.Options.
 	memoryBudget, movePartBytes int64
@@ -71,6 +75,13 @@ type NodeOptions struct {
 	withoutDiskTimings bool
 	// withoutSpilling makes a test's shards refuse writes at their memory limit, as in older formats.
 	withoutSpilling bool
+}
+
+// queueLog puts a queue in front of Logger, unless it has done so before.
+func (o *NodeOptions) queueLog() {
+	if o.logQueue == nil {
+		o.Logger, o.logQueue = logqueue.Wrap(o.Logger)
+	}
 }
 
 // Tuning holds the timeouts and sizes that tests and experiments change. A zero field selects the default.
@@ -157,9 +168,7 @@ func StartReplicas(configs []*config.NodeConfig, options NodeOptions) (*RunningN
 
 // startReplicas starts a node. store is nil unless OpenStore starts it.
 func startReplicas(configs []*config.NodeConfig, options NodeOptions, store *Store) (*RunningNode, error) {
-	if options.Logger == nil {
-		options.Logger = slog.New(slog.DiscardHandler)
-	}
+	options.queueLog()
 	n := &RunningNode{options: options, store: store, done: make(chan struct{}), ended: make(chan error, 1), processID: provision.RandomID()}
 	n.journal.Logger, n.caches = options.Logger, &pebblerows.Caches{Memory: n.cacheMemory, MemoryMax: n.memoryBudget}
 	n.measureMemory()
@@ -281,6 +290,7 @@ func (n *RunningNode) openRPC() (err error) {
 		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.store != nil && n.store.Forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS), Enroll: n.enrollFunc(),
 		Managed: func() bool { return n.agent.Load() != nil }, DiskSpace: n.diskSpace, Vitals: n.vitalCounters,
+		AuditQueue: n.options.logQueue,
 	}
 	if n.latencies != nil {
 		options.RequestObserver = n.latencies.RequestObserver
@@ -289,7 +299,7 @@ func (n *RunningNode) openRPC() (err error) {
 		if n.audit, err = openAudit(n.process.Audit, auditBytesMax, n.options.Logger); err != nil {
 			return err
 		}
-		options.Audit = slog.New(slog.NewJSONHandler(n.audit, nil))
+		options.Audit, options.AuditQueue = n.audit.queue.Logger(slog.NewJSONHandler(n.audit, nil)), &n.audit.queue
 	}
 	switch {
 	case options.Listener != nil:
@@ -351,6 +361,7 @@ func (n *RunningNode) Close() error {
 		if n.audit != nil {
 			n.closeErr = errors.Join(n.closeErr, n.audit.Close())
 		}
+		n.options.logQueue.Wait()
 	})
 	return n.closeErr
 }

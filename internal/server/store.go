@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"slices"
 	"sync"
@@ -101,6 +100,7 @@ type Store struct {
 // caller must call Run next. Errors are *provision.InitDirectoryError, provision.ErrDataMissing, ErrJoined,
 // datadir.ErrInUse, datadir.ErrNotEmpty, and those of StartReplicas.
 func OpenStore(ctx context.Context, options StoreOptions) (*Store, error) {
+	options.Node.queueLog()
 	s := &Store{options: &options}
 	if options.Embedded {
 		s.embedded = newEmbeddedNetwork(&options)
@@ -132,6 +132,7 @@ func (s *Store) release() (err error) {
 		err = s.node.Close()
 	} else if s.listener != nil {
 		_ = s.listener.Close() // a node that failed to start may have closed it already
+		s.options.Node.logQueue.Wait()
 	}
 	if s.lock != nil {
 		err = errors.Join(err, s.lock.Close())
@@ -155,9 +156,6 @@ func (o *StoreOptions) validate() error {
 		return fmt.Errorf("%w: %s is a wildcard address: "+
 			"listen on a specific one, or give the address that clients use with --advertise",
 			rpc.ErrOptions, o.Listen)
-	}
-	if o.Node.Logger == nil {
-		o.Node.Logger = slog.New(slog.DiscardHandler)
 	}
 	return cmp.Or(o.validateJoin(), o.validateTLS(), config.ValidateSettings(o.Settings))
 }

@@ -242,6 +242,8 @@ func nodeMetrics() []metric {
 			"Time since the coordinator's primary last responded to this node; absent if the node does not need it."),
 		counters("node_log_writes_total", "path", "log_writes.",
 			"Synced writes of this process's wal logs, by path: io_uring, or portable for ordinary system calls."),
+		counters("node_dropped_log_lines_total", "output", "dropped_lines.",
+			"Lines dropped because their output was too slow, by output: log, or audit for the audit file."),
 		sessions, sessions.alias("node_sessions"),
 		opened, opened.alias("node_sessions_total"),
 		gauge("node_connections", "connections_open", "Open connections."),

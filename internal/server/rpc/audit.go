@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/logqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -39,9 +39,55 @@ func truncateValues(attributes []any) []any {
 	return attributes
 }
 
-// audit records a requested change and its result in the node's log and, if there is one, in the audit log.
+// CheckAudit returns an error if a request must be refused because its record could not be queued.
+func (srv *StreamServer) CheckAudit() *pb.Error {
+	if srv.options.AuditQueue == nil || !srv.options.AuditQueue.Full() {
+		return nil
+	}
+	return &pb.Error{
+		Code:    pb.Code_CODE_UNAVAILABLE,
+		Message: "this node refuses administrative requests while its audit log is blocked: check the log's disk or reader",
+	}
+}
+
+// refuseUnauditedCall returns the response to a unary call that changes the cluster if CheckAudit fails, or nil.
+func (srv *StreamServer) refuseUnauditedCall(request any) (response any) {
+	rejection := srv.CheckAudit()
+	if rejection == nil {
+		return nil
+	}
+	switch body := request.(type) {
+	case *pb.TransferPrimaryRequest:
+		return &pb.TransferPrimaryResponse{Error: rejection}
+	case *pb.RaiseFormatRequest:
+		return &pb.RaiseFormatResponse{Error: rejection}
+	case *pb.ReconfigureRequest:
+		if !body.GetDryRun() {
+			return &pb.ReconfigureResponse{Error: rejection}
+		}
+	}
+	return nil
+}
+
+// needsAudit reports whether a request of a stream is recorded when it succeeds.
+func needsAudit(request *pb.Request) bool {
+	switch body := request.GetBody().(type) {
+	case *pb.Request_ChangeUser:
+		return true
+	case *pb.Request_JoinTokens:
+		return body.JoinTokens != nil && (body.JoinTokens.Add != nil || body.JoinTokens.Revoke != nil)
+	case *pb.Request_ManageNodes:
+		return !body.ManageNodes.GetDryRun()
+	default:
+		return false
+	}
+}
+
+// audit records a requested change and its result in the node's log and, if there is one, in the audit log. Only the records
+// of refusals may be dropped, so any other request must have passed CheckAudit.
 func (srv *StreamServer) audit(ctx context.Context, who *caller, what string, rejection *pb.Error, attributes ...any) {
-	if code := rejection.GetCode(); code == pb.Code_CODE_DENIED || code == pb.Code_CODE_UNAVAILABLE {
+	refused := rejection.GetCode() == pb.Code_CODE_DENIED || rejection.GetCode() == pb.Code_CODE_UNAVAILABLE
+	if refused {
 		suppressed, ok := srv.denials.Allow(srv.options.Env.Now(), denialsPerMinute)
 		if !ok {
 			return
@@ -58,20 +104,25 @@ func (srv *StreamServer) audit(ctx context.Context, who *caller, what string, re
 	if from, ok := peer.FromContext(ctx); ok && from.Addr != nil {
 		address = from.Addr.String()
 	}
-	srv.writeAudit(ctx, append([]any{"audit", what, "who", who.String(), "from", address, "result", result}, attributes...))
+	srv.writeAudit(ctx, !refused, append([]any{"audit", what, "who", who.String(), "from", address, "result", result}, attributes...))
 }
 
-// AuditPrimary records that a replica of this node has become its group's primary, also after a failure.
+// AuditPrimary records that a replica of this node has become its group's primary, also after a failure. An election
+// cannot be refused, so the record may be dropped.
 func (srv *StreamServer) AuditPrimary(group, replica uint32, view uint64) {
-	srv.writeAudit(context.Background(), []any{"audit", "primary", "group", group, "replica", replica, "view", view})
+	srv.writeAudit(context.Background(), false, []any{"audit", "primary", "group", group, "replica", replica, "view", view})
 }
 
-func (srv *StreamServer) writeAudit(ctx context.Context, attributes []any) {
-	for _, logger := range []*slog.Logger{srv.options.Logger, srv.options.Audit} {
-		if logger != nil {
-			logger.InfoContext(ctx, "audit", attributes...)
-		}
+func (srv *StreamServer) writeAudit(ctx context.Context, keep bool, attributes []any) {
+	logger := srv.options.Logger
+	if srv.options.Audit != nil {
+		logger.InfoContext(ctx, "audit", attributes...)
+		logger = srv.options.Audit
 	}
+	if keep {
+		ctx = logqueue.Keep(ctx)
+	}
+	logger.InfoContext(ctx, "audit", attributes...)
 }
 
 // refusable is a response that can carry an error.
@@ -135,6 +186,10 @@ func (srv *StreamServer) guardUnary(ctx context.Context, request any, info *grpc
 		err = deniedStatus(err)
 		srv.auditCall(ctx, who, request, nil, err)
 		return nil, err
+	}
+	if refusal := srv.refuseUnauditedCall(request); refusal != nil {
+		srv.auditCall(ctx, who, request, refusal, nil)
+		return refusal, nil
 	}
 	response, err := handle(ctx, request)
 	srv.auditCall(ctx, who, request, response, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/env"
 	replicahealth "github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/logqueue"
 	"github.com/viewline/viewline/internal/nonnegative"
 	"github.com/viewline/viewline/internal/openfiles"
 	"github.com/viewline/viewline/internal/sentinel"
@@ -88,6 +89,9 @@ type Options struct {
 	// Audit, if set, receives the audit records in addition to Logger. They cover changes of users, members, primaries and
 	// formats.
 	Audit *slog.Logger
+	// AuditQueue is the queue in front of Audit or, without that, of Logger. While it is full, the node refuses the
+	// requests that it would have to record.
+	AuditQueue *logqueue.Queue
 	// Env provides time and goroutines to streams. The default is the real environment.
 	Env env.Env
 	// Version is the version of the program, for NodeStatus.

@@ -378,6 +378,8 @@ func (s *clientStream) checkRequest(request *pb.Request, host *Replica) *pb.Erro
 			Code: pb.Code_CODE_OVERLOADED, Message: "too many requests in flight on one stream",
 			LimitName: limit, Limit: uint64(most), Actual: uint64(pending) + 1,
 		}
+	case needsAudit(request):
+		return s.node.CheckAudit()
 	}
 	return s.checkRestore(request)
 }

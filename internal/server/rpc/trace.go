@@ -28,6 +28,9 @@ const (
 // Trace streams the node's events until the caller cancels or loses the grant, or the node stops.
 func (a *adminServer) Trace(request *pb.TraceRequest, stream grpc.ServerStreamingServer[pb.TraceResponse]) error {
 	n, ctx := a.node, stream.Context()
+	if rejection := n.CheckAudit(); rejection != nil {
+		return status.Error(codes.Unavailable, rejection.GetMessage())
+	}
 	subscription, err := n.subscribe(request)
 	if err != nil {
 		return err

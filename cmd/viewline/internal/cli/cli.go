@@ -23,6 +23,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/enroll"
+	"github.com/viewline/viewline/internal/logqueue"
 	"github.com/viewline/viewline/internal/server"
 )
 
@@ -37,6 +38,8 @@ type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
 	Program  string // the name to use in suggested commands; empty means viewline
+	// Log is the queue in front of Err for the writers that must not block; see QueueOutput. By default Run creates one.
+	Log *logqueue.Queue
 	// Network carries the connections to a cluster, for tests. nil is TCP.
 	Network server.Network
 }
@@ -77,11 +80,16 @@ type App struct {
 	Notice               Notice
 	Restoring            bool         // clerks may write to a cluster that is being restored
 	ToolErrors           []ToolErrors // the exit codes that command packages add
+	// These are nil until QueueOutput.
+	queuedOut *queuedOutput
+	ignored   chan os.Signal
 }
 
 // Run builds a command tree with newRoot, adds the global flags, executes one command line, and returns its exit code.
 func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(*App) *cobra.Command) int {
 	a := &App{Streams: streams, arguments: arguments, DialOptions: server.DialThrough(streams.Network, "")}
+	a.Log = cmp.Or(a.Log, new(logqueue.Queue))
+	defer a.closeLog()
 	a.Notice.to = a.Progress()
 	out := &outputWriter{Writer: streams.Out, notice: &a.Notice}
 	a.Out = out
@@ -89,6 +97,9 @@ func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(
 	a.configure(root)
 	root.SetArgs(protectNegativeNumbers(root, arguments))
 	command, err := root.ExecuteContextC(ctx)
+	if a.queuedOut != nil {
+		err = errors.Join(a.queuedOut.flush(), err)
+	}
 	var interrupt interruptedError
 	// A failed write cancels some commands. A closed pipe, as with `| head -1`, counts as an interrupt; any other write error,
 	// such as a full disk, is reported as itself.

@@ -100,7 +100,7 @@ requires --identity, --tls-cert and --tls-key, or else --insecure.
 }
 
 func (a *app) gateway(ctx context.Context, f *gatewayFlags) error {
-	logger, err := f.process.logger(a)
+	ctx, logger, err := f.process.openLog(ctx, a)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,6 @@ func (a *app) gateway(ctx context.Context, f *gatewayFlags) error {
 	if err != nil {
 		return err
 	}
-	defer ignoreSignals()()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(ctx)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"slices"
@@ -127,11 +128,10 @@ func (f *nodeFlags) addLogAndDrain(flags *pflag.FlagSet, logLevel string) {
 
 // runNode runs a node until ctx ends. files are the paths of configs.
 func (a *app) runNode(ctx context.Context, f *nodeFlags, files []string, configs []*config.NodeConfig) error {
-	logger, err := f.logger(a)
+	ctx, logger, err := f.openLog(ctx, a)
 	if err != nil {
 		return err
 	}
-	defer ignoreSignals()()
 	adapting, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(adapting) // a process-wide setting, so it belongs to the command and not to the server
@@ -238,18 +238,20 @@ func (f *nodeFlags) readPeers(cfg *config.NodeConfig) error {
 	return cfg.Validate()
 }
 
-func (f *nodeFlags) logger(a *app) (*slog.Logger, error) {
+// openLog returns the logger of a server, and makes the command's output asynchronous; see cli.App.QueueOutput.
+func (f *nodeFlags) openLog(ctx context.Context, a *app) (context.Context, *slog.Logger, error) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(f.logLevel)); err != nil {
-		return nil, cli.Usagef("--log-level: %w", err)
+		return nil, nil, cli.Usagef("--log-level: %w", err)
 	}
-	options := &slog.HandlerOptions{Level: level}
-	switch f.logFormat {
-	case "text":
-		return slog.New(slog.NewTextHandler(a.Err, options)), nil
-	case "json":
-		return slog.New(slog.NewJSONHandler(a.Err, options)), nil
-	default:
-		return nil, cli.Usagef("invalid --log-format %q: must be text or json", f.logFormat)
+	if f.logFormat != "text" && f.logFormat != "json" {
+		return nil, nil, cli.Usagef("invalid --log-format %q: must be text or json", f.logFormat)
 	}
+	ctx, logger := a.QueueOutput(ctx, func(output io.Writer) slog.Handler {
+		if f.logFormat == "json" {
+			return slog.NewJSONHandler(output, &slog.HandlerOptions{Level: level})
+		}
+		return slog.NewTextHandler(output, &slog.HandlerOptions{Level: level})
+	})
+	return ctx, logger, nil
 }

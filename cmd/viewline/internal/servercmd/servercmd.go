@@ -7,9 +7,6 @@ package servercmd
 import (
 	"fmt"
 	"net"
-	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -77,13 +74,6 @@ func insecureFlag(addresses ...string) (flag, why string) {
 		return "", ""
 	}
 	return " --insecure", "These addresses are reachable from other machines, and connections are not encrypted. --insecure (or VIEWLINE_INSECURE=1) confirms that the network is trusted.\n"
-}
-
-// ignoreSignals keeps a node running after the SIGHUP of a certificate renewal hook, and after the reader of its log has exited.
-func ignoreSignals() (stop func()) {
-	ignored := make(chan os.Signal, 1)
-	signal.Notify(ignored, syscall.SIGHUP, syscall.SIGPIPE)
-	return func() { signal.Stop(ignored) }
 }
 
 // replicaVerb returns the command that runs a single replica of a group.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"slices"
@@ -65,8 +66,12 @@ If --dir was created by viewline init, start without --join leaves it unchanged,
 that runs it, and exits with code 3.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx, logger, err := f.openLog(cmd.Context(), a)
+			if err != nil {
+				return err
+			}
 			a.WarnOfIgnoredVariables(cmd.Flags())
-			return a.start(cmd.Context(), &f)
+			return a.start(ctx, &f, logger)
 		},
 	}
 	flags := command.Flags()
@@ -93,11 +98,7 @@ that runs it, and exits with code 3.`,
 	return command
 }
 
-func (a *app) start(ctx context.Context, f *startFlags) error {
-	logger, err := f.logger(a)
-	if err != nil {
-		return err
-	}
+func (a *app) start(ctx context.Context, f *startFlags, logger *slog.Logger) (err error) {
 	var listener net.Listener
 	url := ""
 	if f.http.address != "" {
@@ -107,7 +108,6 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 		defer listener.Close() //nolint:errcheck // the gateway has closed it, unless the store did not open
 		url = "http://" + listener.Addr().String()
 	}
-	defer ignoreSignals()()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(ctx)
