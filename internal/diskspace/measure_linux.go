@@ -1,6 +1,9 @@
 package diskspace
 
-import "syscall"
+import (
+	"cmp"
+	"syscall"
+)
 
 // Measure returns the available and the total space of a directory's file system, as df does. Reserved blocks do not
 // count, because even root may be denied them, as in a container.
@@ -9,5 +12,12 @@ func Measure(directory string) (free, total uint64, known bool) {
 	if err := syscall.Statfs(directory, &status); err != nil {
 		return 0, 0, false
 	}
-	return status.Bavail * uint64(status.Bsize), status.Blocks * uint64(status.Bsize), status.Blocks > 0
+	return sizesOf(&status)
+}
+
+// sizesOf converts the counts of blocks, which are in units of the fragment size. Bsize is the preferred size of a transfer,
+// and is much larger on virtiofs.
+func sizesOf(status *syscall.Statfs_t) (free, total uint64, known bool) {
+	unit := uint64(cmp.Or(status.Frsize, status.Bsize))
+	return status.Bavail * unit, status.Blocks * unit, status.Blocks > 0
 }
