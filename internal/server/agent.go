@@ -56,12 +56,12 @@ type agent struct {
 	chores chan chores
 	disk   atomic.Pointer[diskSize]
 	// Only run uses these.
-	movesOnDemand         bool
-	sequence, memoryBytes uint64
-	warned                bool
-	locations             locations
-	moves                 []*pb.AddressChange // that the dialer follows
-	dialer                *probeDialer        // for probes while the coordinator is unreachable
+	movesOnDemand bool
+	sequence      uint64
+	warned        bool
+	locations     locations
+	moves         []*pb.AddressChange // that the dialer follows
+	dialer        *probeDialer        // for probes while the coordinator is unreachable
 
 	// deleting is set while deleteSuperseded has work in the background.
 	deleting atomic.Bool
@@ -159,11 +159,9 @@ func (a *agent) heartbeat(ctx context.Context, report *plan.Report) (*pb.Heartbe
 // report returns the node's next heartbeat.
 func (a *agent) report(ctx context.Context) *plan.Report {
 	a.sequence++
-	if a.sequence == 1 {
-		a.memoryBytes = uint64(a.node.memoryBudget())
-	}
 	report := &plan.Report{
-		Node: a.id, Process: a.node.processID, Sequence: a.sequence, Address: a.store.Address, Zone: a.store.zone(), MemoryBytes: a.memoryBytes,
+		Node: a.id, Process: a.node.processID, Sequence: a.sequence, Address: a.store.Address, Zone: a.store.zone(),
+		MemoryBytes: uint64(a.node.memoryBudget()),
 		ShardFormat: datadir.FormatNewest, CoordinatorFormat: datadir.FormatMovesCoordinator, InitialPolicy: a.initialPolicy(),
 	}
 	disk := a.disk.Load()

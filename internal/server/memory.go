@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"runtime/debug"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/internal/counters"
@@ -21,7 +23,7 @@ import (
 	"github.com/viewline/viewline/shardserver"
 )
 
-// memoryShareInterval is how often the limits of MemoryAuto follow the shards' data.
+// memoryShareInterval is how often the limits follow the process's memory and the shards' data.
 const memoryShareInterval = time.Second
 
 const (
@@ -38,9 +40,9 @@ func (n *RunningNode) memoryBudget() int64 {
 }
 
 // measureMemory reads the process's memory, which may change while it runs.
-func (n *RunningNode) measureMemory() {
+func measureMemory(into *atomic.Int64) {
 	if bytes := processMemoryLimit(os.DirFS("/")); bytes > 0 { // it is unknown while no file can be opened
-		n.processMemory.Store(bytes)
+		into.Store(bytes)
 	}
 }
 
@@ -114,9 +116,13 @@ func (r *localReplica) loadShare(dataBytes int64) int64 {
 	return max(free, r.node.equalMemoryShare()/2)
 }
 
-// shareMemory sets the memory limits of the open shards.
+// shareMemory measures the memory, and sets every limit that depends on it.
 func (n *RunningNode) shareMemory() {
-	n.measureMemory()
+	measureMemory(&n.processMemory)
+	n.followGoMemoryLimit()
+	if n.rpc != nil {
+		n.rpc.SetMemory(n.limitedMemory())
+	}
 	n.warnOfTooManyShards()
 	var (
 		uses []memoryUse
@@ -147,14 +153,42 @@ func (n *RunningNode) keepMemoryShared(ctx context.Context) {
 	}
 }
 
-// SetGoMemoryLimit sets Go's soft memory limit to keep the process to 80 % of its memory, instead of letting
-// the heap double. It is for a process that runs only a node. It does nothing if GOMEMLIMIT is set, or if no replica has
-// a memory limit: such replicas may need more, and would only be slowed down.
-func SetGoMemoryLimit(configs []*config.NodeConfig) {
-	limited := slices.ContainsFunc(configs, func(c *config.NodeConfig) bool { return c.Memory != 0 })
-	if memory := processMemoryLimit(os.DirFS("/")); limited && memory > 0 && os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(max(memory/5*4-programBytes, memory/2))
+// WithGoMemoryLimit makes a node keep Go's soft memory limit at 80 % of the process's memory, instead of letting the heap
+// double. It is for a process that runs only that node, and has no effect if GOMEMLIMIT is set.
+func WithGoMemoryLimit(options NodeOptions) NodeOptions {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		options.setGoMemoryLimit = debug.SetMemoryLimit
 	}
+	return options
+}
+
+// followGoMemoryLimit applies WithGoMemoryLimit.
+func (n *RunningNode) followGoMemoryLimit() {
+	if n.options.setGoMemoryLimit == nil {
+		return
+	}
+	limit := int64(math.MaxInt64)
+	if memory := n.limitedMemory(); memory > 0 {
+		limit = max(memory/5*4-programBytes, memory/2)
+	}
+	if n.goMemoryLimit.Swap(limit) != limit { // a change stops the world
+		n.options.setGoMemoryLimit(limit)
+	}
+}
+
+// limitedMemory returns the memory to which the node keeps, or 0. A node whose replicas have no memory limit keeps to none:
+// they may need more, and would only be slowed down. A store without a shard counts the one that it would get.
+func (n *RunningNode) limitedMemory() int64 {
+	limited := slices.ContainsFunc(n.local(), func(r *localReplica) bool { return r.config.Memory != 0 })
+	if n.store != nil && n.shardCount() == 0 {
+		shard := &config.NodeConfig{Group: 1, Memory: config.MemoryAuto}
+		_ = config.ApplySettings(shard, n.store.options.Settings) // they have been validated
+		limited = limited || shard.Memory != 0
+	}
+	if !limited {
+		return 0
+	}
+	return 2 * n.memoryBudget()
 }
 
 const (
@@ -163,6 +197,18 @@ const (
 	gcPercentMin, gcPercentMax = 20, 100
 	gcPaceInterval             = time.Second
 )
+
+// FollowMemory returns a function that returns the process's memory, or 0 if that is unknown. It follows changes until ctx ends.
+func FollowMemory(ctx context.Context) func() int64 {
+	var memory atomic.Int64
+	measureMemory(&memory)
+	go func() {
+		for env.Pause(ctx, memoryShareInterval) {
+			measureMemory(&memory)
+		}
+	}()
+	return memory.Load
+}
 
 // PaceCollector lowers GOGC while the heap is large, until ctx ends. Most of a large heap is the shards' state, which the default
 // would double. It is for a process that runs only a node, and does nothing if GOGC is set.

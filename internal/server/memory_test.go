@@ -3,8 +3,7 @@ package server
 import (
 	"fmt"
 	"log/slog"
-	"os"
-	"runtime/debug"
+	"math"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -230,17 +229,51 @@ func TestProcessMemoryLimit(t *testing.T) {
 	}
 }
 
-// TestGoMemoryLimitRequiresShardLimit: a node without one may need all of the machine's memory.
-func TestGoMemoryLimitRequiresShardLimit(t *testing.T) {
-	t.Setenv("GOMEMLIMIT", "")
-	before := debug.SetMemoryLimit(-1)
-	defer debug.SetMemoryLimit(before)
-	SetGoMemoryLimit([]*config.NodeConfig{{}, {Group: 1}})
-	require.Equal(t, before, debug.SetMemoryLimit(-1))
-	SetGoMemoryLimit([]*config.NodeConfig{{}, {Group: 1, Memory: config.MemoryAuto}})
-	if memory := processMemoryLimit(os.DirFS("/")); memory > 0 {
-		require.Equal(t, memory/5*4-programBytes, debug.SetMemoryLimit(-1))
+func TestGoMemoryLimitFollowsTheMemory(t *testing.T) {
+	var limits []int64
+	n := nodeWithShards(1, NodeOptions{Logger: slog.New(slog.DiscardHandler), setGoMemoryLimit: func(limit int64) int64 {
+		limits = append(limits, limit)
+		return 0
+	}})
+	n.replicas[0].config.Memory = config.MemoryAuto
+	for _, memory := range []int64{160 << 20, 160 << 20, 1000 << 20, 200 << 20} {
+		n.options.memoryBudget = memory / 2
+		n.shareMemory()
 	}
+	n.replicas[0].config.Memory = 0 // the node may then need all of the machine's memory
+	n.shareMemory()
+	require.Equal(t, []int64{96 << 20, 768 << 20, 128 << 20, math.MaxInt64}, limits)
+
+	for variable, sets := range map[string]bool{"": true, "1GiB": false} {
+		t.Setenv("GOMEMLIMIT", variable)
+		require.Equal(t, sets, WithGoMemoryLimit(NodeOptions{}).setGoMemoryLimit != nil)
+	}
+}
+
+func TestANodeRefusesLargeWritesBeyondItsMemoryAndCommitsThemLater(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		f.adjust = func(o *NodeOptions) { o.memoryBudget = 32 << 20 }
+		all, _ := f.foundWithData()
+		c := f.clerk(clerk.Hooks{}, all...)
+		const writers = 8
+		f.network.Partition(f.address(1), f.address(2))
+		f.network.Partition(f.address(1), f.address(3))
+		f.network.Partition(f.address(2), f.address(3))
+		errs := make(chan error, writers)
+		for i := range writers {
+			go func() { errs <- c.Put(f.ctx, fmt.Sprint(i), make([]byte, 500_000)) }()
+		}
+		time.Sleep(50 * time.Millisecond)
+		var inFlight uint64
+		for _, n := range f.nodes {
+			inFlight += n.node.counters()["large_request_bytes"]
+		}
+		require.InDelta(f, 2_500_000, inFlight, 10_000)
+		f.network.Heal()
+		for range writers {
+			require.NoError(f, <-errs)
+		}
+	})
 }
 
 func TestGCPercent(t *testing.T) {

@@ -56,7 +56,8 @@ type NodeOptions struct {
 	// transport.Options.
 	Pass func(group, from, to uint32) bool
 
-	logQueue *logqueue.Queue // in front of Logger; see queueLog
+	logQueue         *logqueue.Queue   // in front of Logger; see queueLog
+	setGoMemoryLimit func(int64) int64 // see WithGoMemoryLimit
 
 	withoutTap bool // for the baseline of BenchmarkTrace
 	// In tests, memoryBudget replaces the budget of MemoryAuto, and movePartBytes the default of coordinator.Options.
@@ -123,8 +124,9 @@ type RunningNode struct {
 	// files is the budget of open files, and descriptors are the share of the tables.
 	files       *openfiles.Budget
 	descriptors *pebblerows.Descriptors
-	// processMemory is the last result of processMemoryLimit. warnedShards belongs to warnOfTooManyShards.
-	processMemory, warnedShards atomic.Int64
+	// processMemory is the last result of processMemoryLimit. warnedShards belongs to warnOfTooManyShards, and
+	// goMemoryLimit to followGoMemoryLimit.
+	processMemory, warnedShards, goMemoryLimit atomic.Int64
 	// latencies is nil without an admin port.
 	latencies *metrics.Latencies
 	// store is nil for a node whose replicas are placed manually.
@@ -171,7 +173,7 @@ func startReplicas(configs []*config.NodeConfig, options NodeOptions, store *Sto
 	options.queueLog()
 	n := &RunningNode{options: options, store: store, done: make(chan struct{}), ended: make(chan error, 1), processID: provision.RandomID()}
 	n.journal.Logger, n.caches = options.Logger, &pebblerows.Caches{Memory: n.cacheMemory, MemoryMax: n.memoryBudget}
-	n.measureMemory()
+	measureMemory(&n.processMemory)
 	names := make([]string, len(configs))
 	for i, cfg := range configs {
 		if err := cfg.Validate(); err != nil {
@@ -201,6 +203,7 @@ func startReplicas(configs []*config.NodeConfig, options NodeOptions, store *Sto
 }
 
 func (n *RunningNode) start() error {
+	n.followGoMemoryLimit()
 	if err := n.divideOpenFiles(); err != nil {
 		return err
 	}
@@ -223,6 +226,7 @@ func (n *RunningNode) start() error {
 	if err := n.openRPC(); err != nil {
 		return err
 	}
+	n.rpc.SetMemory(n.limitedMemory())
 	if err := n.openRouter(); err != nil {
 		return err
 	}
@@ -247,7 +251,7 @@ func (n *RunningNode) start() error {
 	}
 	n.sicknessTasks.start(n.watchSickness)
 	n.shareMemory()
-	if n.store != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Memory == config.MemoryAuto }) {
+	if n.store != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Memory != 0 }) {
 		n.agentTasks.start(n.keepMemoryShared)
 	}
 	return n.openAdmin()

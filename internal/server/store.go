@@ -212,19 +212,8 @@ func (s *Store) listen(o *StoreOptions) (err error) {
 	return nil
 }
 
-// Configs returns the configurations of the node's replicas, for SetGoMemoryLimit. If it has no shard yet, it adds a
-// default one.
-func (s *Store) Configs() (configs []*config.NodeConfig) {
-	for _, r := range s.node.local() {
-		configs = append(configs, r.config)
-	}
-	if !slices.ContainsFunc(configs, func(c *config.NodeConfig) bool { return c.Group != config.CoordinatorGroup }) {
-		shard := &config.NodeConfig{Group: 1, Memory: config.MemoryAuto}
-		_ = config.ApplySettings(shard, s.options.Settings) // they have been validated
-		configs = append(configs, shard)
-	}
-	return configs
-}
+// Memory returns the memory to which the node keeps, or 0.
+func (s *Store) Memory() int64 { return s.node.limitedMemory() }
 
 // Run serves until ctx ends, as RunReplicas does, and then unlocks the directory. It must be called once.
 func (s *Store) Run(ctx context.Context, drain time.Duration) error {

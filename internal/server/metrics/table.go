@@ -256,6 +256,7 @@ func nodeMetrics() []metric {
 		counter("node_response_frames_total", "response_frames", "Response frames sent."),
 		counter("node_answers_repeated_total", "answers_repeated", "Duplicate responses to a request. Any increase is a bug."),
 		counter("node_answers_lost_total", "answers_lost", "Responses dropped because their client stream had ended."),
+		gauge("node_large_request_bytes", "large_request_bytes", "Size of the reads and commits above 4 KiB that are in flight."),
 		gauge("node_answer_bytes", "answer_bytes_waiting", "Size of the responses that clients have not read yet."),
 		counters("node_refused_total", "reason", "refused_", "Requests refused by the node before they reached a replica, by error code."),
 		counter("peers_frames_sent_total", "peers_frames_sent", "Frames sent to other nodes."),

@@ -135,3 +135,38 @@ func testSlowReaderKeepsItsStream(t *testing.T) {
 	}
 	require.Greater(t, time.Since(began), answers*pause*3/4)
 }
+
+func TestLargeRequestsKeepToTheMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, id := start(t, nil), uint64(0)
+		c := h.clientStream(t)
+		// admitted sends 12 commits of 1 MB on each of two streams, and one small request.
+		admitted := func(memory int64) int {
+			h.SetMemory(memory)
+			writes := []*pb.WriteEntry{{Oid: []byte("k"), Value: make([]byte, 1_000_000)}}
+			commit := &pb.CommitOnePhaseRequest{Transaction: &pb.Transaction{Writes: writes}}
+			before := h.counter("requests")
+			for _, stream := range []*client{h.clientStream(t), c} {
+				for range 12 {
+					id++
+					stream.send(&pb.Request{Id: id, Group: 5, Body: &pb.Request_CommitOnePhase{CommitOnePhase: commit}})
+				}
+				time.Sleep(time.Second)
+			}
+			c.send(bound(0))
+			time.Sleep(time.Second)
+			held := h.handler.take(int(h.counter("requests") - before))
+			require.NotNil(t, held[len(held)-1].request.GetBound(), "small requests still pass")
+			for _, request := range held {
+				request.respond(boundResponse(1))
+			}
+			require.Zero(t, h.counter("large_request_bytes"))
+			return len(held) - 1
+		}
+		require.Equal(t, 9, admitted(256<<20))
+		require.Equal(t, pb.Code_CODE_OVERLOADED, c.next().GetError().GetCode())
+		require.Equal(t, 17, admitted(512<<20))
+		require.Equal(t, 5, admitted(128<<20))
+		require.Equal(t, 24, admitted(0))
+	})
+}

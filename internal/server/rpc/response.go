@@ -18,6 +18,7 @@ type call struct {
 	clientStream *clientStream
 	replica      *Replica
 	id           uint64
+	bytes        int32 // reserved in the requestBudget
 	watch        bool
 	responded    atomic.Bool
 	// These are set if the request is timed; see Options.RequestObserver.
@@ -35,6 +36,9 @@ func (c *call) respond(response *pb.Response) {
 		return
 	}
 	s := c.clientStream
+	if c.bytes > 0 {
+		s.node.requests.release(c.replica.Group, int(c.bytes))
+	}
 	if c.observe != nil {
 		c.observe(response, s.node.options.Env.Now().Sub(c.received))
 	}
@@ -231,7 +235,7 @@ const (
 func newBudgets(total int) *[classCount]budget {
 	b := &[classCount]budget{}
 	for k := range b {
-		b[k].max = int64(total / int(classCount))
+		b[k].max.Store(int64(total / int(classCount)))
 	}
 	return b
 }
@@ -240,17 +244,19 @@ func newBudgets(total int) *[classCount]budget {
 //
 // Above guaranteedBytes, a stream may use only a fraction of the free capacity (the dynamic threshold of Choudhury and Hahne,
 // "Dynamic queue length thresholds in a shared memory ATM switch", 1996). A few clients that do not read therefore cannot
-// starve the others.
+// starve the others. While half is free, a stream that has nearly nothing queued gets a response of any size, which its
+// fraction of a small budget might never fit.
 type budget struct {
-	max  int64
-	used atomic.Int64 // at most max, plus guaranteedBytes for each stream
+	max  atomic.Int64
+	used atomic.Int64 // at most max or half of it and one response, plus guaranteedBytes for each stream
 }
 
 // acquire reserves more bytes for a stream that already holds held bytes, and reports whether they fit.
 func (b *budget) acquire(held, more int) bool {
 	for {
-		used := b.used.Load()
-		if held+more > guaranteedBytes && shareDivisor*int64(held+more) > b.max-used-int64(more) {
+		used, limit := b.used.Load(), b.max.Load()
+		idle := held < guaranteedBytes && used < limit/2
+		if held+more > guaranteedBytes && !idle && shareDivisor*int64(held+more) > limit-used-int64(more) {
 			return false
 		}
 		if b.used.CompareAndSwap(used, used+int64(more)) {

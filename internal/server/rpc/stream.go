@@ -286,7 +286,8 @@ func (s *clientStream) handle(requests []*pb.Request) {
 			s.reject(request.GetId(), rejection)
 			continue
 		}
-		host := s.admit(request)
+		bytes := budgetedBytes(request)
+		host := s.admit(request, bytes)
 		if host == nil {
 			continue
 		}
@@ -294,7 +295,7 @@ func (s *clientStream) handle(requests []*pb.Request) {
 			calls = make([]call, 0, s.node.options.RequestsMax)
 		}
 		calls = append(calls, call{
-			clientStream: s, replica: host, id: request.GetId(), watch: request.GetWatch() != nil,
+			clientStream: s, replica: host, id: request.GetId(), watch: request.GetWatch() != nil, bytes: int32(bytes),
 		})
 		var deadline time.Time
 		if millis := request.GetRemainingMillis(); millis > 0 {
@@ -337,13 +338,18 @@ func (s *clientStream) traceName() string {
 	return s.name
 }
 
-// admit registers a request as in flight and returns its replica, or rejects it and returns nil.
-func (s *clientStream) admit(request *pb.Request) *Replica {
+// admit registers a request as in flight and returns its replica, or rejects it and returns nil. bytes are its
+// budgetedBytes.
+func (s *clientStream) admit(request *pb.Request, bytes int) *Replica {
 	host := s.node.replica(request.GetGroup())
 	s.lockWithCapacity()
 	defer s.mu.Unlock()
 	s.unsent++
-	if reason := s.checkRequest(request, host); reason != nil {
+	reason := s.checkRequest(request, host)
+	if reason == nil && bytes > 0 {
+		reason = s.node.requests.acquire(host.Group, bytes)
+	}
+	if reason != nil {
 		s.enqueueRejection(request.GetId(), reason)
 		return nil
 	}

@@ -22,6 +22,7 @@ type StreamServer struct {
 	options  Options
 	counters counters
 	budgets  *[classCount]budget
+	requests requestBudget
 	denials  lograte.Limiter
 	replicas atomic.Pointer[map[uint32]*Replica] // by group; the map is immutable and is replaced as a whole
 	draining atomic.Bool                         // new requests are refused
@@ -158,6 +159,7 @@ func (srv *StreamServer) Counters() map[string]uint64 {
 		"response_frames":      c.framesSent.Load(),
 		"answers_repeated":     c.duplicateResponses.Load(),
 		"answers_lost":         c.droppedResponses.Load(),
+		"large_request_bytes":  srv.requests.inFlight(),
 		"answer_bytes_waiting": uint64(srv.budgets[readClass].used.Load() + srv.budgets[controlClass].used.Load()),
 	}
 	for code := range c.rejected {

@@ -49,6 +49,8 @@ const (
 	bodyBytesMax = 24 << 20
 	// bufferedBytesMax limits the request and response bodies of all requests in flight.
 	bufferedBytesMax = 256 << 20
+	// smallBodyBytes is the size up to which Options.BufferedBytesMax does not apply.
+	smallBodyBytes = 4 << 10
 )
 
 //go:embed openapi.json
@@ -65,6 +67,8 @@ type Options struct {
 	// IdempotencyPrefix is the key prefix of the idempotency records, and IdempotencyTTL their minimum lifetime.
 	IdempotencyPrefix string
 	IdempotencyTTL    time.Duration
+	// BufferedBytesMax, if set, returns a lower limit on the bodies in flight, or 0. One request may exceed it.
+	BufferedBytesMax func() int64
 	// Logger receives messages for operators. By default they are discarded.
 	Logger *slog.Logger
 }
@@ -298,8 +302,14 @@ func (c *call) withTimeout() (context.Context, context.CancelFunc) {
 // reserve accounts for buffered bytes until the call ends.
 func (c *call) reserve(bytes int) error {
 	c.reserved += int64(bytes)
-	if c.buffered.Add(int64(bytes)) > bufferedBytesMax {
-		return errorf(codeOverloaded, "the requests in flight exceed the limit of %d bytes", bufferedBytesMax)
+	buffered, limit := c.buffered.Add(int64(bytes)), int64(bufferedBytesMax)
+	if c.options.BufferedBytesMax != nil && c.reserved > smallBodyBytes {
+		if lower := c.options.BufferedBytesMax(); lower > 0 && buffered-c.reserved > lower {
+			limit = min(limit, lower)
+		}
+	}
+	if buffered > limit {
+		return errorf(codeOverloaded, "the requests in flight exceed the limit of %d bytes", limit)
 	}
 	return nil
 }

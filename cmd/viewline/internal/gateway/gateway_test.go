@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -147,6 +148,23 @@ func TestBufferedBytesAreBounded(t *testing.T) {
 		require.Zero(t, f.buffered.Load())
 		f.buffered.Store(bufferedBytesMax)
 		require.Equal(t, "1", f.do(429, "PUT", "/v1/keys/k", "v").header.Get("Retry-After"))
+	})
+}
+
+func TestBufferedBytesFollowTheMemory(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		var limit atomic.Int64
+		options, large := f.options, strings.Repeat("v", 100_000)
+		options.BufferedBytesMax = limit.Load
+		f = serve(t, f.cluster, options)
+		limit.Store(50_000)
+		f.put("alone", large)
+		synctest.Wait()
+		f.buffered.Store(60_000)
+		f.do(429, "PUT", "/v1/keys/k", large[:10_000])
+		f.put("small", "v")
+		limit.Store(1 << 20)
+		f.put("k", large)
 	})
 }
 

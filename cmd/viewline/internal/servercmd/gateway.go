@@ -20,6 +20,10 @@ import (
 // idempotencyPrefixMax leaves room in a key for the user and the idempotency key.
 const idempotencyPrefixMax = 1024
 
+// The bodies in flight get 1/gatewayShare of the memory, or 1/storeGatewayShare in the process of a node. A body exists in
+// several copies until it is committed.
+const gatewayShare, storeGatewayShare = 8, 32
+
 // httpFlags are the flags that gateway and start share.
 type httpFlags struct {
 	address string
@@ -137,5 +141,7 @@ func (a *app) gateway(ctx context.Context, f *gatewayFlags) error {
 	options := f.http.options
 	options.Clerk, options.Logger = a.ClerkOptions(), logger
 	options.Clerk.Logger = logger
+	memory := server.FollowMemory(ctx)
+	options.BufferedBytesMax = func() int64 { return memory() / gatewayShare }
 	return errors.Join(err, gateway.New(options).Serve(ctx, listener, config, f.process.drain))
 }

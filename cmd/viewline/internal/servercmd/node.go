@@ -136,10 +136,9 @@ func (a *app) runNode(ctx context.Context, f *nodeFlags, files []string, configs
 	defer stop()
 	go threads.Adapt(adapting) // a process-wide setting, so it belongs to the command and not to the server
 	go server.PaceCollector(adapting)
-	server.SetGoMemoryLimit(configs)
-	err = server.RunReplicas(ctx, configs, server.NodeOptions{
+	err = server.RunReplicas(ctx, configs, server.WithGoMemoryLimit(server.NodeOptions{
 		Logger: logger, Insecure: a.Insecure, RefuseDamage: f.refuseDamage,
-	}, f.drain)
+	}), f.drain)
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return err
 	}

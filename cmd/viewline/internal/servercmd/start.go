@@ -114,15 +114,14 @@ func (a *app) start(ctx context.Context, f *startFlags, logger *slog.Logger) (er
 	go server.PaceCollector(ctx)
 	store, err := a.openStore(ctx, f, server.StoreOptions{
 		Directory: f.directory, Listen: f.listen, Advertise: f.advertise, Admin: f.admin, ForRestore: f.forRestore,
-		Node: server.NodeOptions{
+		Node: server.WithGoMemoryLimit(server.NodeOptions{
 			Logger: logger, Insecure: a.Insecure, Network: a.Network,
 			RefuseDamage: f.refuseDamage,
-		},
+		}),
 	})
 	if err != nil {
 		return cli.Interrupted(ctx, a.addStartHint(f, err), "no data was lost; rerun the command")
 	}
-	server.SetGoMemoryLimit(store.Configs())
 	defer f.console.serve(ctx, a.App, store)()
 	if err = a.writeStarted(f.directory, store, url, &f.console); err != nil {
 		stop()
@@ -132,6 +131,7 @@ func (a *app) start(ctx context.Context, f *startFlags, logger *slog.Logger) (er
 	}
 	options := f.http.options
 	options.Clerk, options.Logger = clerk.Options{Coordinators: []string{store.Address}, Insecure: a.Insecure, Logger: logger}, logger
+	options.BufferedBytesMax = func() int64 { return store.Memory() / storeGatewayShare }
 	// The store stops after the gateway, whose requests in flight need it.
 	running, stopStore := context.WithCancel(context.WithoutCancel(ctx))
 	served := make(chan error, 1)
