@@ -179,7 +179,7 @@ func handler(options Options) http.Handler {
 	mux.Handle("GET /metrics", options.authorize(options.MayRead, promhttp.HandlerFor(registry, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(options.Logger.Handler(), slog.LevelWarn), Registry: nil,
 	})))
-	mux.HandleFunc("GET /healthz", probe(options.Replicas, (*replicaReport).failure, nil))
+	mux.HandleFunc("GET /healthz", healthz(options.Replicas))
 	mux.HandleFunc("GET /readyz", probe(options.Replicas, (*replicaReport).unreadyReason, options.unreadyReasons))
 	mux.Handle(profilesPath, options.authorize(options.MayProfile, http.HandlerFunc(serveProfiles)))
 	if options.Insecure || options.TLS != nil { // DNS rebinding does not get past client certificates

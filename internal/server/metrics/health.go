@@ -46,6 +46,18 @@ func (o *Options) unreadyReasons() (lines []string) {
 	return lines
 }
 
+// healthz returns the handler of /healthz. With stopped=ignore, it only checks that every replica responds. That is a
+// parameter, and not another path, so that a supervisor can send it to older releases too.
+func healthz(replicas func() []Replica) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		problem := (*replicaReport).failure
+		if r.URL.Query().Get("stopped") == "ignore" {
+			problem = func(*replicaReport) string { return "" }
+		}
+		probe(replicas, problem, nil)(w, r)
+	}
+}
+
 // probe returns a handler that responds with 200, or with 503 and one line for each problem of a replica or the node.
 func probe(replicas func() []Replica, problem func(*replicaReport) string, ofNode func() []string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {

@@ -80,12 +80,12 @@ spec:
             - {name: node, containerPort: 7001}
             - {name: admin, containerPort: 9101}
           startupProbe: # allows an hour to load the data
-            httpGet: {scheme: HTTPS, port: admin, path: /healthz}
+            httpGet: {scheme: HTTPS, port: admin, path: "/healthz?stopped=ignore"}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 1800
-          livenessProbe: # does not depend on other nodes
-            httpGet: {scheme: HTTPS, port: admin, path: /healthz}
+          livenessProbe: # does not depend on other nodes, or on a stopped replica, which the node reopens by itself
+            httpGet: {scheme: HTTPS, port: admin, path: "/healthz?stopped=ignore"}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
