@@ -112,6 +112,8 @@ func TestCertFetch(t *testing.T) {
 		block, _ := pem.Decode(want)
 		fingerprint := fmt.Sprintf("%x", sha256.Sum256(block.Bytes))
 		require.Contains(t, succeed(t, "", "cert", "show", "1/tls"), "CA fingerprint: "+fingerprint+"\n")
+		got = execute(t, "", "cert", "fetch", wrong, "--ca-fingerprint", fingerprint, "--out=refused")
+		require.Equal(t, cli.ExitRefused, got.code, "the node lacks the first of the two CAs")
 		succeed(t, "", "cert", "fetch", "--ca-fingerprint", fingerprint, "--token-file=missing", "--out=ca")
 		fetched, err := os.ReadFile("ca/ca.crt")
 		require.NoError(t, err)

@@ -152,7 +152,10 @@ func (a *app) printIdentity(authority *certs.Authority, names certs.Names) error
 }
 
 // fetchFlags are the flags of cert fetch.
-type fetchFlags struct{ fingerprint, tokenFile, out string }
+type fetchFlags struct {
+	fingerprints   []string
+	tokenFile, out string
+}
 
 func (a *app) certFetchCommand() *cobra.Command {
 	var f fetchFlags
@@ -172,8 +175,8 @@ The command waits up to --timeout for the cluster to form, and replaces an exist
 			return cli.InterruptedRequest(cmd.Context(), a.fetchCA(cmd.Context(), &f))
 		},
 	}
-	command.Flags().StringVar(&f.fingerprint, "ca-fingerprint", "",
-		"SHA-256 fingerprint of the CA, or several with commas (VIEWLINE_CA_FINGERPRINT)")
+	command.Flags().StringArrayVar(&f.fingerprints, "ca-fingerprint", nil,
+		"SHA-256 fingerprint of the CA, or several with commas; repeatable (VIEWLINE_CA_FINGERPRINT)")
 	command.Flags().StringVar(&f.tokenFile, "token-file", "", "file with a join token (VIEWLINE_TOKEN_FILE)")
 	command.Flags().StringVar(&f.out, "out", "", "identity directory to write (VIEWLINE_OUT)")
 	return command
@@ -181,11 +184,12 @@ The command waits up to --timeout for the cluster to form, and replaces an exist
 
 func (a *app) fetchCA(ctx context.Context, f *fetchFlags) (err error) {
 	fetcher, hint := server.CAFetcher{Network: a.Network}, "on a node, viewline cert show tls prints the fingerprint"
+	fingerprints := strings.Join(f.fingerprints, ",")
 	switch {
-	case f.fingerprint+f.tokenFile == "" || f.out == "" || f.out == "-":
+	case fingerprints+f.tokenFile == "" || f.out == "" || f.out == "-":
 		return cli.Usagef("--out DIRECTORY and either --ca-fingerprint SHA256 or --token-file FILE are required")
-	case f.fingerprint != "":
-		if fetcher.Fingerprints, err = certs.ParseFingerprints(f.fingerprint); err != nil {
+	case fingerprints != "":
+		if fetcher.Fingerprints, err = certs.ParseFingerprints(fingerprints); err != nil {
 			return cli.Usagef("--ca-fingerprint: %w", err)
 		}
 	default:
