@@ -256,7 +256,7 @@ func TestInvalidTimeouts(t *testing.T) {
 	for text, message := range map[string]string{
 		`heartbeat = "200ms"`:                      "view_change is 300ms, but a heartbeat of 200ms requires at least 600ms",
 		`view_change = "100ms"`:                    "view_change is 100ms, but a heartbeat of 50ms requires at least 150ms",
-		`view_change = 500`:                        `view_change is 500ns, need 10ms to 1m0s, with the unit: "500ms"`,
+		`view_change = 500`:                        `view_change is 500ns, need 150ms to 1m0s, with the unit: "500ms"`,
 		`heartbeat = "-1s"`:                        "heartbeat is -1s",
 		`view_change = "2h"`:                       "view_change is 2h0m0s",
 		`view_change = "soon"`:                     "soon",

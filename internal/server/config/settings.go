@@ -172,18 +172,19 @@ const (
 // validate checks the range of each timeout, and their ratio.
 func (t Timeouts) validate() error {
 	full := WithDefaults(t)
+	minimum := heartbeatsMin * full.Heartbeat // of view_change
 	for _, field := range []struct {
-		name  string
-		value time.Duration
-	}{{"heartbeat", full.Heartbeat}, {"view_change", full.ViewChange}} {
+		name           string
+		value, minimum time.Duration
+	}{{"heartbeat", full.Heartbeat, TimeoutMin}, {"view_change", full.ViewChange, min(minimum, TimeoutMax)}} {
 		if field.value < TimeoutMin || field.value > TimeoutMax {
-			return fmt.Errorf("%w: [timeouts] %s is %v, need %v to %v, with the unit: \"500ms\"", ErrConfig, field.name, field.value, TimeoutMin, TimeoutMax)
+			return fmt.Errorf("%w: [timeouts] %s is %v, need %v to %v, with the unit: \"500ms\"", ErrConfig, field.name, field.value, field.minimum, TimeoutMax)
 		}
 	}
 	if t.Snapshot != 0 && (t.Snapshot < shardserver.DefaultVersionHorizonLag || t.Snapshot > snapshotMax) {
 		return fmt.Errorf("%w: [timeouts] snapshot is %v, need %v to %v", ErrConfig, t.Snapshot, shardserver.DefaultVersionHorizonLag, snapshotMax)
 	}
-	if minimum := heartbeatsMin * full.Heartbeat; full.ViewChange < minimum {
+	if full.ViewChange < minimum {
 		return fmt.Errorf("%w: [timeouts] view_change is %v, but a heartbeat of %v requires at least %v; otherwise backups time out on a healthy primary",
 			ErrConfig, full.ViewChange, full.Heartbeat, minimum)
 	}
