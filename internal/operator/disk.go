@@ -28,20 +28,26 @@ func DiskUseOf(r *Replica) *DiskUse {
 	}
 }
 
-// SlowedWritesWarning lists the shards that have slowed writers in the last minute, or returns "".
+// SlowedWritesWarning lists the shards that have slowed writers in the last minute, or returns "". A shard that does not spill
+// slows them only for its log, whose memory is a part of the machine's, whatever the shard's limit.
 func SlowedWritesWarning(replicas []Replica) string {
+	advice := "give the machine or container more memory"
 	shards := listShards(replicas, primaryFirst, func(r *Replica) string {
-		shard := counters.OfShard(r.Counters)
-		if !shard.SlowedInLastMinute {
+		switch shard := counters.OfShard(r.Counters); {
+		case !shard.SlowedInLastMinute:
 			return ""
+		case !shard.Spilled && !shard.Spilling:
+			return "full log"
+		default:
+			advice = "give the machine or container more memory, raise a fixed --memory (memory in node.toml)"
+			return fmt.Sprintf("limit %d MB", shard.MemoryMaxBytes/1_000_000)
 		}
-		return fmt.Sprintf("limit %d MB", shard.MemoryMaxBytes/1_000_000)
 	})
 	if shards == "" {
 		return ""
 	}
 	return "Writes were slowed in the last minute, until data had moved from memory to disk: " + shards +
-		". If this persists, restart with a higher --memory (memory in node.toml), or use faster disks."
+		". If this persists, " + advice + ", or use faster disks."
 }
 
 // DiskWarning lists the nodes whose disks are too full for the shards that need them, or returns "". Backups count,

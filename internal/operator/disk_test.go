@@ -18,7 +18,11 @@ func TestWarningsOfAShardThatCanSpill(t *testing.T) {
 		"far from the limit": {counters{"data_bytes": 1e6, "disk_full": 1}, ""},
 		"spilled":            {counters{"spilled": 1, "disk_full": 1}, "The disk is nearly full at a:1;"},
 		"slowed long ago":    {counters{"writes_slowed": 5}, ""},
-		"slowed":             {counters{"writes_slowed_last_minute": 1}, "to disk: shard 1 (limit 100 MB)."},
+		"slowed":             {counters{"writes_slowed_last_minute": 1, "spilled": 1}, "to disk: shard 1 (limit 100 MB)."},
+		"slowed by the log": {
+			counters{"writes_slowed_last_minute": 1},
+			"shard 1 (full log). If this persists, give the machine or container more memory, or use faster disks.",
+		},
 	} {
 		c.counters["can_spill"], c.counters["memory_max_bytes"] = 1, 100e6
 		warnings := Warnings([]Replica{{Group: 1, Address: "a:1", Counters: c.counters}}, Assessment{}, time.Time{})
