@@ -63,3 +63,32 @@ func TestStartReportsAFailedOutputToASlowLog(t *testing.T) {
 		require.Contains(t, log.String(), "viewline: "+syscall.ENOSPC.Error())
 	})
 }
+
+func TestStartStopsCleanlyBeforeItIsReady(t *testing.T) {
+	for _, backend := range []string{"vr", "raft"} {
+		testutil.RunVirtual(t, backend, func(t *testing.T) {
+			directory := tempdir.New(t)
+			for _, c := range []struct {
+				flags string
+				ready bool
+			}{
+				{"--join 127.0.0.1:9", false},
+				{"--election-timeout 10s --dir " + directory, true},
+				{"--election-timeout 1s --dir " + directory, false}, // it waits for the leases of the last run
+			} {
+				var out strings.Builder
+				ctx, cancel := context.WithCancel(t.Context())
+				ended := runStart(ctx, t, &out, io.Discard, append(strings.Fields(c.flags), "--backend", backend)...)
+				if c.ready {
+					eventually(t, "put", "k", "v")
+				}
+				time.Sleep(time.Second)
+				cancel()
+				start := time.Now()
+				require.Equal(t, cli.ExitOK, <-ended, c.flags)
+				require.Less(t, time.Since(start), 3*time.Second, c.flags)
+				require.Equal(t, c.ready, strings.Contains(out.String(), "Ready"), c.flags)
+			}
+		})
+	}
+}

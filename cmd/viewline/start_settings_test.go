@@ -35,7 +35,7 @@ func startInProcess(t *testing.T, directory, address string, flags ...string) (s
 		ended <- run(ctx, append(arguments, flags...), cli.Streams{Out: io.Discard, Err: &log, Network: network})
 	}()
 	stop = sync.OnceFunc(func() {
-		time.Sleep(time.Second) // an interrupted start fails, and clients are served just before it has finished
+		time.Sleep(time.Second) // let the start finish
 		cancel()
 		code := <-ended
 		assert.Equal(t, cli.ExitOK, code, log.String())

@@ -108,6 +108,7 @@ func (n *RunningNode) end(cause error) {
 
 // stopTasks stops the agent, after which the set of replicas is fixed, and then the tasks of each replica.
 func (n *RunningNode) stopTasks() {
+	n.stopOpening()
 	n.agentTasks.stop()
 	for _, r := range n.local() {
 		r.tasks.stop()

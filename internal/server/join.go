@@ -303,7 +303,7 @@ func (s *Store) openManaged(ctx context.Context, record *provision.Record) (err 
 		return err
 	}
 	s.record, s.Cluster, s.Node, s.Forming, o.Node.Listener = record, record.Cluster, record.Node, !record.Formed, s.listener
-	if s.node, err = startReplicas(configs, o.Node, s); err != nil {
+	if s.node, err = startReplicas(ctx, configs, o.Node, s); err != nil {
 		return err
 	}
 	if err := s.commitTLS(ctx, record); err != nil {

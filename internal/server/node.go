@@ -147,6 +147,9 @@ type RunningNode struct {
 	diskTimings   diskwatch.Timings
 	stalledStep   atomic.Int64 // health.Millis; the longest among the event loops of its servers
 	conditions    atomic.Pointer[conditions]
+	// opening limits the waits of replicas that are being opened. It ends with an interrupted start, and with stopTasks.
+	opening     context.Context
+	stopOpening context.CancelFunc
 
 	done      chan struct{} // closed when Serve has returned
 	serveOnce sync.Once
@@ -165,13 +168,17 @@ func StartNode(cfg *config.NodeConfig, options NodeOptions) (*RunningNode, error
 // StartReplicas is StartNode for several replicas that share the node's address and connections; see config.CheckSameProcess.
 // Each replica serves as soon as it is open. If one cannot be opened, all are closed.
 func StartReplicas(configs []*config.NodeConfig, options NodeOptions) (*RunningNode, error) {
-	return startReplicas(configs, options, nil)
+	return startReplicas(context.Background(), configs, options, nil)
 }
 
-// startReplicas starts a node. store is nil unless OpenStore starts it.
-func startReplicas(configs []*config.NodeConfig, options NodeOptions, store *Store) (*RunningNode, error) {
+// startReplicas starts a node. store is nil unless OpenStore starts it. ctx limits only this call.
+func startReplicas(
+	ctx context.Context, configs []*config.NodeConfig, options NodeOptions, store *Store,
+) (*RunningNode, error) {
 	options.queueLog()
 	n := &RunningNode{options: options, store: store, done: make(chan struct{}), ended: make(chan error, 1), processID: provision.RandomID()}
+	n.opening, n.stopOpening = context.WithCancel(context.Background())
+	defer context.AfterFunc(ctx, n.stopOpening)()
 	n.journal.Logger, n.caches = options.Logger, &pebblerows.Caches{Memory: n.cacheMemory, MemoryMax: n.memoryBudget}
 	measureMemory(&n.processMemory)
 	names := make([]string, len(configs))

@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,6 +15,7 @@ import (
 	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
@@ -118,7 +120,7 @@ func (r *localReplica) openStorage() error {
 	if err := provision.CreateStorage(r.config); err != nil {
 		return err
 	}
-	if err := awaitLeases(r.config.Data, r.config.Timeouts.ViewChange, r.options.Logger); err != nil {
+	if err := awaitLeases(r.node.opening, r.config.Data, r.config.Timeouts.ViewChange, r.options.Logger); err != nil {
 		return err
 	}
 	r.storage, err = impl.OpenStorage(backend.StorageOptions{
@@ -345,7 +347,7 @@ const timeoutsFile = "TIMEOUTS"
 // awaitLeases must be called before a replica is opened. In its last run the replica may have granted a lease, a promise not to
 // elect another primary, whose length depends on view_change. After a restart it honors leases only for the length that the new
 // value gives, so if the value was reduced, awaitLeases waits until the old leases have expired.
-func awaitLeases(data string, next time.Duration, logger *slog.Logger) error {
+func awaitLeases(ctx context.Context, data string, next time.Duration, logger *slog.Logger) error {
 	path := filepath.Join(data, timeoutsFile)
 	next = config.WithDefaults(config.Timeouts{ViewChange: next}).ViewChange
 	text, err := config.ReadText(path)
@@ -364,7 +366,9 @@ func awaitLeases(data string, next time.Duration, logger *slog.Logger) error {
 	}
 	if next < before {
 		logger.Info("view_change was reduced; waiting for leases granted before the restart to expire", "for", before)
-		time.Sleep(before)
+		if err := env.Sleep(ctx, env.Machine(), before); err != nil {
+			return fmt.Errorf("cluster: waiting for leases to expire: %w", err)
+		}
 	}
 	return datadir.WriteFile(path, []byte(next.String()+"\n"))
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -50,14 +51,17 @@ func TestRestartWaitsForOldLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		open := func(viewChange time.Duration) time.Duration {
 			began := time.Now()
-			require.NoError(t, awaitLeases(data, viewChange, slog.New(slog.DiscardHandler)))
+			require.NoError(t, awaitLeases(t.Context(), data, viewChange, slog.New(slog.DiscardHandler)))
 			return time.Since(began)
 		}
 		require.Zero(t, open(0))
 		require.NoFileExists(t, filepath.Join(data, timeoutsFile), "nothing was ever set")
 		require.Zero(t, open(2*time.Second))
 		require.Zero(t, open(2*time.Second))
-		require.Equal(t, 2*time.Second, open(time.Second))
+		limited, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.ErrorIs(t, awaitLeases(limited, data, time.Second, slog.New(slog.DiscardHandler)), context.DeadlineExceeded)
+		require.Equal(t, 2*time.Second, open(time.Second), "an interrupted wait does not count")
 		require.Equal(t, time.Second, open(0))
 		require.Zero(t, open(0))
 		require.NoError(t, os.WriteFile(filepath.Join(data, timeoutsFile), []byte("?"), 0o600))

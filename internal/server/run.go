@@ -35,7 +35,10 @@ func Run(ctx context.Context, cfg *config.NodeConfig, options NodeOptions, drain
 
 // RunReplicas is Run for several replicas in one process; see StartReplicas. Reopening one replica does not affect the others.
 func RunReplicas(ctx context.Context, configs []*config.NodeConfig, options NodeOptions, drain time.Duration) error {
-	node, err := StartReplicas(configs, options)
+	node, err := startReplicas(ctx, configs, options, nil)
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -50,7 +50,7 @@ func (s *Store) openAlone(ctx context.Context, o *StoreOptions) (err error) {
 		defer moved.Store(true)
 		o.Node.Logger = slog.New(moveLogHandler{o.Node.Logger.Handler(), moved})
 	}
-	if s.node, err = startReplicas(configs, o.Node, s); err != nil {
+	if s.node, err = startReplicas(ctx, configs, o.Node, s); err != nil {
 		return err
 	}
 	s.Restoring = s.node.rpc.Restoring()

@@ -119,8 +119,12 @@ func (a *app) start(ctx context.Context, f *startFlags, logger *slog.Logger) (er
 			RefuseDamage: f.refuseDamage,
 		}),
 	})
+	if err != nil && ctx.Err() != nil { // the node may have served already, so this is a shutdown like any other
+		logger.Info("stopped while starting", "error", err)
+		return nil
+	}
 	if err != nil {
-		return cli.Interrupted(ctx, a.addStartHint(f, err), "no data was lost; rerun the command")
+		return a.addStartHint(f, err)
 	}
 	defer f.console.serve(ctx, a.App, store)()
 	if err = a.writeStarted(f.directory, store, url, &f.console); err != nil {
