@@ -31,12 +31,23 @@ const (
 	logShare, logBytesMin = 4, 2 << 20
 	// programBytes is the resident memory of the program's code, which Go's limit does not cover.
 	programBytes = 32 << 20
+	// workingBytesMin is the memory for the program, requests in flight, checkpoints in progress and garbage. Most of that
+	// does not shrink with the machine.
+	workingBytesMin = 128 << 20
 )
 
-// memoryBudget returns what the shards with MemoryAuto share: half of the process's memory, or 0 if that is unknown. The other
-// half is for the logs, the caches, requests and the garbage collector.
+// memory returns the process's memory, or 0 if that is unknown.
+func (n *RunningNode) memory() int64 { return cmp.Or(2*n.options.memoryBudget, n.processMemory.Load()) }
+
+// memoryBudget returns what the shards with MemoryAuto share, or 0 if the memory is unknown.
 func (n *RunningNode) memoryBudget() int64 {
-	return cmp.Or(n.options.memoryBudget, n.processMemory.Load()/2)
+	return cmp.Or(n.options.memoryBudget, budgetOf(n.processMemory.Load()))
+}
+
+// budgetOf returns the shards' part of the memory: a half, or down to a quarter if that would leave less than
+// workingBytesMin. The logs and the caches together take half as much as the shards.
+func budgetOf(memory int64) int64 {
+	return max(min(memory/2, (memory-workingBytesMin)*2/3), memory/4)
 }
 
 // measureMemory reads the process's memory, which may change while it runs.
@@ -95,7 +106,7 @@ func (n *RunningNode) logBytesMax() int64 {
 
 // warnOfTooManyShards warns, once for each number of shards, if their logs cannot keep to the budget.
 func (n *RunningNode) warnOfTooManyShards() {
-	shards, memory := n.shardCount(), 2*n.memoryBudget()
+	shards, memory := n.shardCount(), n.memory()
 	needed := shards * 2 * logShare * logBytesMin
 	if n.warnedShards.Swap(shards) != shards && memory > 0 && memory < needed {
 		n.options.Logger.Warn("this node has too little memory for its shards, and may exceed it under load",
@@ -188,7 +199,7 @@ func (n *RunningNode) limitedMemory() int64 {
 	if !limited {
 		return 0
 	}
-	return 2 * n.memoryBudget()
+	return n.memory()
 }
 
 const (

@@ -229,6 +229,12 @@ func TestProcessMemoryLimit(t *testing.T) {
 	}
 }
 
+func TestSmallMachinesKeepMemoryForRequests(t *testing.T) {
+	for memory, want := range map[int64]int64{0: 0, 128: 32, 256: 85, 384: 170, 512: 256, 16384: 8192} { // MiB
+		require.Equal(t, want, budgetOf(memory<<20)>>20, "%d MiB", memory)
+	}
+}
+
 func TestGoMemoryLimitFollowsTheMemory(t *testing.T) {
 	var limits []int64
 	n := nodeWithShards(1, NodeOptions{Logger: slog.New(slog.DiscardHandler), setGoMemoryLimit: func(limit int64) int64 {
