@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/grpclog"
 )
 
-// redirectLibraryLogs replaces standard error in the process-wide loggers of gRPC and the standard library. It must be called
-// before gRPC is used, and honors gRPC's variables for the severity and the verbosity.
+// redirectLibraryLogs replaces standard error in the process-wide loggers of gRPC and the standard library. It must be
+// called before gRPC is used, and honors gRPC's variables for the severity and the verbosity.
 func redirectLibraryLogs(output io.Writer) {
 	log.SetOutput(output)
 	infos, warnings, errs := io.Discard, io.Discard, io.Discard // each also gets the higher severities

@@ -15,8 +15,8 @@ func Measure(directory string) (free, total uint64, known bool) {
 	return sizesOf(&status)
 }
 
-// sizesOf converts the counts of blocks, which are in units of the fragment size. Bsize is the preferred size of a transfer,
-// and is much larger on virtiofs.
+// sizesOf converts the counts of blocks, which are in units of the fragment size. Bsize is the preferred size of a
+// transfer, and is much larger on virtiofs.
 func sizesOf(status *syscall.Statfs_t) (free, total uint64, known bool) {
 	unit := uint64(cmp.Or(status.Frsize, status.Bsize))
 	return status.Bavail * unit, status.Blocks * unit, status.Blocks > 0

@@ -7,8 +7,8 @@ import (
 	"reflect"
 )
 
-// Wrap returns a logger that never blocks, and its queue. A logger that already has a queue is returned unchanged, and nil
-// discards everything.
+// Wrap returns a logger that never blocks, and its queue. A logger that already has a queue is returned unchanged, and
+// nil discards everything.
 func Wrap(logger *slog.Logger) (*slog.Logger, *Queue) {
 	if logger == nil {
 		return slog.New(slog.DiscardHandler), new(Queue)
@@ -30,8 +30,8 @@ func (q *Queue) Logger(output slog.Handler) *slog.Logger {
 
 type keepKey struct{}
 
-// Keep returns a context whose records are never dropped. To bound the queue, the caller must check Queue.Full before it starts
-// the work that it will record.
+// Keep returns a context whose records are never dropped. To bound the queue, the caller must check Queue.Full before
+// it starts the work that it will record.
 func Keep(ctx context.Context) context.Context { return context.WithValue(ctx, keepKey{}, true) }
 
 // handler queues the records for another handler.
@@ -49,7 +49,8 @@ func (h handler) Handle(ctx context.Context, record slog.Record) error {
 		bytes += size
 	}
 	detached := context.WithoutCancel(ctx)
-	h.queue.put(entry{write: func() { _ = h.Handler.Handle(detached, copied) }, bytes: bytes, keep: ctx.Value(keepKey{}) != nil})
+	write := func() { _ = h.Handler.Handle(detached, copied) }
+	h.queue.put(entry{write: write, bytes: bytes, keep: ctx.Value(keepKey{}) != nil})
 	return nil
 }
 
@@ -112,7 +113,8 @@ func isPlain(t reflect.Type) bool {
 			}
 		}
 		return true
-	case reflect.Pointer, reflect.UnsafePointer, reflect.Slice, reflect.Map, reflect.Interface, reflect.Chan, reflect.Func:
+	case reflect.Pointer, reflect.UnsafePointer, reflect.Slice, reflect.Map, reflect.Interface,
+		reflect.Chan, reflect.Func:
 		return false
 	default:
 		return true

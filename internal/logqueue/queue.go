@@ -1,5 +1,5 @@
-// Package logqueue decouples a server from its log output. Servers log in event loops and under locks, so an output that
-// blocks, such as a pipe without a reader or a file on a hung disk, would otherwise stop them.
+// Package logqueue decouples a server from its log output. Servers log in event loops and under locks, so an output
+// that blocks, such as a pipe without a reader or a file on a hung disk, would otherwise stop them.
 package logqueue
 
 import (
@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// bytesMax limits the entries that may be dropped. Above it, the older half is dropped, so that the last lines before an
-	// exit survive, and a slow output has a few long gaps instead of many short ones.
+	// bytesMax limits the entries that may be dropped. Above it, the older half is dropped, so that the last lines
+	// before an exit survive, and a slow output has a few long gaps instead of many short ones.
 	bytesMax = 4 << 20
 	// keptBytesMax is the size of the entries of Keep at which the queue is Full.
 	keptBytesMax = 256 << 10
@@ -25,8 +25,8 @@ const (
 	waitTimeout = time.Second
 )
 
-// Queue is a bounded queue in front of one output. It writes entries in order, on a goroutine that runs only while there are
-// any. The zero value is ready to use, and is safe for concurrent use.
+// Queue is a bounded queue in front of one output. It writes entries in order, on a goroutine that runs only while
+// there are any. The zero value is ready to use, and is safe for concurrent use.
 type Queue struct {
 	mu      sync.Mutex
 	entries []entry
@@ -146,8 +146,8 @@ func (q *Queue) Wait() bool {
 	}
 }
 
-// Flush is Wait for a process that is about to exit. If the output is too slow for the backlog, Flush skips to the last lines,
-// which have the reason for the exit, and waits once more.
+// Flush is Wait for a process that is about to exit. If the output is too slow for the backlog, Flush skips to the last
+// lines, which have the reason for the exit, and waits once more.
 func (q *Queue) Flush() {
 	if q.Wait() {
 		return

@@ -28,8 +28,8 @@ func DiskUseOf(r *Replica) *DiskUse {
 	}
 }
 
-// SlowedWritesWarning lists the shards that have slowed writers in the last minute, or returns "". A shard that does not spill
-// slows them only for its log, whose memory is a part of the machine's, whatever the shard's limit.
+// SlowedWritesWarning lists the shards that have slowed writers in the last minute, or returns "". A shard that does
+// not spill slows them only for its log, whose memory is a part of the machine's, whatever the shard's limit.
 func SlowedWritesWarning(replicas []Replica) string {
 	advice := "give the machine or container more memory"
 	shards := listShards(replicas, primaryFirst, func(r *Replica) string {

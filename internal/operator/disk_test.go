@@ -18,7 +18,9 @@ func TestWarningsOfAShardThatCanSpill(t *testing.T) {
 		"far from the limit": {counters{"data_bytes": 1e6, "disk_full": 1}, ""},
 		"spilled":            {counters{"spilled": 1, "disk_full": 1}, "The disk is nearly full at a:1;"},
 		"slowed long ago":    {counters{"writes_slowed": 5}, ""},
-		"slowed":             {counters{"writes_slowed_last_minute": 1, "spilled": 1}, "to disk: shard 1 (limit 100 MB)."},
+		"slowed": {
+			counters{"writes_slowed_last_minute": 1, "spilled": 1}, "to disk: shard 1 (limit 100 MB).",
+		},
 		"slowed by the log": {
 			counters{"writes_slowed_last_minute": 1},
 			"shard 1 (full log). If this persists, give the machine or container more memory, or use faster disks.",

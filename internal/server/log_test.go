@@ -11,7 +11,8 @@ import (
 	"github.com/viewline/viewline/internal/server/provision"
 )
 
-// blockedLog is a log handler that blocks until it is closed. Those of slog would hold a mutex, and so stop virtual time.
+// blockedLog is a log handler that blocks until it is closed. Those of slog would hold a mutex, and so stop virtual
+// time.
 type blockedLog chan struct{}
 
 func (blockedLog) Enabled(context.Context, slog.Level) bool { return true }

@@ -31,8 +31,8 @@ const (
 	logShare, logBytesMin = 4, 2 << 20
 	// programBytes is the resident memory of the program's code, which Go's limit does not cover.
 	programBytes = 32 << 20
-	// workingBytesMin is the memory for the program, requests in flight, checkpoints in progress and garbage. Most of that
-	// does not shrink with the machine.
+	// workingBytesMin is the memory for the program, requests in flight, checkpoints in progress and garbage. Most of
+	// that does not shrink with the machine.
 	workingBytesMin = 128 << 20
 )
 
@@ -164,8 +164,8 @@ func (n *RunningNode) keepMemoryShared(ctx context.Context) {
 	}
 }
 
-// WithGoMemoryLimit makes a node keep Go's soft memory limit at 80 % of the process's memory, instead of letting the heap
-// double. It is for a process that runs only that node, and has no effect if GOMEMLIMIT is set.
+// WithGoMemoryLimit makes a node keep Go's soft memory limit at 80 % of the process's memory, instead of letting the
+// heap double. It is for a process that runs only that node, and has no effect if GOMEMLIMIT is set.
 func WithGoMemoryLimit(options NodeOptions) NodeOptions {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		options.setGoMemoryLimit = debug.SetMemoryLimit
@@ -187,8 +187,8 @@ func (n *RunningNode) followGoMemoryLimit() {
 	}
 }
 
-// limitedMemory returns the memory to which the node keeps, or 0. A node whose replicas have no memory limit keeps to none:
-// they may need more, and would only be slowed down. A store without a shard counts the one that it would get.
+// limitedMemory returns the memory to which the node keeps, or 0. A node whose replicas have no memory limit keeps to
+// none: they may need more, and would only be slowed down. A store without a shard counts the one that it would get.
 func (n *RunningNode) limitedMemory() int64 {
 	limited := slices.ContainsFunc(n.local(), func(r *localReplica) bool { return r.config.Memory != 0 })
 	if n.store != nil && n.shardCount() == 0 {
@@ -209,7 +209,8 @@ const (
 	gcPaceInterval             = time.Second
 )
 
-// FollowMemory returns a function that returns the process's memory, or 0 if that is unknown. It follows changes until ctx ends.
+// FollowMemory returns a function that returns the process's memory, or 0 if that is unknown. It follows changes until
+// ctx ends.
 func FollowMemory(ctx context.Context) func() int64 {
 	var memory atomic.Int64
 	measureMemory(&memory)

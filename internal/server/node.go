@@ -147,7 +147,8 @@ type RunningNode struct {
 	diskTimings   diskwatch.Timings
 	stalledStep   atomic.Int64 // health.Millis; the longest among the event loops of its servers
 	conditions    atomic.Pointer[conditions]
-	// opening limits the waits of replicas that are being opened. It ends with an interrupted start, and with stopTasks.
+	// opening limits the waits of replicas that are being opened. It ends with an interrupted start, and with
+	// stopTasks.
 	opening     context.Context
 	stopOpening context.CancelFunc
 

@@ -178,7 +178,8 @@ func (t Timeouts) validate() error {
 		value, minimum time.Duration
 	}{{"heartbeat", full.Heartbeat, TimeoutMin}, {"view_change", full.ViewChange, min(minimum, TimeoutMax)}} {
 		if field.value < TimeoutMin || field.value > TimeoutMax {
-			return fmt.Errorf("%w: [timeouts] %s is %v, need %v to %v, with the unit: \"500ms\"", ErrConfig, field.name, field.value, field.minimum, TimeoutMax)
+			return fmt.Errorf("%w: [timeouts] %s is %v, need %v to %v, with the unit: \"500ms\"",
+				ErrConfig, field.name, field.value, field.minimum, TimeoutMax)
 		}
 	}
 	if t.Snapshot != 0 && (t.Snapshot < shardserver.DefaultVersionHorizonLag || t.Snapshot > snapshotMax) {

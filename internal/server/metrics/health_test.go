@@ -56,7 +56,8 @@ func TestProbes(t *testing.T) {
 				Replicator: measuring{fakeReplicator{status: test.status}, replication.Measures{Values: map[string]uint64{"lag": test.lag, "state_age_milliseconds": test.age}}},
 			}
 			admin := open(t, metrics.Options{Replicas: func() []metrics.Replica { return []metrics.Replica{replica} }})
-			for path, want := range map[string]string{"/healthz": test.healthy, "/healthz?stopped=ignore": ok, "/readyz": test.ready} {
+			wants := map[string]string{"/healthz": test.healthy, "/healthz?stopped=ignore": ok, "/readyz": test.ready}
+			for path, want := range wants {
 				code, text := get(t, "http://"+admin.Addr()+path)
 				require.Equal(t, want, text, path)
 				require.Equal(t, want == ok, code == http.StatusOK, path)

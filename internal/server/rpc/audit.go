@@ -45,8 +45,9 @@ func (srv *StreamServer) CheckAudit() *pb.Error {
 		return nil
 	}
 	return &pb.Error{
-		Code:    pb.Code_CODE_UNAVAILABLE,
-		Message: "this node refuses administrative requests while its audit log is blocked: check the log's disk or reader",
+		Code: pb.Code_CODE_UNAVAILABLE,
+		Message: "this node refuses administrative requests while its audit log is blocked: " +
+			"check the log's disk or reader",
 	}
 }
 
@@ -83,8 +84,8 @@ func needsAudit(request *pb.Request) bool {
 	}
 }
 
-// audit records a requested change and its result in the node's log and, if there is one, in the audit log. Only the records
-// of refusals may be dropped, so any other request must have passed CheckAudit.
+// audit records a requested change and its result in the node's log and, if there is one, in the audit log. Only the
+// records of refusals may be dropped, so any other request must have passed CheckAudit.
 func (srv *StreamServer) audit(ctx context.Context, who *caller, what string, rejection *pb.Error, attributes ...any) {
 	refused := rejection.GetCode() == pb.Code_CODE_DENIED || rejection.GetCode() == pb.Code_CODE_UNAVAILABLE
 	if refused {
@@ -104,13 +105,15 @@ func (srv *StreamServer) audit(ctx context.Context, who *caller, what string, re
 	if from, ok := peer.FromContext(ctx); ok && from.Addr != nil {
 		address = from.Addr.String()
 	}
-	srv.writeAudit(ctx, !refused, append([]any{"audit", what, "who", who.String(), "from", address, "result", result}, attributes...))
+	common := []any{"audit", what, "who", who.String(), "from", address, "result", result}
+	srv.writeAudit(ctx, !refused, append(common, attributes...))
 }
 
 // AuditPrimary records that a replica of this node has become its group's primary, also after a failure. An election
 // cannot be refused, so the record may be dropped.
 func (srv *StreamServer) AuditPrimary(group, replica uint32, view uint64) {
-	srv.writeAudit(context.Background(), false, []any{"audit", "primary", "group", group, "replica", replica, "view", view})
+	attributes := []any{"audit", "primary", "group", group, "replica", replica, "view", view}
+	srv.writeAudit(context.Background(), false, attributes)
 }
 
 func (srv *StreamServer) writeAudit(ctx context.Context, keep bool, attributes []any) {

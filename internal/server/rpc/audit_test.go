@@ -61,7 +61,8 @@ func TestEveryChangeIsRecordedOrRefused(t *testing.T) {
 		require.NoError(t, err)
 		changes := 0
 		call := func(request any) pb.Code {
-			response, err := n.guardUnary(t.Context(), request, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) {
+			info := &grpc.UnaryServerInfo{}
+			response, err := n.guardUnary(t.Context(), request, info, func(context.Context, any) (any, error) {
 				changes++
 				return &pb.ReconfigureResponse{}, nil
 			})

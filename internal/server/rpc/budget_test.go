@@ -89,7 +89,8 @@ func TestResponseBudgetFollowsTheMemory(t *testing.T) {
 	srv, err := NewStreamServer(Options{Cluster: [16]byte{1}})
 	require.NoError(t, err)
 	b := &srv.budgets[readClass]
-	for _, c := range [][2]int64{{256, 32}, {1024, 128}, {128, 16}, {8192, 256}, {0, 256}} { // MiB of memory, and of the budget
+	// Each case has the MiB of the memory, and of the budget.
+	for _, c := range [][2]int64{{256, 32}, {1024, 128}, {128, 16}, {8192, 256}, {0, 256}} {
 		srv.SetMemory(c[0] << 20)
 		held := fill(b, 1, 1<<10)[0]
 		require.InDelta(t, c[1]<<20/(shareDivisor+1), held, 2<<10, "%d MiB", c[0])

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// smallRequestBytes is the size up to which a request needs no budget. RequestsMax limits those of a stream to about
-	// one frame.
+	// smallRequestBytes is the size up to which a request needs no budget. RequestsMax limits those of a stream to
+	// about one frame.
 	smallRequestBytes = 4 << 10
-	// Large requests get 1/requestShare of the node's memory. That counts their size on the wire, and a commit exists in
-	// about three copies until it is logged. The results of reads, which are copied only while they are sent, get
+	// Large requests get 1/requestShare of the node's memory. That counts their size on the wire, and a commit exists
+	// in about three copies until it is logged. The results of reads, which are copied only while they are sent, get
 	// 1/responseShare.
 	requestShare, responseShare = 16, 8
 )
@@ -28,11 +28,13 @@ func (srv *StreamServer) SetMemory(bytes int64) {
 	srv.budgets[readClass].max.Store(responses)
 }
 
-// budgetedBytes returns the size with which a request counts in the requestBudget, or 0. Requests that end a transaction do
-// not count, because those in the budget may be waiting for them. Neither do moves, which limit themselves.
+// budgetedBytes returns the size with which a request counts in the requestBudget, or 0. Requests that end a
+// transaction do not count, because those in the budget may be waiting for them. Neither do moves, which limit
+// themselves.
 func budgetedBytes(request *pb.Request) (bytes int) {
 	switch body := request.GetBody().(type) {
-	case *pb.Request_PrepareTxn, *pb.Request_PrepareNow, *pb.Request_CommitOnePhase, *pb.Request_CommitNow, *pb.Request_Read:
+	case *pb.Request_PrepareTxn, *pb.Request_PrepareNow, *pb.Request_CommitOnePhase, *pb.Request_CommitNow,
+		*pb.Request_Read:
 		bytes = wire.RequestBytes(request)
 	case *pb.Request_Snapshot:
 		for _, oid := range body.Snapshot.GetOids() {
@@ -47,8 +49,9 @@ func budgetedBytes(request *pb.Request) (bytes int) {
 
 // requestBudget limits the size of the large requests in flight, over all streams and groups.
 //
-// A group that has lost its majority keeps its requests for long. So that the others can continue, a group gets no more once it
-// holds as much as is free. The size of the new request does not matter, or small requests could starve a large one.
+// A group that has lost its majority keeps its requests for long. So that the others can continue, a group gets no more
+// once it holds as much as is free. The size of the new request does not matter, or small requests could starve a large
+// one.
 type requestBudget struct {
 	mu        sync.Mutex
 	max, used int64            // max is 0 without a limit

@@ -38,7 +38,8 @@ type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
 	Program  string // the name to use in suggested commands; empty means viewline
-	// Log is the queue in front of Err for the writers that must not block; see QueueOutput. By default Run creates one.
+	// Log is the queue in front of Err for the writers that must not block; see QueueOutput. By default Run creates
+	// one.
 	Log *logqueue.Queue
 	// Network carries the connections to a cluster, for tests. nil is TCP.
 	Network server.Network

@@ -50,9 +50,9 @@ func (a *App) closeLog() {
 	}
 }
 
-// QueueOutput is for commands that run a server: afterwards, no write to Out or Err blocks. It returns a logger for Err, and a
-// context that ends if a write to Out fails. Run then returns that error. Until Run returns, the process also survives the exit
-// of the reader of its log, and the SIGHUP of a certificate renewal hook.
+// QueueOutput is for commands that run a server: afterwards, no write to Out or Err blocks. It returns a logger for
+// Err, and a context that ends if a write to Out fails. Run then returns that error. Until Run returns, the process
+// also survives the exit of the reader of its log, and the SIGHUP of a certificate renewal hook.
 func (a *App) QueueOutput(
 	ctx context.Context, newHandler func(io.Writer) slog.Handler,
 ) (context.Context, *slog.Logger) {

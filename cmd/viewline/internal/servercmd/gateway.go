@@ -20,8 +20,8 @@ import (
 // idempotencyPrefixMax leaves room in a key for the user and the idempotency key.
 const idempotencyPrefixMax = 1024
 
-// The bodies in flight get 1/gatewayShare of the memory, or 1/storeGatewayShare in the process of a node. A body exists in
-// several copies until it is committed.
+// The bodies in flight get 1/gatewayShare of the memory, or 1/storeGatewayShare in the process of a node. A body exists
+// in several copies until it is committed.
 const gatewayShare, storeGatewayShare = 8, 32
 
 // httpFlags are the flags that gateway and start share.
