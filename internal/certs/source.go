@@ -21,6 +21,7 @@ type Source struct {
 	mu            sync.Mutex // guards what follows
 	current       *Identity
 	checkedAt     time.Time
+	reloaded      chan struct{}     // closed when the reload in progress ends; nil without one
 	digest        [sha256.Size]byte // of the files at the last check
 	invalid       bool              // those files were invalid
 	loggedAt      time.Time         // when LogExpiry last logged
@@ -64,35 +65,53 @@ func (f *identityFiles) sum() [sha256.Size]byte {
 
 // Identity returns the current identity, reloading the files if they have changed. While they are invalid, for example because
 // only one of them has been replaced so far, it returns the previous identity.
+//
+// The disk may hang, so no caller waits beyond reloadInterval after the start of a reload.
 func (s *Source) Identity() *Identity {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	now := time.Now()
-	if since := now.Sub(s.checkedAt); s.inMemory || since >= 0 && since < reloadInterval {
-		return s.current
+	if since := time.Since(s.checkedAt); !s.inMemory && s.reloaded == nil && (since < 0 || since >= reloadInterval) {
+		s.checkedAt, s.reloaded = time.Now(), make(chan struct{})
+		go s.reload()
 	}
-	s.checkedAt = now
+	current, reloaded, limit := s.current, s.reloaded, s.checkedAt.Add(reloadInterval)
+	s.mu.Unlock()
+	if reloaded == nil {
+		return current
+	}
+	select {
+	case <-reloaded:
+	case <-time.After(time.Until(limit)):
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.current
+}
+
+func (s *Source) reload() {
 	read, err := readFiles(s.directory)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	close(s.reloaded)
+	s.reloaded = nil
 	seen := read.sum()
 	changed := seen != s.digest
 	if !changed && !s.invalid { // parse invalid files again: a certificate may have become valid
-		return s.current
+		return
 	}
 	s.digest = seen
 	var found *Identity
 	if err == nil {
-		found, err = s.parseReplacement(read, now)
+		found, err = s.parseReplacement(read, time.Now())
 	}
 	if s.invalid = err != nil; s.invalid {
 		if changed {
 			s.logger.Warn("the new certificates are invalid; keeping the old ones", "directory", s.directory, "error", err)
 		}
-		return s.current
+		return
 	}
 	s.logger.Info("loaded new certificates", "of", found.String(), "ends", found.Expires)
 	s.current = found
 	s.logWarning()
-	return found
 }
 
 // parseReplacement parses changed files. They must have the same owner as the current ones.
