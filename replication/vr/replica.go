@@ -98,6 +98,7 @@ func OpenIn(e env.Env, options Options) (*Replica, error) {
 	}
 	loaded, err := r.options.Storage.Load()
 	if err != nil {
+		r.offerRepair(&loaded, err) // for a checkpoint that stays unreadable
 		return nil, fmt.Errorf("vr: load: %w", err)
 	}
 	if err := r.checkDamage(&loaded); err != nil {

@@ -1,10 +1,8 @@
 package backend
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"log/slog"
 
 	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/trace/vrtap"
@@ -103,35 +101,10 @@ func (s *vrStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 		options.RefuseDamage = false
 		replica, err = vr.Open(options)
 	}
-	if _, replaceable := errors.AsType[*repair.Error](err); replaceable && o.Repair && !errors.Is(err, vr.ErrDamaged) {
-		err = offerReplacement(options, err)
-	}
 	if err != nil {
 		return nil, err
 	}
 	return vrReplica{replica, o.Repairs}, nil
-}
-
-// offerReplacement completes the repair.Error of an unreadable checkpoint, which vr.Open does only for a damaged one.
-func offerReplacement(options vr.Options, unread error) error {
-	options.Storage, options.Logger = unreadableStorage{options.Storage}, slog.New(slog.DiscardHandler)
-	options.RefuseDamage = true
-	if _, err := vr.Open(options); repair.Of(err) != nil {
-		return fmt.Errorf("vr: load: %w", repair.Of(err))
-	}
-	return unread
-}
-
-// unreadableStorage reports an unreadable checkpoint as damage. No replica can start on it, given RefuseDamage.
-type unreadableStorage struct{ vr.Storage }
-
-// Load implements vr.Storage.
-func (s unreadableStorage) Load() (vr.Loaded, error) {
-	loaded, err := s.Storage.Load()
-	if len(loaded.Damage) == 0 {
-		return vr.Loaded{}, cmp.Or(err, errors.New("the checkpoint has become readable"))
-	}
-	return loaded, nil
 }
 
 type vrReplica struct {
