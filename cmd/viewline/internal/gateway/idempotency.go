@@ -45,8 +45,12 @@ type recordSlot struct {
 // knows how long its retries are safe, whatever the settings of the gateways that it reaches.
 func (c *call) recordSlot() (recordSlot, error) {
 	keys := c.r.Header[idempotencyHeader]
-	if len(keys) != 1 || keys[0] == "" || len(keys[0]) > idempotencyKeyBytesMax {
+	if len(keys) != 1 { // a proxy may have added one to this copy
 		return recordSlot{}, refusef("send one %s of 1 to %d bytes", idempotencyHeader, idempotencyKeyBytesMax)
+	}
+	if keys[0] == "" || len(keys[0]) > idempotencyKeyBytesMax {
+		return recordSlot{}, errorf(codeInvalid, "send one %s of 1 to %d bytes",
+			idempotencyHeader, idempotencyKeyBytesMax)
 	}
 	ttl, err := c.durationHeader(idempotencyTTLHeader)
 	return recordSlot{c.recordPrefix() + keys[0], max(ttl, c.options.IdempotencyTTL)}, err
