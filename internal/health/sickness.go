@@ -155,9 +155,7 @@ func (c *comparison) diagnose() (cause Cause, successor uint32, canElect bool) {
 		{"", c.Full, c.hasRoom}, // no sickness: the replica still stores what the others commit
 	} {
 		spared := filter(c.Peers, func(p Peer) bool { return fault.suspected && p.Able && fault.isSpared(p) })
-		successor = best(filter(spared, func(p Peer) bool {
-			return !p.Witness && p.DiskDelay < hungAfter && (fault.cause != DiskSlow || p.HasRoom || c.Full)
-		}))
+		successor = best(filter(spared, func(p Peer) bool { return c.maySucceed(p, fault.cause) }))
 		canElect = successor != 0 && len(spared) > c.Members/2
 		// Without such a majority, every commit needs a disk that is no better than this one. But a replica that is cut
 		// off can still vote and store entries.
@@ -169,6 +167,20 @@ func (c *comparison) diagnose() (cause Cause, successor uint32, canElect bool) {
 		}
 	}
 	return "", 0, false
+}
+
+// maySucceed reports whether a peer without a fault also has none that is more serious.
+func (c *comparison) maySucceed(p Peer, relieved Cause) bool {
+	switch {
+	case p.Witness || p.DiskDelay >= hungAfter:
+		return false
+	case relieved == DiskStalled || relieved == CutOff:
+		return true
+	case relieved == DiskSlow:
+		return p.HasRoom || c.Full
+	default:
+		return c.isConnected(p) && p.DiskDelay < c.StallAfter+betterFactor*c.Disk.Delay
+	}
 }
 
 // progresses reports whether a peer's disk was responding while this replica was stalled. Only what was already wrong
@@ -199,10 +211,7 @@ func (c *comparison) hasContact(p Peer) bool {
 
 // hasRoom reports whether a peer had room after this node had none. Disks tend to fill together, and a node measures its
 // disk once a second. A primary without a majority could not even serve reads.
-func (c *comparison) hasRoom(p Peer) bool {
-	return p.HasRoom && p.AskedAt > c.roomAt+second && p.DiskDelay < c.StallAfter+betterFactor*c.Disk.Delay &&
-		c.isConnected(p)
-}
+func (c *comparison) hasRoom(p Peer) bool { return p.HasRoom && p.AskedAt > c.roomAt+second }
 
 // best returns the peer with the fastest disk, or 0. A lack of room counts like a stall.
 func best(peers []Peer) uint32 {

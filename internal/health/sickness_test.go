@@ -31,30 +31,43 @@ func wellPeers() []Peer {
 
 func withdrawn(cause Cause) Condition { return Condition{Cause: cause, Withdrawn: true, Refuses: true} }
 
-func TestCondition(t *testing.T) {
+func stuck(peers ...Peer) Group {
+	return Group{Members: 3, Primary: true, HandoverFailed: true, Peers: peers}
+}
+
+// conditionCases has the expected condition of a replica, by the name of its situation.
+type conditionCases map[string]struct {
+	own   Vitals
+	group Group
+	want  Condition
+}
+
+func (cases conditionCases) run(t *testing.T) {
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			const now = 2 * second
+			c.own.StallAfter = StallMin
+			require.True(t, c.own.Suspicious())
+			got := new(Assessor).Assess(now, c.own, answered(now, c.group))
+			require.Equal(t, string(c.want.Cause), strings.TrimPrefix(string(ParseCause("", got.Problem)), string(Other)), got.Problem)
+			got.Problem = ""
+			require.Equal(t, c.want, got)
+		})
+	}
+}
+
+func TestConditionOfAStalledReplica(t *testing.T) {
 	var (
-		stalled   = Vitals{Disk: Disk{Pending: 1200}}
-		hung      = Vitals{Disk: Disk{Pending: 6000}}
-		waiting   = Vitals{Waited: 1200}
-		slow      = Vitals{Disk: Disk{WriteLatency: 500}}
-		slowReads = Vitals{Disk: Disk{ReadLatency: 500}}
-		cutOff    = Vitals{Unanswered: 1200}
-		full      = Vitals{Full: true}
-		well      = wellPeers()
-		asSlow    = []Peer{{Replica: 2, DiskDelay: 400, Current: true, HasRoom: true}, {Replica: 3, DiskDelay: 400, HasRoom: true}}
-		silent    = []Peer{{Replica: 2, Silence: 1100, Contact: 9000}, {Replica: 3}}
-		witness   = Peer{Replica: 4, Witness: true, Contact: 9000}
-		fullPeer  = Peer{Replica: 3, Contact: 9000}
-		cutPeer   = Peer{Replica: 3, Silence: 4000, HasRoom: true}
-		backup    = Group{Members: 3, Peers: well}
-		deposed   = Group{Members: 3, Primary: true, HasOtherPrimary: true, Peers: well[:1]}
+		stalled = Vitals{Disk: Disk{Pending: 1200}}
+		hung    = Vitals{Disk: Disk{Pending: 6000}}
+		waiting = Vitals{Waited: 1200}
+		well    = wellPeers()
+		asSlow  = []Peer{{Replica: 2, DiskDelay: 400, Current: true}, {Replica: 3, DiskDelay: 400, HasRoom: true}}
+		witness = Peer{Replica: 4, Witness: true, Contact: 9000}
+		backup  = Group{Members: 3, Peers: well}
+		deposed = Group{Members: 3, Primary: true, HasOtherPrimary: true, Peers: well[:1]}
 	)
-	stuck := func(peers ...Peer) Group { return Group{Members: 3, Primary: true, HandoverFailed: true, Peers: peers} }
-	for name, c := range map[string]struct {
-		own   Vitals
-		group Group
-		want  Condition
-	}{
+	conditionCases{
 		"stalled primary":         {stalled, primary(well...), withdrawn(DiskStalled)},
 		"stalled backup":          {stalled, backup, withdrawn(DiskStalled)},
 		"stalled with a witness":  {stalled, primary(well[0], witness), withdrawn(DiskStalled)},
@@ -73,7 +86,25 @@ func TestCondition(t *testing.T) {
 		"waiting and deposed": { // it must be able to hear its successor
 			waiting, Group{Members: 3, Primary: true, HasOtherPrimary: true, Peers: well}, Condition{Refuses: true},
 		},
+	}.run(t)
+}
 
+func TestConditionOfAReplicaThatStillWorks(t *testing.T) {
+	var (
+		slow        = Vitals{Disk: Disk{WriteLatency: 500}}
+		slowReads   = Vitals{Disk: Disk{ReadLatency: 500}}
+		cutOff      = Vitals{Unanswered: 1200}
+		full        = Vitals{Full: true}
+		well        = wellPeers()
+		asSlow      = []Peer{{Replica: 2, DiskDelay: 400, Current: true}, {Replica: 3, DiskDelay: 400, HasRoom: true}}
+		silent      = []Peer{{Replica: 2, Silence: 1100, Contact: 9000}, {Replica: 3}}
+		witness     = Peer{Replica: 4, Witness: true, Contact: 9000}
+		fullPeer    = Peer{Replica: 3, Contact: 9000}
+		cutPeer     = Peer{Replica: 3, Silence: 4000, HasRoom: true}
+		stalledPeer = Peer{Replica: 5, DiskDelay: 2000, HasRoom: true}
+		backup      = Group{Members: 3, Peers: well}
+	)
+	conditionCases{
 		"slow primary":            {slow, primary(well...), withdrawn(DiskSlow)},
 		"slow, cannot hand over":  {slowReads, stuck(well...), withdrawn(DiskSlow)},
 		"slow backup":             {slow, backup, Condition{Cause: DiskSlow}},
@@ -97,20 +128,11 @@ func TestCondition(t *testing.T) {
 
 		"full":                             {full, primary(well...), Condition{Successor: 3}},
 		"full, beside one that is slow":    {full, primary(well[0], asSlow[1]), Condition{Successor: 2}},
-		"full, beside one that is cut off": {full, primary(well[0], cutPeer), Condition{}},
-		"full, beside one that is stalled": {full, primary(well[0], Peer{Replica: 3, DiskDelay: 2000, HasRoom: true}), Condition{}},
+		"full, beside one that is cut off": {full, primary(well[0], cutPeer), Condition{Successor: 2}},
+		"full, beside one that is stalled": {full, primary(well[0], stalledPeer), Condition{Successor: 2}},
+		"full, beside worse ones":          {full, primary(stalledPeer, cutPeer), Condition{}},
 		"full like another":                {full, primary(well[0], fullPeer), Condition{}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			const now = 2 * second
-			c.own.StallAfter = StallMin
-			require.True(t, c.own.Suspicious())
-			got := new(Assessor).Assess(now, c.own, answered(now, c.group))
-			require.Equal(t, string(c.want.Cause), strings.TrimPrefix(string(ParseCause("", got.Problem)), string(Other)), got.Problem)
-			got.Problem = ""
-			require.Equal(t, c.want, got)
-		})
-	}
+	}.run(t)
 }
 
 func TestOutdatedReportsDoNotCount(t *testing.T) {

@@ -151,7 +151,8 @@ func (f *failedReplica) closedError() error {
 
 // condition returns the cause of the stand-in's failure or reason.
 func (f *failedReplica) condition() health.Condition {
-	return health.Condition{Cause: health.ParseCause("", f.closedError().Error())}
+	causes := map[failureClass]health.Cause{diskFailure: health.DiskFailing, checkpointFailure: health.CheckpointDamaged}
+	return health.Condition{Cause: causes[f.class]}
 }
 
 // Submit implements replication.Replicator.

@@ -180,7 +180,8 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 		own := w.vitals
 		room, _ := w.node.disks.stateOf(r.config.Group)
 		own.Waited, own.Full = r.waited, room >= rows.DiskFull
-		if r.suspicious = own.Suspicious(); !r.suspicious && !r.handover.running.Load() {
+		r.suspicious = own.Suspicious()
+		if !r.suspicious && !r.handover.running.Load() {
 			r.handover.failed.Store(false)
 		}
 		group, disks := r.describeGroup()
@@ -193,7 +194,8 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 		next[r.config.Group] = condition
 	}
 	// Clients are refused from the same instant at which a replica withdraws, so its lease reads end before its heartbeats do.
-	if maps.DeleteFunc(next, func(_ uint32, c health.Condition) bool { return c == health.Condition{} }); len(next) == 0 {
+	maps.DeleteFunc(next, func(_ uint32, c health.Condition) bool { return c == health.Condition{} })
+	if len(next) == 0 {
 		w.node.conditions.Store(nil)
 	} else {
 		w.node.conditions.Store(&next)

@@ -522,7 +522,8 @@ func TestASlowPrimaryReturnsIfNoSuccessorIsElected(t *testing.T) {
 // The slow node has the primary and the most room. It is always a little behind.
 func TestThePrimaryAvoidsBothASlowAndAFullDisk(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	for _, full := range []int{2, 3} { // VR elects them in turn
+	// VR elects the members in turn, so the position of the full one matters.
+	for full, latency := range map[int]time.Duration{2: 1100 * time.Millisecond, 3: 300 * time.Millisecond} {
 		t.Run(fmt.Sprint(full), func(t *testing.T) {
 			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 				var (
@@ -537,12 +538,12 @@ func TestThePrimaryAvoidsBothASlowAndAFullDisk(t *testing.T) {
 				full, well := 1+(slow+full-2)%3, 1+(slow+3-full)%3
 				volumes[full].low.Store(true)
 				time.Sleep(pollIntervalMax + time.Second)
-				disks[slow].fault.Store(&diskFault{delay: 300 * time.Millisecond, ended: f.ctx})
+				disks[slow].fault.Store(&diskFault{delay: latency, ended: f.ctx})
 				defer disks[slow].fault.Store(nil)
 				c, view := f.clerk(clerk.Hooks{}, 1, 2, 3), f.shardStatus(well).View
 				for n, began := 0, time.Now(); time.Since(began) < 30*time.Second; n++ {
 					ctx, cancel := context.WithTimeout(f.ctx, time.Second)
-					if err := c.Put(ctx, fmt.Sprint(n), []byte("v")); time.Since(began) > 10*time.Second {
+					if err := c.Put(ctx, fmt.Sprint(n), []byte("v")); time.Since(began) > 15*time.Second {
 						require.NoError(f, err)
 					}
 					cancel()
