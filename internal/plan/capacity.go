@@ -6,11 +6,11 @@ import (
 	"github.com/viewline/viewline/internal/diskspace"
 )
 
-// memoryNeeded returns the memory that a node needs to take a replica. One that can spill needs room only for what it
-// loads from the primary's checkpoint: afterwards, the node spills as many shards as it must.
+// memoryNeeded returns the memory that a node needs to take a replica. One that can spill needs room only for the
+// recent data in the primary's checkpoint: afterwards, the node spills as many shards as it must.
 func (h *host) memoryNeeded(g *group) uint64 {
 	if g.report.CanSpill || g.report.DataBytes == 0 {
-		return g.report.DataBytes
+		return g.report.DataBytes - min(g.report.SpillableBytes, g.report.DataBytes)
 	}
 	return h.bytes + g.report.DataBytes
 }

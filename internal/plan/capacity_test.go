@@ -8,18 +8,21 @@ import (
 
 func TestShardsThatCanSpillArePlacedByDiskSpace(t *testing.T) {
 	for name, c := range map[string]struct {
-		dataMiB, tableMiB, freeMiB uint64
-		blocked                    string
+		dataMiB, oldMiB, tableMiB, freeMiB uint64
+		blocked                            string
 	}{
 		"tables beyond the memory":   {dataMiB: 10, tableMiB: 4000, freeMiB: 20_000},
 		"together beyond the memory": {dataMiB: 90, freeMiB: 20_000},
 		"a small disk":               {tableMiB: 4000, freeMiB: 3000, blocked: "has 3000 MiB of free disk space, and needs"},
 		"no headroom":                {tableMiB: 4000, freeMiB: 6000, blocked: "has 6000 MiB of free disk space, and needs"},
 		"too large to load":          {dataMiB: 101, freeMiB: 20_000, blocked: "100 MiB of memory for shards, and needs 101"},
+		"spilled while loading":      {dataMiB: 1000, oldMiB: 900, freeMiB: 20_000},
+		"too many recent data":       {dataMiB: 1000, oldMiB: 899, freeMiB: 20_000, blocked: "and needs 101 MiB"},
 	} {
 		w := grownWorld(Options{}, 2, "b", "c")
 		for _, g := range []*modelGroup{w.groups[1], w.groups[2]} {
 			g.CanSpill, g.DataBytes, g.TableBytes = true, c.dataMiB<<20, c.tableMiB<<20
+			g.SpillableBytes = c.oldMiB << 20
 		}
 		w.run(2)
 		n := w.addNode("d")

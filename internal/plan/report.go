@@ -60,6 +60,8 @@ type GroupReport struct {
 	Format uint32
 	// DataBytes is the live data in memory, and TableBytes the data that have spilled to disk.
 	DataBytes, TableBytes uint64
+	// SpillableBytes is the part of DataBytes that is old enough to spill while a new replica loads it.
+	SpillableBytes uint64
 	// CanSpill is set if its replicas move their data to disk when their memory is full.
 	CanSpill bool
 	// Load is in requests per second.

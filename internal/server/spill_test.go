@@ -253,3 +253,24 @@ func TestRefuseDamageEndsANodeWithADamagedTable(t *testing.T) {
 		require.True(s, isDamaged(s.stop(1)))
 	})
 }
+
+func TestASmallerNodeGetsAShardOnceItsDataCanSpill(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		f.history = 4 * time.Second
+		f.found(2)
+		s := &spilledFleet{fleet: f, client: f.clerk(clerk.Hooks{}, 1)}
+		for n := range spilledKeys {
+			require.NoError(f, s.client.Put(f.ctx, spilledKey(n), spilledValue(n)))
+		}
+		time.Sleep(f.history) // until a heartbeat has reported them
+		f.adjust = func(o *NodeOptions) { o.memoryBudget = 256 << 10 }
+		f.start(3, 1)
+		time.Sleep(f.history)
+		require.Zero(f, f.nodes[3].node.shardCount(), "the data are too recent")
+		f.await(f.manager(1), "the small node has spilled the shard", func(*manage.Status) bool {
+			r := f.nodes[3].node.localOf(1)
+			return r != nil && r.describe().GetCounters()["spilled"] == 1
+		})
+		s.requireKeys()
+	})
+}

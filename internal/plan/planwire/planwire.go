@@ -42,7 +42,7 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 				m.Report = &pb.GroupReport{
 					Epoch: g.Epoch, View: g.View, LargestReplica: g.LargestReplica, Settled: g.Settled, Members: wire.Each(g.Members, member),
 					MembersMin: g.MembersMin, Format: g.Format, DataBytes: g.DataBytes,
-					TableBytes: g.TableBytes, CanSpill: g.CanSpill,
+					TableBytes: g.TableBytes, CanSpill: g.CanSpill, SpillableBytes: g.SpillableBytes,
 					Load: g.Load, Obstacle: shorten(g.Obstacle),
 				}
 			}
@@ -79,7 +79,8 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 				Members: wire.Each(g.GetMembers(), parseMember), MembersMin: g.GetMembersMin(), Format: g.GetFormat(),
 				DataBytes: min(g.GetDataBytes(), quantityMax), Load: min(g.GetLoad(), quantityMax),
 				TableBytes: min(g.GetTableBytes(), quantityMax), CanSpill: g.GetCanSpill(),
-				Obstacle: shorten(g.GetObstacle()), ObstructingLearner: obstructingLearner(g.GetObstacle()),
+				SpillableBytes: min(g.GetSpillableBytes(), g.GetDataBytes(), quantityMax),
+				Obstacle:       shorten(g.GetObstacle()), ObstructingLearner: obstructingLearner(g.GetObstacle()),
 			}
 		}
 		r.Replicas = append(r.Replicas, replica)

@@ -20,7 +20,7 @@ func sampleReport() *plan.Report {
 		InitialPolicy: roster.Policy{Mode: roster.On, Replicas: 3, DeadAfterMillis: 1000, Expect: 2},
 		Replicas: []plan.Replica{{Replica: 1, Incarnation: 1, Present: true, Failed: true}, {Group: 1, Replica: 1, Incarnation: 1, Present: true, Report: &plan.GroupReport{
 			Epoch: 8, View: 9, LargestReplica: 10, Settled: true, MembersMin: 3, Format: 5, DataBytes: 11, Load: 12,
-			TableBytes: 13, CanSpill: true,
+			TableBytes: 13, CanSpill: true, SpillableBytes: 2,
 			Members: []plan.Member{{Replica: 1, Incarnation: 1, Address: "b:1", Heard: true, Current: true}},
 		}}},
 	}

@@ -35,6 +35,14 @@ type primaryHistory struct {
 	// requests is the total at countedAt, and load the rate in the window before.
 	requests, load uint64
 	countedAt      time.Time
+	// older and newer are overlapping windows that end now; see measureSpillable.
+	older, newer dataWindow
+}
+
+// dataWindow has the least live data, less the old versions, that a shard has had since some time.
+type dataWindow struct {
+	since time.Time
+	bytes uint64
 }
 
 // Report sets the replicas and the problem of the node's next heartbeat.
@@ -110,6 +118,7 @@ func (r *Reconciler) groupReport(
 		MembersMin: replica.MembersMin, Format: replica.Formats.Directory(),
 		DataBytes: shard.DataBytes, Load: history.measureLoad(shard.Requests+coordinator.Requests, r.env.Now()),
 		TableBytes: shard.DiskBytes, CanSpill: shard.CanSpill,
+		SpillableBytes: history.measureSpillable(&shard, r.env.Now()),
 	}
 	r.update(replica.Group, func(g *groupState) {
 		if g.obstacleEpoch == report.Epoch {
@@ -136,4 +145,22 @@ func (h *primaryHistory) measureLoad(requests uint64, now time.Time) uint64 {
 		h.load, h.requests, h.countedAt = uint64(float64(requests-h.requests)/elapsed.Seconds()), requests, now
 	}
 	return h.load
+}
+
+// measureSpillable returns a lower estimate of the live data that a new replica could spill while it loads them. Those are the
+// versions below the horizon of the primary's checkpoints, which may be two and a half times the history ago. A write since then
+// has either added to the live data, or left an old version.
+func (h *primaryHistory) measureSpillable(shard *counters.Shard, now time.Time) uint64 {
+	bytes, age := shard.DataBytes-min(shard.HistoryBytes, shard.DataBytes), shard.History*5/2
+	if h.newer.since.IsZero() {
+		h.older, h.newer = dataWindow{now, bytes}, dataWindow{now, bytes}
+	}
+	h.older.bytes, h.newer.bytes = min(h.older.bytes, bytes), min(h.newer.bytes, bytes)
+	if now.Sub(h.newer.since) > age {
+		h.older, h.newer = h.newer, dataWindow{now, bytes}
+	}
+	if now.Sub(h.older.since) <= age {
+		return 0
+	}
+	return h.older.bytes
 }

@@ -1383,15 +1383,16 @@ type GroupReport struct {
 	Epoch          uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	View           uint64                 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"`
 	LargestReplica uint32                 `protobuf:"varint,3,opt,name=largest_replica,json=largestReplica,proto3" json:"largest_replica,omitempty"`
-	Settled        bool                   `protobuf:"varint,4,opt,name=settled,proto3" json:"settled,omitempty"`                          // no former member votes
-	Members        []*MemberReport        `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`                           // ascending by replica
-	MembersMin     uint32                 `protobuf:"varint,6,opt,name=members_min,json=membersMin,proto3" json:"members_min,omitempty"`  // that its durability allows
-	Format         uint32                 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`                            // that the directory of a new member must have
-	DataBytes      uint64                 `protobuf:"varint,8,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`     // live data in memory
-	Load           uint64                 `protobuf:"varint,9,opt,name=load,proto3" json:"load,omitempty"`                                // requests per second
-	Obstacle       string                 `protobuf:"bytes,10,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                        // why the last order in this epoch failed, unless it only waits for a copy
-	CanSpill       bool                   `protobuf:"varint,11,opt,name=can_spill,json=canSpill,proto3" json:"can_spill,omitempty"`       // its replicas move their data to disk when their memory is full
-	TableBytes     uint64                 `protobuf:"varint,12,opt,name=table_bytes,json=tableBytes,proto3" json:"table_bytes,omitempty"` // data that have moved to disk
+	Settled        bool                   `protobuf:"varint,4,opt,name=settled,proto3" json:"settled,omitempty"`                                      // no former member votes
+	Members        []*MemberReport        `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`                                       // ascending by replica
+	MembersMin     uint32                 `protobuf:"varint,6,opt,name=members_min,json=membersMin,proto3" json:"members_min,omitempty"`              // that its durability allows
+	Format         uint32                 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`                                        // that the directory of a new member must have
+	DataBytes      uint64                 `protobuf:"varint,8,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`                 // live data in memory
+	Load           uint64                 `protobuf:"varint,9,opt,name=load,proto3" json:"load,omitempty"`                                            // requests per second
+	Obstacle       string                 `protobuf:"bytes,10,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                                    // why the last order in this epoch failed, unless it only waits for a copy
+	CanSpill       bool                   `protobuf:"varint,11,opt,name=can_spill,json=canSpill,proto3" json:"can_spill,omitempty"`                   // its replicas move their data to disk when their memory is full
+	TableBytes     uint64                 `protobuf:"varint,12,opt,name=table_bytes,json=tableBytes,proto3" json:"table_bytes,omitempty"`             // data that have moved to disk
+	SpillableBytes uint64                 `protobuf:"varint,13,opt,name=spillable_bytes,json=spillableBytes,proto3" json:"spillable_bytes,omitempty"` // the part of data_bytes that is old enough to move to disk while a replica loads it
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1506,6 +1507,13 @@ func (x *GroupReport) GetCanSpill() bool {
 func (x *GroupReport) GetTableBytes() uint64 {
 	if x != nil {
 		return x.TableBytes
+	}
+	return 0
+}
+
+func (x *GroupReport) GetSpillableBytes() uint64 {
+	if x != nil {
+		return x.SpillableBytes
 	}
 	return 0
 }
@@ -2256,7 +2264,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06report\x18\x06 \x01(\v2\x18.viewline.v1.GroupReportR\x06report\x12\x18\n" +
 	"\aproblem\x18\x14 \x01(\tR\aproblem\x12\x18\n" +
 	"\adamaged\x18\x15 \x01(\bR\adamaged\x12\x14\n" +
-	"\x05cause\x18\x16 \x01(\tR\x05cause\"\xf5\x02\n" +
+	"\x05cause\x18\x16 \x01(\tR\x05cause\"\x9e\x03\n" +
 	"\vGroupReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12'\n" +
@@ -2273,7 +2281,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	" \x01(\tR\bobstacle\x12\x1b\n" +
 	"\tcan_spill\x18\v \x01(\bR\bcanSpill\x12\x1f\n" +
 	"\vtable_bytes\x18\f \x01(\x04R\n" +
-	"tableBytes\"\x94\x01\n" +
+	"tableBytes\x12'\n" +
+	"\x0fspillable_bytes\x18\r \x01(\x04R\x0espillableBytes\"\x94\x01\n" +
 	"\fMemberReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
