@@ -13,7 +13,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(go run ./internal/testutil/sized mutants || echo ./...)
 
-.PHONY: small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations sick-nodes fault-pairs mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
+.PHONY: small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations sick-nodes fault-pairs blocked-calls call-sites mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
 
 define HELP
 Build
@@ -39,6 +39,8 @@ Long tests
   all-calls      every fault at every call of backups, imports and others
   mixed          all features in one checked workload; takes MINUTES
   operations     random operator commands and faults; takes MINUTES
+  fault-pairs    lost progress under pairs of faults; takes MINUTES
+  blocked-calls  lost progress when a system call blocks; takes MINUTES
   sim            the simulators; takes SEEDS
   chaos          faults in real processes
 
@@ -209,6 +211,16 @@ sick-parts: $(if $(BINARY),,build) ## pauses and reports with a sick disk or lin
 
 false-alarms: $(if $(BINARY),,build) ## changes of primary without a sick node: 40 minutes, resumable; takes the variables of sick-parts
 	$(call sick-test,TestFalseAlarms)
+
+blocked-calls: $(if $(BINARY),,build) ## search for lost progress by blocking each kind of system call, for $(MINUTES) minutes; resumable; needs Linux on amd64; takes ACTIVITIES, CASES, PARALLEL, HOLD, BINARY
+	$(call blocked-test,TestBlockedCalls) -minutes $(MINUTES) -clusters $(or $(PARALLEL),2) -hold $(or $(HOLD),0) \
+		-activities '$(ACTIVITIES)' -cases '$(CASES)'
+
+call-sites: $(if $(BINARY),,build) ## check that blocked-calls reaches every call site and kind of file of a node: two minutes; takes BINARY
+	$(call blocked-test,TestBlockedCallsReachEverySite)
+
+blocked-test = go test -tags e2e -vet=off ./cmd/viewline/internal/chaos -run '^$(1)$$' -v -count 1 -timeout 0 -parallel 2 \
+	-results $(RESULTS)/blocked-calls -binary $(abspath $(or $(BINARY),$(TOOLS)/viewline))
 
 small-volumes: ## fill, restart and free volumes of 128 MiB and 1 GiB: half an hour, resumable; needs root and 12 GB of memory; takes CASES
 	go test -tags e2e -vet=off ./cmd/viewline -run '^TestSmallVolumes$$/$(CASES)' -v -count 1 -timeout 0 -parallel 1 -volumes $(RESULTS)/volumes

@@ -51,14 +51,19 @@ type measurement struct {
 	rows      []string
 }
 
-func newMeasurement(t *testing.T, header string) *measurement {
+// resultsOfBinary returns the directory for the results of -binary. Without that flag, it skips the test.
+func resultsOfBinary(t *testing.T, advice string) string {
 	if *binaryFlag == "" {
-		t.Skip("run make sick-parts false-alarms")
+		t.Skip(advice)
 	}
 	binary, err := os.ReadFile(*binaryFlag)
 	require.NoError(t, err)
 	sum := sha256.Sum256(binary)
-	m := &measurement{T: t, directory: filepath.Join(*resultsFlag, fmt.Sprintf("%x", sum[:6]))}
+	return filepath.Join(*resultsFlag, fmt.Sprintf("%x", sum[:6]))
+}
+
+func newMeasurement(t *testing.T, header string) *measurement {
+	m := &measurement{T: t, directory: resultsOfBinary(t, "run make sick-parts false-alarms")}
 	require.NoError(t, os.MkdirAll(m.directory, 0o700))
 	t.Cleanup(func() {
 		slices.Sort(m.rows)
@@ -90,7 +95,7 @@ func (m *measurement) run(
 	}
 }
 
-// measuredCluster is three joined nodes with one shard, and a clerk of an ordinary user.
+// measuredCluster is three joined nodes, and a clerk of an ordinary user.
 type measuredCluster struct {
 	*joinedRun
 	t     *testing.T
@@ -98,11 +103,19 @@ type measuredCluster struct {
 }
 
 func startMeasured(t *testing.T, backend string, spill bool) *measuredCluster {
-	j := &joinedRun{run: &run{options: Options{Binary: *binaryFlag, Backend: backend, Shards: 1, Spill: spill}}}
+	c := startCluster(t, Options{Binary: *binaryFlag, Backend: backend, Shards: 1, Spill: spill})
+	require.NotNil(t, c.run.network.namespaces, "network namespaces need root on Linux")
+	return c
+}
+
+// startCluster starts the nodes with some additional flags.
+func startCluster(t *testing.T, options Options, flags ...string) *measuredCluster {
+	j := &joinedRun{run: &run{options: options}}
 	j.options.setDefaults()
 	directory, err := os.MkdirTemp("", "viewline-chaos-") //nolint:usetesting // it is kept after a failure
 	require.NoError(t, err)
 	require.NoError(t, j.prepare(directory))
+	j.flags = append(j.flags, flags...)
 	j.withDisks = false // fsyncs take their real time
 	t.Cleanup(func() {
 		require.NoError(t, errors.Join(j.fleet.close(false), j.run.close()))
@@ -112,7 +125,6 @@ func startMeasured(t *testing.T, backend string, spill bool) *measuredCluster {
 		}
 		require.NoError(t, os.RemoveAll(directory))
 	})
-	require.NotNil(t, j.run.network.namespaces, "network namespaces need root on Linux")
 	ctx, cancel := context.WithTimeout(t.Context(), healthyTimeout)
 	defer cancel()
 	require.NoError(t, j.found(ctx))
@@ -133,20 +145,24 @@ func (c *measuredCluster) status() (current *clusterStatus) {
 	return current
 }
 
-// place moves the primaries of the shard and of the coordinator to the machines with these indexes.
-func (c *measuredCluster) place(shard, coordinator int) {
-	ctx, cancel := context.WithTimeout(c.t.Context(), commitTimeout)
+// place moves the primaries of the shards and of the coordinator to the machines with these indexes.
+func (c *measuredCluster) place(ctx context.Context, shards, coordinator int) error {
+	ctx, cancel := context.WithTimeout(ctx, healthyTimeout)
 	defer cancel()
-	require.NoError(c.t, c.awaitStatus(ctx, "the primaries are in place", func(s *clusterStatus) error {
+	return c.awaitStatus(ctx, "the primaries are in place", func(s *clusterStatus) error {
 		err := s.checkHealthy()
-		for group, name := range []string{cluster.CoordinatorGroup: "coordinator", measuredShard: "1"} {
-			if m := c.List()[[]int{coordinator, shard}[group]]; c.primaryOf(s, uint32(group)) != m {
-				output, _ := c.commandOutput(ctx, "transfer", name, fmt.Sprint(s.replicaOn(m, uint32(group))))
+		for _, g := range s.Assessment.Groups {
+			name, m := fmt.Sprint(g.Group), c.List()[shards]
+			if g.Group == cluster.CoordinatorGroup {
+				name, m = "coordinator", c.List()[coordinator]
+			}
+			if c.primaryOf(s, g.Group) != m {
+				output, _ := c.commandOutput(ctx, "transfer", name, fmt.Sprint(s.replicaOn(m, g.Group)))
 				err = errors.New(output)
 			}
 		}
 		return err
-	}))
+	})
 }
 
 // transact reads and writes two random keys.
@@ -234,7 +250,7 @@ func (s sickCase) inject(c *measuredCluster) (heal func() error, err error) {
 }
 
 func (s sickCase) measure(c *measuredCluster, hold time.Duration) string {
-	c.place(0, s.coordinator)
+	require.NoError(c.t, c.place(c.t.Context(), 0, s.coordinator))
 	stop := c.startLightLoad()
 	time.Sleep(settleTime)
 	began := time.Now()
