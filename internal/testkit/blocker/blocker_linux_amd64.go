@@ -24,6 +24,8 @@ var ErrUnavailable = sentinel.New("blocker: this system has no seccomp notificat
 // Output is the Call.File of standard output and standard error.
 const Output = "output"
 
+const supervisorNiceness = -10
+
 // Call is a system call on a file.
 type Call struct {
 	// File is Output, or a path relative to Blocker.Directory.
@@ -70,6 +72,11 @@ func (b *Blocker) Block(blocks func(Call) bool) {
 }
 
 func (b *Blocker) supervise(listener int) {
+	// Every call waits for this thread, so on a busy machine the program would seem to have a slow disk. Both remedies
+	// are optional: one needs privileges, and the other Linux 6.6. The thread ends with this goroutine.
+	runtime.LockOSThread()
+	_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), supervisorNiceness)
+	_ = unix.IoctlSetInt(listener, unix.SECCOMP_IOCTL_NOTIF_SET_FLAGS, unix.SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP)
 	for n, ok := receive(listener); ok; n, ok = receive(listener) {
 		file := b.fileOf(&n)
 		b.mu.Lock()
