@@ -216,7 +216,7 @@ blocked-calls: $(if $(BINARY),,build) ## search for lost progress by blocking ea
 	$(call blocked-test,TestBlockedCalls) -minutes $(MINUTES) -clusters $(or $(PARALLEL),2) -hold $(or $(HOLD),0) \
 		-activities '$(ACTIVITIES)' -cases '$(CASES)'
 
-call-sites: $(if $(BINARY),,build) ## check that blocked-calls reaches every call site and kind of file of a node: two minutes; takes BINARY
+call-sites: $(if $(BINARY),,build) ## check that blocked-calls reaches every call site and kind of file of a node; takes BINARY
 	$(call blocked-test,TestBlockedCallsReachEverySite)
 
 blocked-test = go test -tags e2e -vet=off ./cmd/viewline/internal/chaos -run '^$(1)$$' -v -count 1 -timeout 0 -parallel 2 \

@@ -30,6 +30,8 @@ const (
 	// timersTime is how long an activity waits for the node's timers.
 	timersTime  = 3 * time.Second
 	shardMemory = 32 << 20
+	// peerDowntime is long enough for the coordinator to suspect a node.
+	peerDowntime = 8 * time.Second
 	// patient is a flag for runs without limits on time. It keeps a busy machine from causing elections.
 	patient   = "--election-timeout=2s"
 	auditFile = "audit.log"
@@ -181,8 +183,10 @@ func (c *blockableCluster) spill(ctx context.Context) error {
 }
 
 func (c *blockableCluster) restartPeer(ctx context.Context) error {
-	peer := c.List()[peerIndex]
-	return c.restart(ctx, peerIndex, peer.Kill, func() error { return c.awaitTimers(ctx) })
+	return c.restart(ctx, peerIndex, c.List()[peerIndex].Kill, func() error {
+		time.Sleep(peerDowntime) // also after a call is blocked, because what the victim does next may wait for that
+		return nil
+	})
 }
 
 // restartVictim lets the others write so much meanwhile that the victim needs their checkpoints.

@@ -83,7 +83,7 @@ func (c *blockableCluster) record(a activity, called func(blocker.Call)) {
 	defer c.blocker.Block(nil)
 	ctx, cancel := context.WithTimeout(c.t.Context(), ballastTimeout)
 	defer cancel()
-	require.NoError(c.t, a.run(c, ctx), a.name)
+	assert.NoError(c.t, a.run(c, ctx), a.name)
 }
 
 // inSearchOrder lets the files take turns, so that a short search covers the most files.
@@ -190,6 +190,9 @@ func (s *search) listKinds(t *testing.T, a activity) (kinds []callKind) {
 				kinds = append(kinds, kind)
 			}
 		})
+		if t.Failed() {
+			return
+		}
 		text, _ := json.MarshalIndent(kinds, "", " ") // it has only strings
 		require.NoError(t, os.WriteFile(file, text, 0o600))
 	})
@@ -224,7 +227,8 @@ func (s *search) runCases(t *testing.T, cases []blockedCase) {
 }
 
 type caseResult struct {
-	Took    time.Duration
+	Took time.Duration
+	// Blocked is false if the call did not recur. The next search tries such a case again.
 	Blocked bool
 }
 
@@ -250,7 +254,7 @@ func (s *search) runCase(t *testing.T, b blockedCase) (result caseResult, ok boo
 		require.NoError(t, c.monitor.Judge(faults))
 		c.unblock()
 	})
-	if result.Took = time.Since(began); ok {
+	if result.Took = time.Since(began); ok && result.Blocked {
 		text, _ := json.Marshal(result) // it has only numbers
 		ok = assert.NoError(t, os.WriteFile(file, text, 0o600))
 	}

@@ -66,7 +66,7 @@ var (
 // TestBlockedCallsReachEverySite fails if the activities miss a function that calls the system, or a kind of file that
 // a node has. testdata/unreached.txt has the exceptions.
 func TestBlockedCallsReachEverySite(t *testing.T) {
-	resultsOfBinary(t, "run make blocked-calls")
+	resultsOfBinary(t, "run make call-sites")
 	binary, program := loadProgram(t)
 	var mu sync.Mutex
 	reached := map[string]bool{} // by function and by kind of file
@@ -91,9 +91,6 @@ func TestBlockedCallsReachEverySite(t *testing.T) {
 		})
 	}
 	backends.Wait()
-	if t.Failed() {
-		return
-	}
 	excepted := readExceptions(t)
 	maps.DeleteFunc(reached, func(name string, called bool) bool { return called || excepted.MatchString(name) })
 	require.Zero(t, len(reached), "add an activity that reaches these, or an exception:\n%s",
