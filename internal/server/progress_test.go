@@ -25,12 +25,14 @@ import (
 // TestFaultPairs searches for lost progress. Each seed gives two faults to a cluster with the default timeouts, and
 // package progress judges the result. Consecutive seeds cover all pairs of kinds, and draw everything else.
 func TestFaultPairs(t *testing.T) {
-	if *seedCount == 0 {
-		t.Skip("run make fault-pairs")
+	first, count := *firstSeed, *seedCount
+	if count == 0 {
+		testutil.SkipUnlessFull(t)
+		first, count = 9, 1 // a hung disk and a broken link
 	}
 	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {
-			for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
+			for seed := first; seed < first+count; seed++ {
 				testutil.RunVirtualParallel(t, fmt.Sprint(seed), func(t *testing.T) { runFaultPair(t, backend, seed) })
 			}
 		})

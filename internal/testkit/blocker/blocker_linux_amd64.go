@@ -46,7 +46,8 @@ type Blocker struct {
 	blocked     map[int][]uint64 // the notifications without a response, by listener
 }
 
-// Start starts a command of the program, in place of command.Start.
+// Start starts a command of the program, in place of command.Start. The process is killed when
+// the calling thread ends.
 func (b *Blocker) Start(command *exec.Cmd) error {
 	listener, err := b.Program.startFiltered(command)
 	if err == nil {

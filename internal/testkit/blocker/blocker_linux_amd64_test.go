@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -17,6 +18,11 @@ const (
 	directoryVariable = "BLOCKER_TEST_DIRECTORY"
 	prefix            = "github.com/viewline/viewline/internal/testkit/blocker."
 )
+
+func TestMain(m *testing.M) {
+	Main()
+	m.Run()
+}
 
 //go:noinline
 func writeFiles(directory string) error {
@@ -46,6 +52,8 @@ func TestACallIsBlockedUntilItIsResumed(t *testing.T) {
 		}
 		return call.File == "second"
 	})
+	runtime.LockOSThread() // the child ends with this thread
+	defer runtime.UnlockOSThread()
 	child := exec.CommandContext(t.Context(), binary, "-test.run", t.Name())
 	child.Env = append(os.Environ(), directoryVariable+"="+directory)
 	if err = b.Start(child); errors.Is(err, ErrUnavailable) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"syscall"
 	"unsafe"
 
@@ -18,9 +19,9 @@ const (
 	parentSocket = 3
 )
 
-// A filter can only be installed between fork and exec, where os/exec runs no code of ours. So the child first runs the
-// parent's executable. Initialization runs on the main thread, which is the one that survives an exec.
-func init() {
+// Main must be called first in TestMain. Package os/exec cannot install a filter, so a child first runs the parent's
+// executable. There, Main does not return.
+func Main() {
 	var from, to uint32
 	if _, err := fmt.Sscan(os.Getenv(gateVariable), &from, &to); err == nil {
 		fmt.Fprintln(os.Stderr, "blocker:", execFiltered(from, to))
@@ -30,8 +31,9 @@ func init() {
 
 func execFiltered(from, to uint32) error {
 	const (
-		load, jump, result = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_K, unix.BPF_RET | unix.BPF_K
-		number, address    = 0, 8 // offsets in struct seccomp_data
+		load            = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
+		jump, result    = unix.BPF_JMP | unix.BPF_K, unix.BPF_RET | unix.BPF_K
+		number, address = 0, 8 // offsets in struct seccomp_data
 	)
 	filter := []unix.SockFilter{
 		{Code: load, K: address},
@@ -44,7 +46,10 @@ func execFiltered(from, to uint32) error {
 		{Code: result, K: unix.SECCOMP_RET_ALLOW},
 	}
 	syscall.CloseOnExec(parentSocket)
-	if err := errors.Join(os.Unsetenv(gateVariable), unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)); err != nil {
+	runtime.LockOSThread() // the program inherits the following settings from the thread that executes it
+	err := errors.Join(os.Unsetenv(gateVariable), unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0),
+		unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0))
+	if err != nil {
 		return err
 	}
 	// As with a hung disk, only a fatal signal ends a blocked call.

@@ -92,9 +92,10 @@ func (m *Monitor) Start(ctx context.Context, nodes []string, dial []grpc.DialOpt
 func (m *Monitor) insert(ctx context.Context, shard uint32) {
 	key := ""
 	for key == "" || m.inserter.ShardOf(key) != shard {
-		if key = fmt.Sprintf("progress/%x", rand.Uint64()); ctx.Err() != nil {
+		if ctx.Err() != nil {
 			return
 		}
+		key = fmt.Sprintf("progress/%x", rand.Uint64())
 	}
 	limited, cancel := context.WithTimeout(ctx, insertTimeout)
 	defer cancel()

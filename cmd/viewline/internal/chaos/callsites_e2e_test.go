@@ -58,7 +58,8 @@ func TestCommitsResumeAfterABlockedCall(t *testing.T) {
 }
 
 var (
-	systemFunctions = regexp.MustCompile(`^(os|syscall|golang.org/x/sys/unix)\.|^path/filepath\.(Walk|Glob|glob|Eval)|` +
+	systemFunctions = regexp.MustCompile(`^(os|syscall|golang.org/x/sys/unix)\.|` +
+		`^path/filepath\.(Walk|Glob|glob|Eval)|` +
 		`^go.etcd.io/bbolt\.(Open|\(\*DB\)\.(Update|Batch|Sync|Close)|\(\*Tx\)\.Commit)$`)
 	harmlessFunctions = regexp.MustCompile(`(?i)env|errno|error|signal|getpid|rlimit|rusage|hostname|fileStat|dirent`)
 )
@@ -120,5 +121,6 @@ func readExceptions(t *testing.T) *regexp.Regexp {
 	text, err := os.ReadFile(filepath.Join("testdata", "unreached.txt"))
 	require.NoError(t, err)
 	isComment := func(line string) bool { return line == "" || line[0] == '#' }
-	return regexp.MustCompile("^(" + strings.Join(slices.DeleteFunc(strings.Split(string(text), "\n"), isComment), "|") + ")")
+	patterns := slices.DeleteFunc(strings.Split(string(text), "\n"), isComment)
+	return regexp.MustCompile("^(" + strings.Join(patterns, "|") + ")")
 }

@@ -15,10 +15,14 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/testkit/blocker"
 	"github.com/viewline/viewline/internal/testkit/faultproxy"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	blocker.Main()
+	goleak.VerifyTestMain(m)
+}
 
 const shortWait = 300 * time.Millisecond
 
