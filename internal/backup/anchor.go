@@ -163,7 +163,8 @@ func lacksTerms(err error) bool {
 	if refusal, ok := errors.AsType[*route.Error](err); ok && refusal.Unauthenticated {
 		return false
 	}
-	return errors.Is(err, route.ErrVersion) || errors.Is(err, route.ErrInvalidArgument) || errors.Is(err, route.ErrDenied)
+	return errors.Is(err, route.ErrVersion) || errors.Is(err, route.ErrInvalidArgument) ||
+		errors.Is(err, route.ErrDenied)
 }
 
 func timeOf(ts txn.Timestamp) time.Time { return time.UnixMilli(int64(ts.Millis())).UTC() }

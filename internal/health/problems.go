@@ -26,8 +26,8 @@ const (
 	Other Cause = "other"
 )
 
-// IsSickness reports whether the cause is in the node's disk or network. The problem can then follow the name of the node
-// too, and the replica keeps its data.
+// IsSickness reports whether the cause is in the node's disk or network. The problem can then follow the name of the
+// node too, and the replica keeps its data.
 func (c Cause) IsSickness() bool { return c == DiskStalled || c == DiskSlow || c == CutOff }
 
 // Releases before 1.2.0 send no cause, and recognize one by these phrases. So they are part of the protocol.

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// A node is sick if its process runs, but its work stalls, its disk is slow, or it cannot reach the coordinator. Absolute
-// limits cannot tell that from an overload or an outage that affects every node, so a replica that suspects it compares
-// itself with the other members. docs/internals/SICK-NODES.md explains the rules.
+// A node is sick if its process runs, but its work stalls, its disk is slow, or it cannot reach the coordinator.
+// Absolute limits cannot tell that from an overload or an outage that affects every node, so a replica that suspects it
+// compares itself with the other members. docs/internals/SICK-NODES.md explains the rules.
 const (
 	// withdrawalBackoff follows a withdrawal that has produced no successor. It doubles with each further one, up to
 	// backoffDoublingsMax times.
@@ -209,8 +209,8 @@ func (c *comparison) hasContact(p Peer) bool {
 	return p.Contact >= 2*ContactInterval && p.Silence+ContactInterval/2 <= c.Unanswered-(c.now-p.AskedAt)
 }
 
-// hasRoom reports whether a peer had room after this node had none. Disks tend to fill together, and a node measures its
-// disk once a second. A primary without a majority could not even serve reads.
+// hasRoom reports whether a peer had room after this node had none. Disks tend to fill together, and a node measures
+// its disk once a second. A primary without a majority could not even serve reads.
 func (c *comparison) hasRoom(p Peer) bool { return p.HasRoom && p.AskedAt > c.roomAt+second }
 
 // best returns the peer with the fastest disk, or 0. A lack of room counts like a stall.

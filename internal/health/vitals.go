@@ -28,8 +28,8 @@ type Disk struct {
 	PendingOperation string
 	// WriteLatency and ReadLatency are the median durations if the disk is slow, and otherwise 0.
 	WriteLatency, ReadLatency Millis
-	// Delay is the longest duration of a pending operation or a recent write, and ReadDelay the median of the last reads.
-	// Other nodes compare their figures with these.
+	// Delay is the longest duration of a pending operation or a recent write, and ReadDelay the median of the last
+	// reads. Other nodes compare their figures with these.
 	Delay, ReadDelay Millis
 }
 
@@ -44,7 +44,7 @@ func (d *Disk) AddPending(operation string, age Millis) {
 type Vitals struct {
 	// Disk is that of the node. Its replicas share it, and the streams of their clients, so they are sick together.
 	Disk Disk
-	// StallAfter is when a pending operation is stalled: StallMin, or the longest view-change timeout if that is longer.
+	// StallAfter is when a pending operation is stalled: the larger of StallMin and the view-change timeouts.
 	StallAfter Millis
 	// Unanswered is for how long the coordinator's primary, at the address Coordinator, has answered none of the node's
 	// requests.

@@ -151,7 +151,9 @@ func (f *failedReplica) closedError() error {
 
 // condition returns the cause of the stand-in's failure or reason.
 func (f *failedReplica) condition() health.Condition {
-	causes := map[failureClass]health.Cause{diskFailure: health.DiskFailing, checkpointFailure: health.CheckpointDamaged}
+	causes := map[failureClass]health.Cause{
+		diskFailure: health.DiskFailing, checkpointFailure: health.CheckpointDamaged,
+	}
 	return health.Condition{Cause: causes[f.class]}
 }
 

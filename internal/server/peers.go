@@ -73,7 +73,7 @@ func (w *sicknessWatch) findPeers() {
 	for address, p := range w.peers {
 		if len(p.replicas) == 0 && !p.polling {
 			delete(w.peers, address)
-			w.node.sicknessTasks.start(func(context.Context) { _ = p.pool.Close() }) // that may take seconds
+			w.polls.Go(func() { _ = p.pool.Close() }) // that may take seconds
 		}
 	}
 }
@@ -105,7 +105,8 @@ func (w *sicknessWatch) startPoll(ctx context.Context, p *peerNode) {
 		limited, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		cluster, _ := w.node.clusterID() // it was valid at the start
-		status, err := operator.GroupsStatus(limited, p.address, groups, append([]grpc.DialOption{&p.pool}, w.node.dial...)...)
+		dial := append([]grpc.DialOption{&p.pool}, w.node.dial...)
+		status, err := operator.GroupsStatus(limited, p.address, groups, dial...)
 		if err == nil && string(status.GetCluster()) == string(cluster[:]) {
 			result.status = status
 		}
@@ -125,8 +126,8 @@ func (w *sicknessWatch) record(result pollResult) {
 	}
 	for _, r := range p.replicas {
 		delete(r.reports, p.address)
-		at := slices.IndexFunc(result.status.GetReplicas(), func(s *pb.ReplicaStatus) bool { return s.GetGroup() == r.config.Group })
-		if at >= 0 {
+		isMember := func(s *pb.ReplicaStatus) bool { return s.GetGroup() == r.config.Group }
+		if at := slices.IndexFunc(result.status.GetReplicas(), isMember); at >= 0 {
 			report, untilFull := r.parseReport(result, result.status.GetReplicas()[at])
 			r.reports[p.address], p.interval = report, min(p.interval, untilFull)
 		}
@@ -134,15 +135,19 @@ func (w *sicknessWatch) record(result pollResult) {
 }
 
 // parseReport interprets the status of another member. It also returns for how long the member will have room.
-func (r *watchedReplica) parseReport(result pollResult, s *pb.ReplicaStatus) (report memberReport, untilFull time.Duration) {
+func (r *watchedReplica) parseReport(
+	result pollResult, s *pb.ReplicaStatus,
+) (report memberReport, untilFull time.Duration) {
 	own, vitals := r.status.Load(), counters.OfNode(result.status.GetCounters())
 	lag, shard := counters.OfReplication(s.GetCounters()).Lag, counters.OfShard(s.GetCounters())
+	takesPart := s.GetStatus() == "normal" || s.GetStatus() == "view-change"
 	report = memberReport{status: s, Peer: health.Peer{
 		Replica: s.GetReplica(), AskedAt: result.askedAt, Witness: s.GetRole() == replication.RoleWitness.String(),
-		Able:      s.GetReason() == "" && (s.GetStatus() == "normal" || s.GetStatus() == "view-change") && lag <= health.LagMax,
+		Able:      s.GetReason() == "" && takesPart && lag <= health.LagMax,
 		Current:   s.GetOp() >= uint64(own.Op) && lag == 0,
 		DiskDelay: health.Millis(vitals.DiskDelayMillis), ReadDelay: health.Millis(vitals.DiskReadDelayMillis),
-		Silence: health.Millis(vitals.CoordinatorSilenceMillis), Contact: health.Millis(vitals.CoordinatorContactMillis),
+		Silence: health.Millis(vitals.CoordinatorSilenceMillis),
+		Contact: health.Millis(vitals.CoordinatorContactMillis),
 	}}
 	// A member that lacks committed operations overstates its space, by at most their size or that of the whole shard.
 	_, lacking := r.node.disks.stateOf(r.config.Group)

@@ -92,8 +92,8 @@ type handoverAttempt struct {
 	running, failed atomic.Bool
 }
 
-// watchSickness keeps the conditions of the node's replicas current, and informs its shards of the other members' disks,
-// until ctx ends.
+// watchSickness keeps the conditions of the node's replicas current, and informs its shards of the other members'
+// disks, until ctx ends.
 func (n *RunningNode) watchSickness(ctx context.Context) {
 	w := &sicknessWatch{node: n, began: time.Now(), peers: map[string]*peerNode{}, results: make(chan pollResult)}
 	nextTick, timer := w.began.Add(sicknessTick), time.NewTimer(sicknessTick)
@@ -193,7 +193,8 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 		r.logChange(next[r.config.Group], condition)
 		next[r.config.Group] = condition
 	}
-	// Clients are refused from the same instant at which a replica withdraws, so its lease reads end before its heartbeats do.
+	// Clients are refused from the same instant at which a replica withdraws, so its lease reads end before its
+	// heartbeats do.
 	maps.DeleteFunc(next, func(_ uint32, c health.Condition) bool { return c == health.Condition{} })
 	if len(next) == 0 {
 		w.node.conditions.Store(nil)

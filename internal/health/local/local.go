@@ -9,8 +9,8 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// Problem returns why a replica is not healthy, if it is not. values are its counters or its measures, and serving is the
-// state of its server. disk is nil if the backend itself watches the free space.
+// Problem returns why a replica is not healthy, if it is not. values are its counters or its measures, and serving is
+// the state of its server. disk is nil if the backend itself watches the free space.
 func Problem(
 	status *replication.Status, values map[string]uint64, serving bool, disk *diskspace.Gauge, condition health.Condition,
 ) (cause health.Cause, problem string) {

@@ -147,9 +147,9 @@ func (h *primaryHistory) measureLoad(requests uint64, now time.Time) uint64 {
 	return h.load
 }
 
-// measureSpillable returns a lower estimate of the live data that a new replica could spill while it loads them. Those are the
-// versions below the horizon of the primary's checkpoints, which may be two and a half times the history ago. A write since then
-// has either added to the live data, or left an old version.
+// measureSpillable returns a lower estimate of the live data that a new replica could spill while it loads them. Those
+// are the versions below the horizon of the primary's checkpoints, which may be two and a half times the history ago. A
+// write since then has either added to the live data, or left an old version.
 func (h *primaryHistory) measureSpillable(shard *counters.Shard, now time.Time) uint64 {
 	bytes, age := shard.DataBytes-min(shard.HistoryBytes, shard.DataBytes), shard.History*5/2
 	if h.newer.since.IsZero() {
