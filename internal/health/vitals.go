@@ -7,8 +7,9 @@ type Millis int64
 
 const second Millis = 1000
 
+// The limits of a node's vitals.
 const (
-	// A disk is slow if its median latency has been at least SlowLatency for SlowFor.
+	// SlowLatency is the median latency from which a disk is slow, once that has lasted for SlowFor.
 	SlowLatency = second / 10
 	SlowFor     = 2 * second
 	// StallMin is the least time for which an operation must be pending to count as stalled.
