@@ -187,6 +187,7 @@ func onGroup(t *testing.T, backend string) (tr trial, g group, primary replicati
 	id, view, err := g.Primary(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, g.Propose(t.Context(), []byte("first")).Err)
+	time.Sleep(time.Second) // a change of members needs the backup that the commit has not waited for
 	primary = replica(id)
 	others := []replication.Member{{ID: id}, {ID: id%3 + 1}}
 	tr.arguments = []any{primary, view, []byte("operation"), id%3 + 1, time.Second, replication.Change{Members: others}}
