@@ -39,7 +39,7 @@ def _cancel(transport: Transport, headers: dict[str, str], endpoint: Endpoint, d
         transport.post(transport.connect(endpoint, deadline), "/v1/cancel", b"", headers)
     except Error as error:
         reraise_from_handler(error)
-        if error._status is None or error.code not in ("unknown_path", None):
+        if (error._status or 0) < 400 or error.code not in ("unknown_path", None):
             raise
         # A gateway before 1.2.0, or a proxy in front of it, lacks that path.
         _use_up_key(transport, headers, endpoint, deadline)
