@@ -111,7 +111,7 @@ func (r *Router) handleDue(q *request, now int64) {
 		r.schedule(q, due)
 	case q.deadline <= now:
 		if q.node != nil && q.paced && !isReadOnly(q.body) { // a read may block on a transaction in a healthy group
-			q.group.estimator.backOff(q.enqueued, now, q.size)
+			q.group.backOff(q, now)
 		}
 		r.handleEvent(q, event{kind: eventDeadline, address: q.address(), err: ErrDeadline, written: q.node != nil, silent: quiet && !q.watch})
 	case q.node == nil && q.queue == nil: // its backoff has ended

@@ -320,3 +320,63 @@ func TestAStreamLeavesTheNodeOfAnOutdatedName(t *testing.T) {
 		})
 	}
 }
+
+// A primary with a slow disk answers reads at once. They must not keep the timeout too short for any write.
+func TestSlowWritesSucceedBesideFastReads(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 0))
+	for range 10 {
+		latency := time.Duration(600+random.IntN(5000)) * time.Millisecond
+		readInterval := time.Duration(20+random.IntN(300)) * time.Millisecond
+		synctest.Test(t, func(t *testing.T) {
+			w, _, r := start(t, "a", nil)
+			w.node("a", func(request received) {
+				if request.GetRead() == nil {
+					time.AfterFunc(latency, func() { echo(request) })
+					return
+				}
+				echo(request)
+			})
+			fast, slow := read("x"), decide()
+			fast.Paced, slow.Paced = true, true
+			write := func() error {
+				answer := send(r, slow)
+				for ; len(answer) == 0; time.Sleep(readInterval) {
+					require.NoError(t, (<-send(r, fast)).err)
+				}
+				return (<-answer).err
+			}
+			for attempt := 1; write() != nil; attempt++ {
+				require.Less(t, attempt, 5, "latency %v, a read every %v", latency, readInterval)
+			}
+			for range 10 {
+				require.NoError(t, write(), "latency %v, a read every %v", latency, readInterval)
+			}
+
+			for range 35 {
+				time.Sleep(time.Second)
+				require.NoError(t, (<-send(r, fast)).err)
+			}
+			require.Equal(t, 500*time.Millisecond, r.Timeout(1, 0), "without slow responses, it falls again")
+		})
+	}
+}
+
+// The long timeouts of an outage must not delay the next failover.
+func TestTimeoutFallsAtOnceAfterAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _, r := start(t, "a", nil)
+		primary, call := w.node("a", echo), decide()
+		w.node("b", never)
+		call.Paced = true
+		require.NoError(t, (<-send(r, call)).err)
+		primary.handler(never)
+		for range 3 {
+			require.Error(t, (<-send(r, call)).err)
+		}
+		require.Greater(t, r.Timeout(1, 0), time.Second)
+		primary.handler(echo)
+		require.NoError(t, (<-send(r, read("x"))).err)
+		require.NoError(t, (<-send(r, call)).err)
+		require.Equal(t, 500*time.Millisecond, r.Timeout(1, 0))
+	})
+}

@@ -238,6 +238,15 @@ func (g *group) noteServed(by *node, now int64) {
 	g.servedAt = now
 }
 
+// backOff raises the timeout after a request in flight has exceeded it. If the same primary has served others meanwhile,
+// it is slow rather than down.
+func (g *group) backOff(q *request, now int64) {
+	g.estimator.backOff(q.enqueued, now, q.size)
+	if g.servedBy == q.node && g.servedAt > q.written {
+		g.estimator.hold(now)
+	}
+}
+
 // unreachable reports whether the group has left its requests unanswered for unreachableAfter.
 func (g *group) unreachable(now int64) bool {
 	return g.silentSince != 0 && now-g.silentSince >= int64(unreachableAfter)

@@ -365,7 +365,7 @@ func (r *Router) receive(n *node, responses []*pb.Response) {
 				q.group.noteServed(n, n.heard)
 			}
 			if q.paced {
-				q.group.estimator.observe(time.Duration(n.heard-q.enqueued), q.size)
+				q.group.estimator.observe(time.Duration(n.heard-q.enqueued), q.size, n.heard)
 			}
 		}
 		if e.kind == eventRejected {

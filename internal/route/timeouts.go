@@ -25,6 +25,7 @@ type rttEstimator struct {
 	smoothed, jitter time.Duration // of the response times; 0 before the first
 	current          time.Duration // lower values count as timeoutMin
 	raised           int64         // when current was last doubled
+	heldUntil        int64         // responses do not lower current before then
 	perMiB           time.Duration // lower values count as timeoutPerMiB
 }
 
@@ -33,8 +34,8 @@ func (e *rttEstimator) timeout(bytes int) time.Duration {
 	return max(e.current, timeoutMin) + time.Duration(bytes)*max(e.perMiB, timeoutPerMiB)/(1<<20)
 }
 
-// observe adds a response time.
-func (e *rttEstimator) observe(took time.Duration, bytes int) {
+// observe adds the time of a response that has arrived now.
+func (e *rttEstimator) observe(took time.Duration, bytes int, now int64) {
 	if bytes > sampleBytesMax {
 		e.perMiB = min(2*took*(1<<20)/time.Duration(bytes), timeoutPerMiBMax)
 		return
@@ -45,8 +46,20 @@ func (e *rttEstimator) observe(took time.Duration, bytes int) {
 		e.jitter += ((e.smoothed - took).Abs() - e.jitter) / 4
 		e.smoothed += (took - e.smoothed) / 8
 	}
-	e.current = min(e.smoothed+4*e.jitter, timeoutMax)
+	estimate := min(e.smoothed+4*e.jitter, timeoutMax)
+	if now >= e.heldUntil {
+		e.current = estimate
+		return
+	}
+	e.current = max(e.current, estimate)
+	if took > e.current/4 { // the long timeout is still needed
+		e.hold(now)
+	}
 }
+
+// hold keeps the timeout long enough for a request to be sent and answered. A primary with a slow disk answers reads
+// quickly. They would undo each backOff before a write could succeed and show its response time.
+func (e *rttEstimator) hold(now int64) { e.heldUntil = now + 2*int64(e.current) }
 
 // backOff doubles the timeout after a request has timed out. Requests sent before the last doubling say nothing about
 // the new timeout.

@@ -19,23 +19,23 @@ func TestRTTEstimator(t *testing.T) {
 		p.backOff(now+3, now+3, 0)
 	}
 	require.Equal(t, timeoutMax, p.timeout(0))
-	p.observe(0, 1<<20)
+	p.observe(0, 1<<20, 0)
 	require.Equal(t, timeoutMax, p.timeout(0), "only responses to small requests measure the group's latency")
-	p.observe(0, 0)
+	p.observe(0, 0, 0)
 	require.Equal(t, timeoutMin, p.timeout(0))
 }
 
 func TestTimeoutAdaptsToASlowGroup(t *testing.T) {
 	p := &rttEstimator{}
 	for range 50 {
-		p.observe(3*time.Second, 0)
+		p.observe(3*time.Second, 0, 0)
 	}
 	require.InDelta(t, 3*time.Second, p.timeout(0), float64(50*time.Millisecond))
 	for range 50 {
-		p.observe(20*time.Millisecond, 0)
+		p.observe(20*time.Millisecond, 0, 0)
 	}
 	require.Equal(t, timeoutMin, p.timeout(0))
-	p.observe(time.Hour, 0)
+	p.observe(time.Hour, 0, 0)
 	require.Equal(t, timeoutMax, p.timeout(0))
 }
 
@@ -47,15 +47,15 @@ func TestTimeoutAdaptsToASlowLink(t *testing.T) {
 		require.Less(t, tries, 5)
 		now++
 		p.backOff(now, now, 16<<20)
-		p.observe(0, 0) // the following fence is fast
+		p.observe(0, 0, 0) // the following fence is fast
 	}
 	for range 10 {
 		now++
 		p.backOff(now, now, 16<<20)
 	}
 	require.LessOrEqual(t, p.timeout(16<<20), timeoutMax+16*timeoutPerMiBMax)
-	p.observe(0, 16<<20)
-	p.observe(0, 0)
+	p.observe(0, 16<<20, 0)
+	p.observe(0, 0, 0)
 	require.Equal(t, timeoutMin+16*timeoutPerMiB, p.timeout(16<<20))
 }
 
