@@ -381,6 +381,7 @@ func TestDamagedMajorityIsRepairedFromACrashedReplica(t *testing.T) {
 		layout := spilledLayout()
 		layout.Log = log
 		onBothBackends(t, layout, withSpilledShard(3, func(s *spilledFleet) {
+			time.Sleep(5 * s.history) // until all rows are folded, which takes checkpoints
 			intact := s.primary()
 			if !wasPrimary {
 				intact = 1 + intact%3
@@ -395,11 +396,15 @@ func TestDamagedMajorityIsRepairedFromACrashedReplica(t *testing.T) {
 			}
 			require.NoError(s, s.client.Put(s.ctx, "a/in all logs", nil))
 			time.Sleep(2 * time.Second)
+			crashedAt := s.replica(intact).hosted.Load().Replicator.Status().Op
 			s.kill(intact)
 			require.NoError(s, s.client.Put(s.ctx, "a/last", []byte("acknowledged")))
 			time.Sleep(time.Second)
 			for _, i := range others {
-				require.NoError(s, s.replica(i).hosted.Load().Replicator.Checkpoint(s.ctx))
+				// A second checkpoint since the crash would truncate entries that no intact replica has.
+				if replicator := s.replica(i).hosted.Load().Replicator; replicator.Status().Checkpoint <= crashedAt {
+					require.NoError(s, replicator.Checkpoint(s.ctx))
+				}
 				damage := s.openTables(i)
 				require.NoError(s, filelink.RequestVerification(s.replica(i).config.Data))
 				s.kill(i)
