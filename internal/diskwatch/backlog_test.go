@@ -45,6 +45,8 @@ func TestALongQueueThatMovesIsNoStall(t *testing.T) {
 		waiting = waiting[1:]
 	}
 	require.Positive(t, q.sample(2))
+	waiting[0].End()
+	require.Zero(t, q.sample(1), "it moves again")
 }
 
 func TestLargeWorkGetsMoreTime(t *testing.T) {

@@ -1,21 +1,35 @@
 package health
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-const tick = second / 4
+const (
+	tick = second / 4
+	// recovering is the replica that cannot take part in a commit.
+	recovering = 9
+)
 
-// answered returns a group whose peers have just reported that they are able.
+func drawStallAfter(random *rand.Rand) Millis { return StallMin + Millis(random.Int64N(19_001)) }
+
+// withStallAfters runs a test with the default Vitals.StallAfter, and with random ones.
+func withStallAfters(t *testing.T, test func(t *testing.T, stall Millis)) {
+	random := rand.New(rand.NewPCG(1, 0))
+	for i, stall := 0, StallMin; i < 20; i, stall = i+1, drawStallAfter(random) {
+		t.Run(fmt.Sprint(stall), func(t *testing.T) { test(t, stall) })
+	}
+}
+
+// answered returns a group whose peers have just reported.
 func answered(now Millis, group Group) Group {
 	group.Peers = slices.Clone(group.Peers)
 	for i := range group.Peers {
-		group.Peers[i].AskedAt, group.Peers[i].Able = now, true
+		group.Peers[i].AskedAt, group.Peers[i].Able = now, group.Peers[i].Replica != recovering
 	}
 	return group
 }
@@ -35,6 +49,10 @@ func stuck(peers ...Peer) Group {
 	return Group{Members: 3, Primary: true, HandoverFailed: true, Peers: peers}
 }
 
+func deposed(peers ...Peer) Group {
+	return Group{Members: 3, Primary: true, HasOtherPrimary: true, Peers: peers}
+}
+
 // conditionCases has the expected condition of a replica, by the name of its situation.
 type conditionCases map[string]struct {
 	own   Vitals
@@ -42,89 +60,112 @@ type conditionCases map[string]struct {
 	want  Condition
 }
 
-func (cases conditionCases) run(t *testing.T) {
+func (cases conditionCases) run(t *testing.T, stall Millis) {
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			const now = 2 * second
-			c.own.StallAfter = StallMin
-			require.True(t, c.own.Suspicious())
-			got := new(Assessor).Assess(now, c.own, answered(now, c.group))
-			require.Equal(t, string(c.want.Cause), strings.TrimPrefix(string(ParseCause("", got.Problem)), string(Other)), got.Problem)
+		c.own.StallAfter = stall
+		require.True(t, c.own.Suspicious(), name)
+		if c.own.Disk.Pending >= hungAfter { // whatever the peers report
+			c.want.Cause, c.want.Problem, c.want.Hung = DiskStalled, "", true
+		}
+		got := new(Assessor).Assess(2*stall, c.own, answered(2*stall, c.group))
+		if c.want.Cause != "" {
+			require.Equal(t, c.want.Cause, ParseCause("", got.Problem), name)
 			got.Problem = ""
-			require.Equal(t, c.want, got)
-		})
+		}
+		require.Equal(t, c.want, got, name)
 	}
 }
 
-func TestConditionOfAStalledReplica(t *testing.T) {
+func TestConditionOfAStalledReplica(t *testing.T) { withStallAfters(t, testStalledReplica) }
+
+func testStalledReplica(t *testing.T, stall Millis) {
 	var (
-		stalled = Vitals{Disk: Disk{Pending: 1200}}
-		hung    = Vitals{Disk: Disk{Pending: 6000}}
-		waiting = Vitals{Waited: 1200}
+		stalled = Vitals{Disk: Disk{Pending: stall}}
+		hung    = Vitals{Disk: Disk{Pending: hungAfter}}
+		waiting = Vitals{Waited: stall}
 		well    = wellPeers()
-		asSlow  = []Peer{{Replica: 2, DiskDelay: 400, Current: true}, {Replica: 3, DiskDelay: 400, HasRoom: true}}
+		delay   = stall / 3
+		asSlow  = []Peer{{Replica: 2, DiskDelay: delay, Current: true}, {Replica: 3, DiskDelay: delay, Contact: 9000}}
+		cutOff  = []Peer{{Replica: 2, Silence: 4000}, {Replica: 3, Silence: 4000}}
 		witness = Peer{Replica: 4, Witness: true, Contact: 9000}
 		backup  = Group{Members: 3, Peers: well}
-		deposed = Group{Members: 3, Primary: true, HasOtherPrimary: true, Peers: well[:1]}
+		needed  = Group{Members: 3, HasOtherPrimary: true, Peers: well[:1]}
+		unaware = Condition{
+			Refuses: true, Problem: "has stalled, and has not learned that its group has another primary",
+		}
 	)
 	conditionCases{
 		"stalled primary":         {stalled, primary(well...), withdrawn(DiskStalled)},
 		"stalled backup":          {stalled, backup, withdrawn(DiskStalled)},
 		"stalled with a witness":  {stalled, primary(well[0], witness), withdrawn(DiskStalled)},
-		"stalled and needed":      {stalled, primary(well[0]), Condition{}},
+		"stalled, others cut off": {stalled, primary(cutOff...), withdrawn(DiskStalled)},
+		"stalled and needed":      {stalled, primary(well[0], Peer{Replica: recovering}), Condition{}},
+		"stalled, needed backup":  {stalled, needed, Condition{Refuses: true}},
 		"stalled like the others": {stalled, primary(asSlow...), Condition{}},
 		"stalled, two of five":    {stalled, Group{Members: 5, Primary: true, Peers: well}, Condition{}},
 		"stalled and isolated":    {stalled, primary(), Condition{Refuses: true}},
-		"stalled and deposed":     {stalled, deposed, Condition{Refuses: true}},
-		"hung and alone":          {hung, Group{Members: 1, Primary: true}, Condition{Cause: DiskStalled, Hung: true}},
+		"stalled and deposed":     {stalled, deposed(well[0]), unaware},
+		"stalled and replaced":    {stalled, deposed(well...), withdrawn(DiskStalled)},
+		"stalled, needed and cut off": {
+			Vitals{Disk: stalled.Disk, Unanswered: stall}, Group{Members: 3, Peers: []Peer{well[0], asSlow[1]}},
+			Condition{Cause: CutOff},
+		},
+		"hung and alone": {hung, Group{Members: 1, Primary: true}, Condition{Cause: DiskStalled, Hung: true}},
 
 		"waiting for itself":      {waiting, primary(well...), withdrawn(DiskStalled)},
 		"waiting for a transfer":  {waiting, primary(well[0], Peer{Replica: 3}), Condition{}},
 		"waiting for a slow disk": {waiting, primary(well[1], asSlow[0]), Condition{}},
 		"waiting as a backup":     {waiting, backup, Condition{}},
 		"waiting and isolated":    {waiting, primary(), Condition{Refuses: true}},
-		"waiting and deposed": { // it must be able to hear its successor
-			waiting, Group{Members: 3, Primary: true, HasOtherPrimary: true, Peers: well}, Condition{Refuses: true},
-		},
-	}.run(t)
+		"waiting and deposed":     {waiting, deposed(well...), unaware}, // it must be able to hear its successor
+	}.run(t, stall)
 }
 
-func TestConditionOfAReplicaThatStillWorks(t *testing.T) {
+func TestConditionOfAReplicaThatStillWorks(t *testing.T) { withStallAfters(t, testWorkingReplica) }
+
+func testWorkingReplica(t *testing.T, stall Millis) {
 	var (
 		slow        = Vitals{Disk: Disk{WriteLatency: 500}}
 		slowReads   = Vitals{Disk: Disk{ReadLatency: 500}}
-		cutOff      = Vitals{Unanswered: 1200}
 		full        = Vitals{Full: true}
 		well        = wellPeers()
 		asSlow      = []Peer{{Replica: 2, DiskDelay: 400, Current: true}, {Replica: 3, DiskDelay: 400, HasRoom: true}}
-		silent      = []Peer{{Replica: 2, Silence: 1100, Contact: 9000}, {Replica: 3}}
 		witness     = Peer{Replica: 4, Witness: true, Contact: 9000}
 		fullPeer    = Peer{Replica: 3, Contact: 9000}
 		cutPeer     = Peer{Replica: 3, Silence: 4000, HasRoom: true}
-		stalledPeer = Peer{Replica: 5, DiskDelay: 2000, HasRoom: true}
+		stalledPeer = Peer{Replica: 5, DiskDelay: stall, HasRoom: true}
+		slowPeer    = Peer{Replica: 2, DiskDelay: min(stall+399, hungAfter-1), Contact: 9000, HasRoom: true}
 		backup      = Group{Members: 3, Peers: well}
 	)
 	conditionCases{
-		"slow primary":            {slow, primary(well...), withdrawn(DiskSlow)},
-		"slow, cannot hand over":  {slowReads, stuck(well...), withdrawn(DiskSlow)},
-		"slow backup":             {slow, backup, Condition{Cause: DiskSlow}},
-		"slow, with a long write": {Vitals{Disk: Disk{WriteLatency: 500, Pending: 1500}}, backup, Condition{Cause: DiskSlow}},
-		"slow like the others":    {slow, primary(asSlow...), Condition{}},
-		"slow reads":              {slowReads, primary(well...), Condition{Cause: DiskSlow, Successor: 3}},
+		"slow primary":           {slow, primary(well...), withdrawn(DiskSlow)},
+		"slow, cannot hand over": {slowReads, stuck(well...), withdrawn(DiskSlow)},
+		"slow backup":            {slow, backup, Condition{Cause: DiskSlow}},
+		"slow, with a long write": {
+			Vitals{Disk: Disk{WriteLatency: 500, Pending: stall + 1999}}, backup, Condition{Cause: DiskSlow},
+		},
+		"slow like the others": {slow, primary(asSlow...), Condition{}},
+		"slow reads":           {slowReads, primary(well...), Condition{Cause: DiskSlow, Successor: 3}},
 		"slow reads, as earlier on another node": {
 			slowReads, primary(well[0], Peer{Replica: 3, ReadDelay: 400}), Condition{},
+		},
+		"slow reads, beside slow writes": {
+			Vitals{Disk: Disk{ReadLatency: 900}}, primary(well[0], Peer{Replica: 3, DiskDelay: SlowLatency}),
+			Condition{},
+		},
+		"slow reads, beside writes that are little faster": {
+			Vitals{Disk: Disk{ReadLatency: 200}}, primary(well[0], Peer{Replica: 3, DiskDelay: 51}), Condition{},
+		},
+		"slow and deposed": {slow, deposed(asSlow...), Condition{}},
+		"slow, beside a late probe": {
+			slow, primary(well[0], Peer{Replica: 3, Silence: 1999}), withdrawn(DiskSlow),
+		},
+		"slow, and all are full": {
+			Vitals{Disk: slow.Disk, Full: true}, primary(fullPeer, witness), withdrawn(DiskSlow),
 		},
 		"slow, beside one that is cut off": {slow, primary(well[0], cutPeer), Condition{}},
 		"slow, beside one that is full":    {slowReads, primary(well[0], fullPeer), Condition{Cause: DiskSlow, Successor: 2}},
 		"slow, with the only room":         {slow, primary(fullPeer, witness), Condition{}},
-
-		"cut off":                 {cutOff, primary(well[0]), Condition{Cause: CutOff, Successor: 2}},
-		"cut off and needed":      {cutOff, stuck(well[0]), Condition{Cause: CutOff, Successor: 2}},
-		"cut off, beside a full":  {cutOff, primary(well[0], fullPeer), Condition{Cause: CutOff, Successor: 2}},
-		"cut off, but a witness":  {cutOff, primary(witness), Condition{}},
-		"the coordinator is down": {cutOff, primary(silent...), Condition{}},
-		"a new coordinator":       {cutOff, primary(Peer{Replica: 2, Contact: 300}), Condition{}},
-		"the coordinator itself":  {cutOff, Group{IsCoordinator: true, Members: 3, Peers: well}, Condition{}},
 
 		"full":                             {full, primary(well...), Condition{Successor: 3}},
 		"full, beside one that is slow":    {full, primary(well[0], asSlow[1]), Condition{Successor: 2}},
@@ -132,7 +173,34 @@ func TestConditionOfAReplicaThatStillWorks(t *testing.T) {
 		"full, beside one that is stalled": {full, primary(well[0], stalledPeer), Condition{Successor: 2}},
 		"full, beside worse ones":          {full, primary(stalledPeer, cutPeer), Condition{}},
 		"full like another":                {full, primary(well[0], fullPeer), Condition{}},
-	}.run(t)
+		"full, and little faster": {
+			Vitals{Disk: Disk{Delay: 100}, Full: true}, primary(slowPeer, cutPeer), Condition{Successor: 2},
+		},
+	}.run(t, stall)
+}
+
+func TestConditionOfACutOffReplica(t *testing.T) { withStallAfters(t, testCutOffReplica) }
+
+func testCutOffReplica(t *testing.T, stall Millis) {
+	var (
+		cutOff   = Vitals{Unanswered: stall}
+		well     = wellPeers()
+		silent   = []Peer{{Replica: 2, Silence: stall - 100, Contact: 9000}, {Replica: 3}}
+		witness  = Peer{Replica: 4, Witness: true, Contact: 9000}
+		fullPeer = Peer{Replica: 3, Contact: 9000}
+		slowPeer = Peer{Replica: 2, DiskDelay: min(stall+399, hungAfter-1), Contact: 9000, HasRoom: true}
+	)
+	conditionCases{
+		"cut off":                 {cutOff, primary(well[0]), Condition{Cause: CutOff, Successor: 2}},
+		"cut off and needed":      {cutOff, stuck(well[0]), Condition{Cause: CutOff, Successor: 2}},
+		"cut off, beside a full":  {cutOff, primary(well[0], fullPeer), Condition{Cause: CutOff, Successor: 2}},
+		"cut off, beside a slow":  {cutOff, primary(slowPeer), Condition{Cause: CutOff, Successor: 2}},
+		"not yet cut off":         {Vitals{Unanswered: stall - 1, Full: true}, primary(well[0]), Condition{}},
+		"cut off, but a witness":  {cutOff, primary(witness), Condition{}},
+		"the coordinator is down": {cutOff, primary(silent...), Condition{}},
+		"a new coordinator":       {cutOff, primary(Peer{Replica: 2, Contact: 1999}), Condition{}},
+		"the coordinator itself":  {cutOff, Group{IsCoordinator: true, Members: 3, Peers: well}, Condition{}},
+	}.run(t, stall)
 }
 
 func TestOutdatedReportsDoNotCount(t *testing.T) {
@@ -155,10 +223,13 @@ func TestOutdatedReportsDoNotCount(t *testing.T) {
 }
 
 func TestAStalledReplicaAwaitsItsPollsBeforeItRefuses(t *testing.T) {
-	var a Assessor
-	own := Vitals{StallAfter: StallMin, Disk: Disk{Pending: 1200}}
-	require.Zero(t, a.Assess(StallMin, own, primary()))
-	require.True(t, a.Assess(StallMin+tick, own, primary()).Refuses)
+	withStallAfters(t, func(t *testing.T, stall Millis) {
+		var a Assessor
+		a.Assess(second, Vitals{StallAfter: stall}, Group{})
+		own := Vitals{StallAfter: stall, Disk: Disk{Pending: stall}}
+		require.False(t, a.Assess(second+stall, own, primary()).Refuses)
+		require.True(t, a.Assess(second+stall+tick, own, primary()).Refuses)
+	})
 }
 
 // withdrawals returns when a primary whose peers elect nobody withdraws and returns.
@@ -182,26 +253,65 @@ func TestAWithdrawalWithoutASuccessorIsRemembered(t *testing.T) {
 		"its heartbeats would prevent an election")
 }
 
-func TestAWithdrawalLastsUntilThereIsASuccessor(t *testing.T) {
-	var a Assessor
-	own, group := Vitals{StallAfter: StallMin, Disk: Disk{WriteLatency: 150}}, primary(wellPeers()...)
-	require.True(t, a.Assess(second, own, answered(second, group)).Withdrawn)
-	group.Primary = false
-	require.True(t, a.Assess(2*second, own, answered(2*second, group)).Withdrawn, "it could be elected again")
-	group.HasOtherPrimary = true
-	require.False(t, a.Assess(3*second, own, answered(3*second, group)).Withdrawn)
-	require.True(t, a.Assess(4*second, own, answered(4*second, primary(wellPeers()...))).Withdrawn, "that was no failure")
+func TestCourseOfAWithdrawal(t *testing.T) { withStallAfters(t, testCourseOfAWithdrawal) }
+
+func testCourseOfAWithdrawal(t *testing.T, stall Millis) {
+	type step struct {
+		after     Millis
+		own       Vitals
+		group     Group
+		withdrawn bool
+	}
+	var (
+		slow     = Vitals{Disk: Disk{WriteLatency: 150}}
+		stalled  = Vitals{Disk: Disk{Pending: stall}}
+		waiting  = Vitals{Waited: stall}
+		cutOff   = Vitals{Unanswered: stall}
+		well     = wellPeers()
+		leads    = primary(well...)
+		ahead    = primary(well[0], Peer{Replica: 3})
+		electing = Group{Members: 3, Peers: well}
+		follows  = Group{Members: 3, HasOtherPrimary: true, Peers: well}
+		begins   = step{1, slow, leads, true}
+		fails    = step{2 * stall, slow, leads, false}
+	)
+	for name, steps := range map[string][]step{
+		"it lasts until there is a successor": {
+			begins, {2*stall - 1, slow, electing, true}, {1, slow, follows, false}, begins,
+		},
+		"it outlasts the failed handover": {{1, cutOff, stuck(well...), true}, {1, cutOff, leads, true}},
+		"it outlasts a stall":             {{1, stalled, leads, true}, {2 * stall, stalled, leads, true}, begins},
+		"it makes the peers fall behind":  {{1, waiting, leads, true}, {1, waiting, ahead, true}},
+		"it ends with the fault":          {begins, {1, Vitals{}, leads, false}, {1, slow, electing, false}},
+		"it fails without a majority":     {begins, {1, slow, primary(well[0]), false}, {1, slow, leads, false}},
+		"a failure outlasts the role":     {begins, fails, {1, slow, follows, false}, {1, slow, leads, false}},
+		"a success cancels the failures": {
+			begins, fails, {stall - 1, cutOff, stuck(well...), false}, {1, cutOff, stuck(well...), true},
+			{1, cutOff, follows, false}, begins,
+		},
+	} {
+		var (
+			a   Assessor
+			now Millis
+		)
+		for i, s := range steps {
+			now, s.own.StallAfter = now+s.after, stall
+			got := a.Assess(now, s.own, answered(now, s.group))
+			require.Equal(t, s.withdrawn, got.Withdrawn, "%s: step %d", name, i)
+		}
+	}
 }
 
 // member is a replica with steady faults.
 type member struct {
 	Assessor
 	vitals    Vitals
+	witness   bool
 	condition Condition
 }
 
-func drawMember(random *rand.Rand) *member {
-	m := &member{vitals: Vitals{StallAfter: StallMin, Full: random.IntN(3) == 0}}
+func drawMember(random *rand.Rand, stall Millis) *member {
+	m := &member{vitals: Vitals{StallAfter: stall, Full: random.IntN(3) == 0}}
 	switch disk := &m.vitals.Disk; random.IntN(6) {
 	case 0:
 		disk.AddPending("a write", 60*second)
@@ -219,15 +329,15 @@ func drawMember(random *rand.Rand) *member {
 }
 
 // assessAll returns the member to which the primary moves, and otherwise the primary. An election may choose any
-// member that has not withdrawn, and the model takes the next one, as VR does.
+// member that has not withdrawn and is no witness, and the model takes the next one, as VR does.
 func assessAll(now Millis, members []*member, leader int) int {
 	for i, m := range members {
 		group := Group{Members: len(members), Primary: i == leader, HasOtherPrimary: i != leader}
 		for j, other := range members {
 			if v := &other.vitals; j != i {
 				group.Peers = append(group.Peers, Peer{
-					Replica: uint32(j + 1), HasRoom: !v.Full, DiskDelay: v.Disk.Delay, ReadDelay: v.Disk.ReadDelay,
-					Silence: v.Unanswered, Contact: 60 * second,
+					Replica: uint32(j + 1), Witness: other.witness, HasRoom: !v.Full && !other.witness,
+					DiskDelay: v.Disk.Delay, ReadDelay: v.Disk.ReadDelay, Silence: v.Unanswered, Contact: 60 * second,
 				})
 			}
 		}
@@ -237,7 +347,7 @@ func assessAll(now Millis, members []*member, leader int) int {
 		return int(successor - 1)
 	}
 	for i := range members {
-		if next := (leader + i) % len(members); !members[next].condition.Withdrawn {
+		if next := (leader + i) % len(members); !members[next].condition.Withdrawn && !members[next].witness {
 			return next
 		}
 	}
@@ -248,8 +358,15 @@ func TestThePrimarySettlesWhateverTheFaults(t *testing.T) {
 	for seed := range uint64(1000) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		members := make([]*member, 3+2*random.IntN(2))
+		stall, witnesses, well := drawStallAfter(random), random.IntN(len(members)/2+1), 0
 		for i := range members {
-			members[i] = drawMember(random)
+			members[i] = drawMember(random, stall)
+			if !members[i].vitals.Suspicious() {
+				well++
+			}
+		}
+		for _, i := range random.Perm(len(members) - 1)[:witnesses] {
+			members[1+i].witness = true
 		}
 		visited := []int{0}
 		for now := 2 * second; now < 5*second; now += tick {
@@ -258,5 +375,8 @@ func TestThePrimarySettlesWhateverTheFaults(t *testing.T) {
 			}
 		}
 		require.LessOrEqual(t, len(visited), len(members), "seed %d: the primary has moved along %v", seed, visited)
+		last := members[visited[len(visited)-1]].vitals
+		last.Full = last.Full && witnesses == 0 // a witness has no room to offer
+		require.False(t, well > len(members)/2 && last.Suspicious(), "seed %d: a faulty primary stays", seed)
 	}
 }
