@@ -162,7 +162,8 @@ func (c *comparison) diagnose() (cause Cause, successor uint32, canElect bool) {
 		if canElect || successor != 0 && fault.cause == CutOff {
 			return fault.cause, successor, canElect
 		}
-		if c.hung() {
+		// An operation can hang before it counts as a stall, which must not end a withdrawal for a slow disk.
+		if fault.cause == DiskSlow && c.hung() {
 			return DiskStalled, 0, false
 		}
 	}

@@ -65,7 +65,10 @@ func (cases conditionCases) run(t *testing.T, stall Millis) {
 		c.own.StallAfter = stall
 		require.True(t, c.own.Suspicious(), name)
 		if c.own.Disk.Pending >= hungAfter { // whatever the peers report
-			c.want.Cause, c.want.Problem, c.want.Hung = DiskStalled, "", true
+			c.want.Problem, c.want.Hung = "", true
+			if c.want.Cause != DiskSlow {
+				c.want.Cause = DiskStalled
+			}
 		}
 		got := new(Assessor).Assess(2*stall, c.own, answered(2*stall, c.group))
 		if c.want.Cause != "" {
@@ -280,11 +283,14 @@ func testCourseOfAWithdrawal(t *testing.T, stall Millis) {
 			begins, {2*stall - 1, slow, electing, true}, {1, slow, follows, false}, begins,
 		},
 		"it outlasts the failed handover": {{1, cutOff, stuck(well...), true}, {1, cutOff, leads, true}},
-		"it outlasts a stall":             {{1, stalled, leads, true}, {2 * stall, stalled, leads, true}, begins},
-		"it makes the peers fall behind":  {{1, waiting, leads, true}, {1, waiting, ahead, true}},
-		"it ends with the fault":          {begins, {1, Vitals{}, leads, false}, {1, slow, electing, false}},
-		"it fails without a majority":     {begins, {1, slow, primary(well[0]), false}, {1, slow, leads, false}},
-		"a failure outlasts the role":     {begins, fails, {1, slow, follows, false}, {1, slow, leads, false}},
+		"it outlasts a hang": {
+			begins, {1, Vitals{Disk: Disk{WriteLatency: 150, Pending: hungAfter}}, leads, true},
+		},
+		"it outlasts a stall":            {{1, stalled, leads, true}, {2 * stall, stalled, leads, true}, begins},
+		"it makes the peers fall behind": {{1, waiting, leads, true}, {1, waiting, ahead, true}},
+		"it ends with the fault":         {begins, {1, Vitals{}, leads, false}, {1, slow, electing, false}},
+		"it fails without a majority":    {begins, {1, slow, primary(well[0]), false}, {1, slow, leads, false}},
+		"a failure outlasts the role":    {begins, fails, {1, slow, follows, false}, {1, slow, leads, false}},
 		"a success cancels the failures": {
 			begins, fails, {stall - 1, cutOff, stuck(well...), false}, {1, cutOff, stuck(well...), true},
 			{1, cutOff, follows, false}, begins,
