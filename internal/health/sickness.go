@@ -155,7 +155,7 @@ func (c *comparison) diagnose() (cause Cause, successor uint32, canElect bool) {
 		{"", c.Full, c.hasRoom}, // no sickness: the replica still stores what the others commit
 	} {
 		spared := filter(c.Peers, func(p Peer) bool { return fault.suspected && p.Able && fault.isSpared(p) })
-		successor = best(filter(spared, func(p Peer) bool { return c.maySucceed(p, fault.cause) }))
+		successor = c.best(filter(spared, func(p Peer) bool { return c.maySucceed(p, fault.cause) }))
 		canElect = successor != 0 && len(spared) > c.Members/2
 		// Without such a majority, every commit needs a disk that is no better than this one. But a replica that is cut
 		// off can still vote and store entries.
@@ -214,8 +214,9 @@ func (c *comparison) hasContact(p Peer) bool {
 // its disk once a second. A primary without a majority could not even serve reads.
 func (c *comparison) hasRoom(p Peer) bool { return p.HasRoom && p.AskedAt > c.roomAt+second }
 
-// best returns the peer with the fastest disk, or 0. A lack of room counts like a stall.
-func best(peers []Peer) uint32 {
+// best returns the peer with the fastest disk, or 0. A lack of room counts like a stall, as in maySucceed, so the best
+// peer would not give way to one of the others.
+func (c *comparison) best(peers []Peer) uint32 {
 	if len(peers) == 0 {
 		return 0
 	}
@@ -223,7 +224,7 @@ func best(peers []Peer) uint32 {
 		if p.HasRoom {
 			return p.DiskDelay
 		}
-		return p.DiskDelay + StallMin
+		return c.StallAfter + betterFactor*p.DiskDelay
 	}
 	return slices.MinFunc(peers, func(a, b Peer) int { return cmp.Compare(cost(a), cost(b)) }).Replica
 }

@@ -194,11 +194,15 @@ func testCutOffReplica(t *testing.T, stall Millis) {
 		slowPeer = Peer{Replica: 2, DiskDelay: min(stall+399, hungAfter-1), Contact: 9000, HasRoom: true}
 	)
 	conditionCases{
-		"cut off":                 {cutOff, primary(well[0]), Condition{Cause: CutOff, Successor: 2}},
-		"cut off and needed":      {cutOff, stuck(well[0]), Condition{Cause: CutOff, Successor: 2}},
-		"cut off, beside a full":  {cutOff, primary(well[0], fullPeer), Condition{Cause: CutOff, Successor: 2}},
-		"cut off, beside a slow":  {cutOff, primary(slowPeer), Condition{Cause: CutOff, Successor: 2}},
-		"not yet cut off":         {Vitals{Unanswered: stall - 1, Full: true}, primary(well[0]), Condition{}},
+		"cut off":                {cutOff, primary(well[0]), Condition{Cause: CutOff, Successor: 2}},
+		"cut off and needed":     {cutOff, stuck(well[0]), Condition{Cause: CutOff, Successor: 2}},
+		"cut off, beside a full": {cutOff, primary(well[0], fullPeer), Condition{Cause: CutOff, Successor: 2}},
+		"cut off, beside a slow": {cutOff, primary(slowPeer), Condition{Cause: CutOff, Successor: 2}},
+		"not yet cut off":        {Vitals{Unanswered: stall - 1, Full: true}, primary(well[0]), Condition{}},
+		"cut off, beside a full that would give way": {
+			cutOff, primary(slowPeer, Peer{Replica: 3, DiskDelay: 100, Contact: 9000}),
+			Condition{Cause: CutOff, Successor: 2},
+		},
 		"cut off, but a witness":  {cutOff, primary(witness), Condition{}},
 		"the coordinator is down": {cutOff, primary(silent...), Condition{}},
 		"a new coordinator":       {cutOff, primary(Peer{Replica: 2, Contact: 1999}), Condition{}},
