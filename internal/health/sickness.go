@@ -205,9 +205,11 @@ func (c *comparison) isFaster(p Peer) bool {
 func (c *comparison) isConnected(p Peer) bool { return p.Silence < c.Unanswered+2*ContactInterval }
 
 // hasContact reports whether the coordinator has responded to a peer well after it had stopped responding to this node.
-// Nodes find a new primary at different times, so that must not be recent.
+// Nodes find a new primary at different times, so that must not be recent. A peer that has since lost contact too is no
+// better off, and might return the role.
 func (c *comparison) hasContact(p Peer) bool {
-	return p.Contact >= 2*ContactInterval && p.Silence+ContactInterval/2 <= c.Unanswered-(c.now-p.AskedAt)
+	return p.Contact >= 2*ContactInterval && p.Silence < 2*ContactInterval &&
+		p.Silence+ContactInterval/2 <= c.Unanswered-(c.now-p.AskedAt)
 }
 
 // hasRoom reports whether a peer had room after this node had none. Disks tend to fill together, and a node measures

@@ -194,7 +194,11 @@ func testCutOffReplica(t *testing.T, stall Millis) {
 		slowPeer = Peer{Replica: 2, DiskDelay: min(stall+399, hungAfter-1), Contact: 9000, HasRoom: true}
 	)
 	conditionCases{
-		"cut off":                {cutOff, primary(well[0]), Condition{Cause: CutOff, Successor: 2}},
+		"cut off": {cutOff, primary(well[0]), Condition{Cause: CutOff, Successor: 2}},
+		"cut off, beside a late probe": {
+			Vitals{Unanswered: stall + 2000}, primary(Peer{Replica: 2, Silence: 1999, Contact: 9000}),
+			Condition{Cause: CutOff, Successor: 2},
+		},
 		"cut off and needed":     {cutOff, stuck(well[0]), Condition{Cause: CutOff, Successor: 2}},
 		"cut off, beside a full": {cutOff, primary(well[0], fullPeer), Condition{Cause: CutOff, Successor: 2}},
 		"cut off, beside a slow": {cutOff, primary(slowPeer), Condition{Cause: CutOff, Successor: 2}},
@@ -205,8 +209,11 @@ func testCutOffReplica(t *testing.T, stall Millis) {
 		},
 		"cut off, but a witness":  {cutOff, primary(witness), Condition{}},
 		"the coordinator is down": {cutOff, primary(silent...), Condition{}},
-		"a new coordinator":       {cutOff, primary(Peer{Replica: 2, Contact: 1999}), Condition{}},
-		"the coordinator itself":  {cutOff, Group{IsCoordinator: true, Members: 3, Peers: well}, Condition{}},
+		"cut off before it failed": {
+			Vitals{Unanswered: stall + 2000}, primary(Peer{Replica: 2, Silence: 2000, Contact: 9000}), Condition{},
+		},
+		"a new coordinator":      {cutOff, primary(Peer{Replica: 2, Contact: 1999}), Condition{}},
+		"the coordinator itself": {cutOff, Group{IsCoordinator: true, Members: 3, Peers: well}, Condition{}},
 	}.run(t, stall)
 }
 
@@ -333,7 +340,7 @@ func drawMember(random *rand.Rand, stall Millis) *member {
 		disk.ReadDelay = disk.ReadLatency
 	}
 	if random.IntN(4) == 0 {
-		m.vitals.Unanswered = 60 * second
+		m.vitals.Unanswered = 60*second + Millis(random.IntN(3000))
 	}
 	return m
 }
