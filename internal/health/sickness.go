@@ -156,11 +156,12 @@ func (c *comparison) diagnose() (cause Cause, successor uint32, canElect bool) {
 	} {
 		spared := filter(c.Peers, func(p Peer) bool { return fault.suspected && p.Able && fault.isSpared(p) })
 		successor = c.best(filter(spared, func(p Peer) bool { return c.maySucceed(p, fault.cause) }))
-		canElect = successor != 0 && len(spared) > c.Members/2
 		// Without such a majority, every commit needs a disk that is no better than this one. But a replica that is cut
 		// off can still vote and store entries.
-		if canElect || successor != 0 && fault.cause == CutOff {
-			return fault.cause, successor, canElect
+		if successor != 0 && (len(spared) > c.Members/2 || fault.cause == CutOff) {
+			// A hung peer elects nobody, and may have withdrawn. Only a replica that serves nobody takes that risk.
+			voters := filter(spared, func(p Peer) bool { return p.DiskDelay < hungAfter || fault.cause == DiskStalled })
+			return fault.cause, successor, len(voters) > c.Members/2
 		}
 		// An operation can hang before it counts as a stall, which must not end a withdrawal for a slow disk.
 		if fault.cause == DiskSlow && c.hung() {

@@ -102,6 +102,10 @@ func testStalledReplica(t *testing.T, stall Millis) {
 		"stalled backup":          {stalled, backup, withdrawn(DiskStalled)},
 		"stalled with a witness":  {stalled, primary(well[0], witness), withdrawn(DiskStalled)},
 		"stalled, others cut off": {stalled, primary(cutOff...), withdrawn(DiskStalled)},
+		"stalled, beside a slower": {
+			Vitals{Disk: Disk{Pending: 60 * second}}, primary(well[0], Peer{Replica: 3, DiskDelay: hungAfter}),
+			withdrawn(DiskStalled),
+		},
 		"stalled and needed":      {stalled, primary(well[0], Peer{Replica: recovering}), Condition{}},
 		"stalled, needed backup":  {stalled, needed, Condition{Refuses: true}},
 		"stalled like the others": {stalled, primary(asSlow...), Condition{}},
@@ -186,11 +190,13 @@ func TestConditionOfACutOffReplica(t *testing.T) { withStallAfters(t, testCutOff
 
 func testCutOffReplica(t *testing.T, stall Millis) {
 	var (
+		slow     = Vitals{Disk: Disk{WriteLatency: 500}}
 		cutOff   = Vitals{Unanswered: stall}
 		well     = wellPeers()
 		silent   = []Peer{{Replica: 2, Silence: stall - 100, Contact: 9000}, {Replica: 3}}
 		witness  = Peer{Replica: 4, Witness: true, Contact: 9000}
 		fullPeer = Peer{Replica: 3, Contact: 9000}
+		hungPeer = Peer{Replica: 5, DiskDelay: hungAfter, Contact: 9000}
 		slowPeer = Peer{Replica: 2, DiskDelay: min(stall+399, hungAfter-1), Contact: 9000, HasRoom: true}
 	)
 	conditionCases{
@@ -205,6 +211,10 @@ func testCutOffReplica(t *testing.T, stall Millis) {
 		"not yet cut off":        {Vitals{Unanswered: stall - 1, Full: true}, primary(well[0]), Condition{}},
 		"cut off, beside a full that would give way": {
 			cutOff, primary(slowPeer, Peer{Replica: 3, DiskDelay: 100, Contact: 9000}),
+			Condition{Cause: CutOff, Successor: 2},
+		},
+		"cut off and slow, beside a hung": {
+			Vitals{Disk: slow.Disk, Unanswered: stall}, primary(well[0], hungPeer),
 			Condition{Cause: CutOff, Successor: 2},
 		},
 		"cut off, but a witness":  {cutOff, primary(witness), Condition{}},
@@ -390,6 +400,8 @@ func TestThePrimarySettlesWhateverTheFaults(t *testing.T) {
 			if next := assessAll(now, members, visited[len(visited)-1]); next != visited[len(visited)-1] {
 				visited = append(visited, next)
 			}
+			present := slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return m.condition.Withdrawn })
+			require.Greater(t, len(present), len(members)/2, "seed %d: a majority has withdrawn", seed)
 		}
 		require.LessOrEqual(t, len(visited), len(members), "seed %d: the primary has moved along %v", seed, visited)
 		last := members[visited[len(visited)-1]].vitals
