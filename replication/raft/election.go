@@ -143,13 +143,14 @@ const (
 	electionTimeoutFactorMax = 16
 )
 
-// adaptElectionTimeout lets an election last as long as its writes need, if the voters' disks are like this one. With
-// slow disks every election would otherwise time out. A failed leader is detected no later. library is nil during Open.
+// adaptElectionTimeout lets an election last as long as its writes need. With slow disks every election would otherwise
+// time out. A voter's disk may be slower than this one, so each term without a leader doubles the timeout. A failed
+// leader is detected no later. library is nil during Open.
 func (r *Replica) adaptElectionTimeout(library *hraft.Raft, lastWrite time.Duration) {
 	base := r.options.ViewChangeTimeout
-	timeout := base
-	for timeout < electionWrites*lastWrite && timeout < electionTimeoutFactorMax*base {
-		timeout *= 2
+	timeout, failures := base, r.guard.emptyTerms.Load()-1 // the current term may still get a leader
+	for (failures > 0 || timeout < electionWrites*lastWrite) && timeout < electionTimeoutFactorMax*base {
+		timeout, failures = 2*timeout, failures-1
 	}
 	r.rpc.voteTimeout.Store(int64(timeout))
 	if library == nil {

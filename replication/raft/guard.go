@@ -40,6 +40,8 @@ type guard struct {
 	halted atomic.Bool // nothing more is accepted for writing
 
 	voteTerm atomic.Uint64 // the term of the vote that is stored next
+	// emptyTerms counts the terms that have begun since the last entry was written. Every leader writes one.
+	emptyTerms atomic.Int64
 
 	removals atomic.Uint64 // incremented after the bounds shrink, and before the store removes the entries
 
@@ -261,6 +263,7 @@ func (g *guard) write(logs []*hraft.Log) error {
 		bytes += len(log.Data)
 	}
 	g.stores.countWrite(false)
+	g.emptyTerms.Store(0)
 	begun := time.Now()
 	if err := g.timed(bytes, func() error { return g.stores.logs.StoreLogs(stored) }); err != nil {
 		return g.stopReplica("write the log", err)
@@ -390,6 +393,7 @@ func (g *guard) SetUint64(key []byte, value uint64) error {
 	}
 	err := g.writeStable(func() error { return g.stores.stable.SetUint64(key, value) })
 	if string(key) == keyCurrentTerm {
+		g.emptyTerms.Add(1)
 		g.counters.recordTerm(value)
 		return nil
 	}
