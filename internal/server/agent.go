@@ -243,7 +243,7 @@ func (n *RunningNode) joining() string {
 func (a *agent) changeRecord(change func(*provision.Record) *provision.Record) error {
 	a.writeMu.Lock()
 	defer a.writeMu.Unlock()
-	if err := a.checkDirectory(); err != nil {
+	if err := a.store.checkDirectory(); err != nil {
 		return err
 	}
 	next := change(a.currentRecord())
@@ -255,8 +255,8 @@ func (a *agent) changeRecord(change func(*provision.Record) *provision.Record) e
 }
 
 // checkDirectory returns an error while the node's directory is missing. A write would create another in its place.
-func (a *agent) checkDirectory() error {
-	if directory := a.store.options.Directory; !provision.HasRecord(directory) {
+func (s *Store) checkDirectory() error {
+	if directory := s.options.Directory; !provision.HasRecord(directory) {
 		return missingError(directory)
 	}
 	return nil
@@ -268,7 +268,7 @@ func (a *agent) directory(task roster.Assignment) string {
 
 // Create implements reconcile.Host.
 func (a *agent) Create(ctx context.Context, task roster.Assignment) error {
-	if err := a.checkDirectory(); err != nil {
+	if err := a.store.checkDirectory(); err != nil {
 		return err
 	}
 	current := a.node.router.connected().Map() // a heartbeat has succeeded

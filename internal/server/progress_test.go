@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
@@ -92,6 +94,10 @@ func runFaultPair(t *testing.T, backend string, seed uint64) {
 	f.history = 4 * time.Minute // for the monitor
 	p := &faultPair{site: newUserSite(f), booting: map[int]func() error{}}
 	p.random = random
+	identity := filepath.Join(f.root, "admin") // the first node's disk may go missing
+	require.NoError(t, os.CopyFS(identity, os.DirFS(f.identity)))
+	require.NoError(t, os.Chmod(filepath.Join(identity, certs.KeyFile), 0o600))
+	f.identity = identity
 	t.Cleanup(p.heal)
 	first, second := kindsOfSeed(seed, random)
 	i, j := p.drawNodes(first, second)

@@ -218,7 +218,11 @@ func (s *Store) withTLS(process *config.ProcessSettings, configs []*config.NodeC
 func (s *Store) keepCertified(ctx context.Context) {
 	for ; ctx.Err() == nil; env.Pause(ctx, renewalInterval) {
 		addresses := append([]string{s.Address}, wire.Each(s.node.ownMoves(), (*pb.AddressChange).GetFrom)...)
-		if err := s.tls.ca.Load().KeepNode(s.tls.directory, addresses); err != nil {
+		err := s.checkDirectory()
+		if err == nil {
+			err = s.tls.ca.Load().KeepNode(s.tls.directory, addresses)
+		}
+		if err != nil {
 			s.options.Node.Logger.Warn("cannot renew the node's certificate; retrying", "error", err)
 		}
 	}

@@ -20,13 +20,18 @@ func Exists(data, name string) bool {
 // IsAbsent reports whether a data directory is missing as a whole, or is an empty mount point.
 func IsAbsent(data string) bool { return !Exists(data, identityFile) && !Exists(data, lockFile) }
 
-// WriteFile atomically and durably writes a small file, creating its directory if necessary.
-func WriteFile(path string, text []byte) error {
-	err := fsutil.MkdirAll(filepath.Dir(path))
-	if err == nil {
-		err = fsutil.WriteFile(path, path+".new", text, 0o600)
+// CreateFile is WriteFile for a new node, whose directory may not exist yet.
+func CreateFile(path string, text []byte) error {
+	if err := fsutil.MkdirAll(filepath.Dir(path)); err != nil {
+		return fmt.Errorf("cluster: init: %w", err)
 	}
-	if err != nil {
+	return WriteFile(path, text)
+}
+
+// WriteFile atomically and durably writes a small file. It creates no directory: that would take the place of a node's
+// own while its disk is missing.
+func WriteFile(path string, text []byte) error {
+	if err := fsutil.WriteFile(path, path+".new", text, 0o600); err != nil {
 		return fmt.Errorf("cluster: init: %w", err)
 	}
 	return nil

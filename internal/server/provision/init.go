@@ -216,7 +216,7 @@ func createNode(directory string, cfg *config.NodeConfig, format uint32, done bo
 	if err := createDataDirectory(data, cfg, format); err != nil {
 		return err
 	}
-	return datadir.WriteFile(file, text)
+	return datadir.CreateFile(file, text)
 }
 
 // layoutChangedError returns the error for a node's file that differs from the layout. It says so if the group would get

@@ -367,7 +367,7 @@ func (j *joiner) create(incarnation uint64) (*JoinResult, error) {
 		return nil, fmt.Errorf("cluster: init: %w", err)
 	}
 	done.Changed, done.Note = true, strings.Join(j.notes, "\n")
-	return done, datadir.WriteFile(done.Node, text)
+	return done, datadir.CreateFile(done.Node, text)
 }
 
 // inheritMoves enables moves in a new data directory if a member of the group has.
