@@ -30,11 +30,14 @@ type Peer struct {
 	// Silence is the time since the coordinator's primary last responded to it. Contact is how long that primary had been
 	// doing so.
 	Silence, Contact Millis
+	// WellPeers is the result of Group.WellPeers at that member.
+	WellPeers []uint32
 }
 
 // Group is what a replica knows about its group.
 type Group struct {
 	IsCoordinator bool
+	Self          uint32
 	Members       int
 	// Peers are the members that have answered their last poll.
 	Peers []Peer
@@ -42,6 +45,17 @@ type Group struct {
 	Primary, HandoverFailed bool
 	// HasOtherPrimary is set if the peers follow another primary. The replica may not have learned that.
 	HasOtherPrimary bool
+}
+
+// WellPeers returns the peers that have no fault of their disk. A member that cannot reach them learns from this that
+// they are not down.
+func (g *Group) WellPeers() (replicas []uint32) {
+	for _, p := range g.Peers {
+		if p.Able && p.DiskDelay < SlowLatency && (p.HasRoom || p.Witness) {
+			replicas = append(replicas, p.Replica)
+		}
+	}
+	return replicas
 }
 
 // Condition is the decision for a replica. The zero value means that it works as usual.
@@ -83,8 +97,9 @@ func (a *Assessor) Assess(now Millis, own Vitals, group Group) Condition {
 	if !group.Primary { // its requests end only when it has caught up with its successor
 		own.Waited = 0
 	}
-	group.Peers = filter(group.Peers, func(p Peer) bool { return p.AskedAt > a.wellAt })
-	c := &comparison{Vitals: own, Group: group, now: now, roomAt: a.roomAt, withdrawn: a.withdrawn}
+	polled := group.Peers
+	group.Peers = filter(polled, func(p Peer) bool { return p.AskedAt > a.wellAt })
+	c := &comparison{Vitals: own, Group: group, polled: polled, now: now, roomAt: a.roomAt, withdrawn: a.withdrawn}
 	cause, successor, canElect := c.diagnose()
 	condition := Condition{Cause: cause, Problem: own.describe(cause), Hung: own.hung()}
 	// A handover waits for several writes, which on a slow disk takes longer than an election.
@@ -134,6 +149,7 @@ func (a *Assessor) backoff(cause Cause, stallAfter Millis) Millis {
 type comparison struct {
 	Vitals
 	Group
+	polled      []Peer // also those whose reports precede the suspicion
 	now, roomAt Millis
 	withdrawn   bool
 }
@@ -158,10 +174,10 @@ func (c *comparison) diagnose() (cause Cause, successor uint32, canElect bool) {
 		successor = c.best(filter(spared, func(p Peer) bool { return c.maySucceed(p, fault.cause) }))
 		// Without such a majority, every commit needs a disk that is no better than this one. But a replica that is cut
 		// off can still vote and store entries.
-		if successor != 0 && (len(spared) > c.Members/2 || fault.cause == CutOff) {
+		if successor != 0 && (c.isMajority(spared) || fault.cause == CutOff) {
 			// A hung peer elects nobody, and may have withdrawn. Only a replica that serves nobody takes that risk.
 			voters := filter(spared, func(p Peer) bool { return p.DiskDelay < hungAfter || fault.cause == DiskStalled })
-			return fault.cause, successor, len(voters) > c.Members/2
+			return fault.cause, successor, c.isMajority(voters)
 		}
 		// An operation can hang before it counts as a stall, which must not end a withdrawal for a slow disk.
 		if fault.cause == DiskSlow && c.hung() {
@@ -169,6 +185,20 @@ func (c *comparison) diagnose() (cause Cause, successor uint32, canElect bool) {
 		}
 	}
 	return "", 0, false
+}
+
+// isMajority reports whether some peers are a majority, together with the well members that only they can reach.
+func (c *comparison) isMajority(peers []Peer) bool {
+	var hidden []uint32
+	for _, p := range peers {
+		for _, replica := range p.WellPeers {
+			isPolled := slices.ContainsFunc(c.polled, func(other Peer) bool { return other.Replica == replica })
+			if replica != c.Self && !isPolled && !slices.Contains(hidden, replica) {
+				hidden = append(hidden, replica)
+			}
+		}
+	}
+	return len(peers)+len(hidden) > c.Members/2
 }
 
 // maySucceed reports whether a peer without a fault also has none that is more serious.

@@ -227,6 +227,37 @@ func testCutOffReplica(t *testing.T, stall Millis) {
 	}.run(t, stall)
 }
 
+func TestAPeerReportsTheMembersThatThePrimaryCannotReach(t *testing.T) {
+	withStallAfters(t, func(t *testing.T, stall Millis) {
+		reporting := func(members int, reports ...[]uint32) Group {
+			group := Group{Self: 1, Members: members, Primary: true}
+			for i, replicas := range reports {
+				group.Peers = append(group.Peers, Peer{Replica: uint32(2 + i), HasRoom: true, WellPeers: replicas})
+			}
+			return group
+		}
+		stalled, full := Vitals{Disk: Disk{Pending: stall}}, Vitals{Full: true}
+		contradicted := reporting(3, []uint32{3}, nil)
+		contradicted.Peers[1].HasRoom = false
+		conditionCases{
+			"stalled":                {stalled, reporting(3, []uint32{1, 3}), withdrawn(DiskStalled)},
+			"full":                   {full, reporting(3, []uint32{3}), Condition{Successor: 2}},
+			"the other one is down":  {stalled, reporting(3, []uint32{1}), Condition{}},
+			"it has answered itself": {full, contradicted, Condition{}},
+			"three of five":          {stalled, reporting(5, []uint32{4}, nil), withdrawn(DiskStalled)},
+			"three of seven":         {full, reporting(7, []uint32{4}, []uint32{4}), Condition{}},
+		}.run(t, stall)
+	})
+}
+
+func TestWellPeers(t *testing.T) {
+	group := Group{Peers: []Peer{
+		{Replica: 1, Able: true, HasRoom: true}, {Replica: 2, Able: true, Witness: true}, {Replica: 3, HasRoom: true},
+		{Replica: 4, Able: true}, {Replica: 5, Able: true, HasRoom: true, DiskDelay: SlowLatency},
+	}}
+	require.Equal(t, []uint32{1, 2}, group.WellPeers())
+}
+
 func TestOutdatedReportsDoNotCount(t *testing.T) {
 	const began = 10 * second
 	for name, c := range map[string]struct {

@@ -147,7 +147,7 @@ func (r *watchedReplica) parseReport(
 		Current:   s.GetOp() >= uint64(own.Op) && lag == 0,
 		DiskDelay: health.Millis(vitals.DiskDelayMillis), ReadDelay: health.Millis(vitals.DiskReadDelayMillis),
 		Silence: health.Millis(vitals.CoordinatorSilenceMillis),
-		Contact: health.Millis(vitals.CoordinatorContactMillis),
+		Contact: health.Millis(vitals.CoordinatorContactMillis), WellPeers: s.GetWellPeers(),
 	}}
 	// A member that lacks committed operations overstates its space, by at most their size or that of the whole shard.
 	_, lacking := r.node.disks.stateOf(r.config.Group)

@@ -50,6 +50,8 @@ type localReplica struct {
 	transport  atomic.Pointer[transport.Group] // likewise
 	// dataBytes is the live data in memory, as last seen by shareMemory or loadShare.
 	dataBytes atomic.Int64
+	// wellPeers is the latest result of health.Group.WellPeers, or nil.
+	wellPeers atomic.Pointer[[]uint32]
 	// tableFailure receives the error of a table that cannot be used. It is nil unless an open replica can spill.
 	tableFailure <-chan error
 	// closers stop the replica's components, in this order.
@@ -199,7 +201,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: identity.Incarnation, AddressOf: r.addresses.lookup, Replicator: replica,
 		Handler: &promptHandler{Handler: serving, disk: r.node.diskState}, Condition: func() health.Condition { return r.node.conditionOf(r.config.Group) },
 		Shared: r.groupSettings(), StreamHandler: streams, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
-		Disk: r.unwatchedDisk(), Settled: replica.Settled,
+		Disk: r.unwatchedDisk(), Settled: replica.Settled, WellPeers: r.currentWellPeers,
 	}
 	if formats != nil {
 		formats.replica = replica

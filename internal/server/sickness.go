@@ -31,6 +31,14 @@ func (n *RunningNode) conditionOf(group uint32) health.Condition {
 	return health.Condition{}
 }
 
+// currentWellPeers is the replica's rpc.Replica.WellPeers.
+func (r *localReplica) currentWellPeers() []uint32 {
+	if peers := r.wellPeers.Load(); peers != nil {
+		return *peers
+	}
+	return nil
+}
+
 // passes is the node's transport.Options.Pass.
 func (n *RunningNode) passes(group, from, to uint32) bool {
 	if n.conditionOf(group).Withdrawn {
@@ -179,12 +187,13 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 	for _, r := range replicas {
 		own := w.vitals
 		room, _ := w.node.disks.stateOf(r.config.Group)
-		own.Waited, own.Full = r.waited, room >= rows.DiskFull
+		own.Waited, own.Full = r.waited, room >= rows.DiskFull || isLogFull(r.status.Load())
 		r.suspicious = own.Suspicious()
 		if !r.suspicious && !r.handover.running.Load() {
 			r.handover.failed.Store(false)
 		}
 		group, disks := r.describeGroup()
+		r.wellPeers.Store(new(group.WellPeers()))
 		w.node.disks.inform(r.config.Group, diskOfQuorum(disks, group.Members/2))
 		condition := r.assessor.Assess(w.now(), own, group)
 		if condition.Successor != 0 {
@@ -201,6 +210,11 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 	} else {
 		w.node.conditions.Store(&next)
 	}
+}
+
+// isLogFull reports whether a primary refuses operations, which it does only for lack of space.
+func isLogFull(s *replication.Status) bool {
+	return s.Role == replication.RolePrimary && s.Reason != ""
 }
 
 // refreshStatus asks the replica for its status in the background, because that may wait for its disk.
@@ -221,7 +235,7 @@ func (r *watchedReplica) describeGroup() (group health.Group, disks []memberDisk
 		r.handover = &handoverAttempt{view: own.View}
 	}
 	group = health.Group{
-		IsCoordinator: r.config.Group == config.CoordinatorGroup, Members: len(members),
+		IsCoordinator: r.config.Group == config.CoordinatorGroup, Self: r.config.Replica, Members: len(members),
 		Primary: own.Role == replication.RolePrimary, HandoverFailed: r.handover.failed.Load(),
 	}
 	current := map[string]memberReport{}

@@ -413,6 +413,50 @@ func TestAPrimaryIsElectedAlthoughAllDisksAreSlow(t *testing.T) {
 	})
 }
 
+// Only the fast node can be the candidate, because the slow one lacks an entry. Its own writes do not show how long a
+// vote takes.
+func TestAPrimaryIsElectedAlthoughAVoterIsSlow(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		s := newUserSite(f)
+		s.placePrimary(1, 1)
+		s.placePrimary(0, 1)
+		s.startPulse()
+		s.impairDisk(2, 700*time.Millisecond, nil)
+		time.Sleep(3 * time.Second)
+		s.kill(1)
+		time.Sleep(25 * time.Second)
+		for group := range uint32(2) {
+			leads := func(i int) bool { return s.nodes[i].node.localOf(group).hosted.Load().Replicator.Status().Leading }
+			require.True(s, leads(2) || leads(3), "group %d", group)
+		}
+	})
+}
+
+// Node 1 has both primaries, and cannot see that node 3 is well.
+func TestAFaultyPrimaryGivesWayDespiteABrokenLink(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for name, inject := range map[string]func(*site){
+		"hung": func(s *site) { s.impairDisk(1, time.Hour, nil) },
+		"full": func(s *site) { s.machine[1].disk.free.Store(1 << 20) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+				s := newUserSite(f)
+				s.placePrimary(1, 1)
+				s.placePrimary(0, 1)
+				p, began := s.startPulse(), time.Now()
+				s.network.Partition(s.address(1), s.address(3))
+				s.Cleanup(s.network.Heal)
+				time.Sleep(3 * time.Second)
+				inject(s)
+				time.Sleep(15 * time.Second)
+				require.LessOrEqual(s, p.longestPause(began), 2*pauseMax)
+			})
+		})
+	}
+}
+
 func TestASlowNodeReturnsAsABackup(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {

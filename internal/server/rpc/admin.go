@@ -85,6 +85,9 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	}
 	maps.Copy(described.Counters, s.Counters)
 	r.Handler.Describe(described, stateHash)
+	if r.WellPeers != nil {
+		described.WellPeers = r.WellPeers()
+	}
 	condition := r.CurrentCondition()
 	described.Serving = described.GetServing() && !condition.Refuses
 	cause, problem := local.Problem(&s, s.Counters, described.GetServing(), r.Disk, condition)

@@ -246,6 +246,8 @@ type Replica struct {
 	Disk *diskspace.Gauge
 	// Condition, if set, returns how a sickness of the node affects the replica. It is called for every request.
 	Condition func() replicahealth.Condition
+	// WellPeers, if set, returns the other members that the node has found to be without a fault.
+	WellPeers func() []uint32
 	// Shared is the configuration that all members of the group share.
 	Shared GroupSettings
 }

@@ -287,9 +287,10 @@ type ReplicaStatus struct {
 	Problem      string            `protobuf:"bytes,24,opt,name=problem,proto3" json:"problem,omitempty"`                                                                             // why it is not healthy, as /readyz says it; empty from an older release
 	// Older releases take any shard format from 7 on to mean that moves are enabled. So format and directory_format stay
 	// at 6 until they are, and these fields have the actual values. 0: see those fields.
-	ActualFormat          uint32 `protobuf:"varint,25,opt,name=actual_format,json=actualFormat,proto3" json:"actual_format,omitempty"`
-	ActualDirectoryFormat uint32 `protobuf:"varint,26,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"`
-	Cause                 string `protobuf:"bytes,27,opt,name=cause,proto3" json:"cause,omitempty"` // classifies problem, such as disk_stalled; empty from an older release
+	ActualFormat          uint32   `protobuf:"varint,25,opt,name=actual_format,json=actualFormat,proto3" json:"actual_format,omitempty"`
+	ActualDirectoryFormat uint32   `protobuf:"varint,26,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"`
+	Cause                 string   `protobuf:"bytes,27,opt,name=cause,proto3" json:"cause,omitempty"`                                  // classifies problem, such as disk_stalled; empty from an older release
+	WellPeers             []uint32 `protobuf:"varint,28,rep,packed,name=well_peers,json=wellPeers,proto3" json:"well_peers,omitempty"` // the other members that had no fault when this node last polled them
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -511,6 +512,13 @@ func (x *ReplicaStatus) GetCause() string {
 		return x.Cause
 	}
 	return ""
+}
+
+func (x *ReplicaStatus) GetWellPeers() []uint32 {
+	if x != nil {
+		return x.WellPeers
+	}
+	return nil
 }
 
 type NodeStatusResponse struct {
@@ -1888,7 +1896,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x11NodeStatusRequest\x12\x1d\n" +
 	"\n" +
 	"state_hash\x18\x01 \x01(\bR\tstateHash\x12\x16\n" +
-	"\x06groups\x18\x02 \x03(\rR\x06groups\"\xc3\a\n" +
+	"\x06groups\x18\x02 \x03(\rR\x06groups\"\xe2\a\n" +
 	"\rReplicaStatus\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12\x12\n" +
@@ -1922,7 +1930,9 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\aproblem\x18\x18 \x01(\tR\aproblem\x12#\n" +
 	"\ractual_format\x18\x19 \x01(\rR\factualFormat\x126\n" +
 	"\x17actual_directory_format\x18\x1a \x01(\rR\x15actualDirectoryFormat\x12\x14\n" +
-	"\x05cause\x18\x1b \x01(\tR\x05cause\x1a;\n" +
+	"\x05cause\x18\x1b \x01(\tR\x05cause\x12\x1d\n" +
+	"\n" +
+	"well_peers\x18\x1c \x03(\rR\twellPeers\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +
