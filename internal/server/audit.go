@@ -23,6 +23,8 @@ type auditFile struct {
 
 	file *os.File // nil if reopening after a rotation failed
 	size int64
+	// identity is that of the open file, which another program may move or delete.
+	identity fs.FileInfo
 }
 
 func openAudit(path string, limit int64, logger *slog.Logger) (*auditFile, error) {
@@ -42,14 +44,30 @@ func (a *auditFile) open() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("%w: audit: %w", config.ErrConfig, err), file.Close())
 	}
-	a.file, a.size = file, info.Size()
+	a.file, a.size, a.identity = file, info.Size(), info
 	return nil
+}
+
+// followPath reopens the path if the open file is no longer there. If that fails, the open file remains in use.
+func (a *auditFile) followPath() error {
+	if info, err := os.Stat(a.path); err == nil && os.SameFile(info, a.identity) {
+		a.size = info.Size() // it may have been truncated
+		return nil
+	}
+	moved := a.file
+	if err := a.open(); err != nil {
+		return err
+	}
+	return moved.Close()
 }
 
 // Write appends a record. If that fails, the node's log still has the record, and also gets the error.
 func (a *auditFile) Write(record []byte) (n int, err error) {
+	if a.file != nil {
+		err = a.followPath()
+	}
 	if a.file != nil && a.size > 0 && a.size+int64(len(record)) > a.maxBytes {
-		err = errors.Join(a.file.Close(), os.Rename(a.path, a.path+".1"))
+		err = errors.Join(err, a.file.Close(), os.Rename(a.path, a.path+".1"))
 		a.file = nil
 	}
 	if a.file == nil {

@@ -3,10 +3,12 @@ package server
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -60,6 +62,35 @@ func TestAuditFileSizeLimit(t *testing.T) {
 	rotated, err := os.Stat(path + ".1")
 	require.NoError(t, err)
 	require.EqualValues(t, 64<<20, rotated.Size())
+}
+
+func TestAuditFileFollowsAnExternalRotation(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("an open file cannot be moved")
+	}
+	move := func(path string) error { return os.Rename(path, path+".old") }
+	for name, rotate := range map[string]func(path string) error{
+		"deleted":   os.Remove,
+		"moved":     move,
+		"replaced":  func(path string) error { return errors.Join(move(path), os.WriteFile(path, nil, 0o600)) },
+		"truncated": func(path string) error { return os.Truncate(path, 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join(tempdir.New(t), "audit.jsonl")
+			audit, err := openAudit(path, 10, slog.New(slog.DiscardHandler))
+			require.NoError(t, err)
+			defer audit.Close()
+			_, err = audit.Write([]byte("first\n"))
+			require.NoError(t, err)
+			require.NoError(t, rotate(path))
+			_, err = audit.Write([]byte("next\n"))
+			require.NoError(t, err)
+			text, err := os.ReadFile(path)
+			require.NoError(t, err)
+			require.Equal(t, "next\n", string(text))
+			require.NoFileExists(t, path+".1", "the old records do not count towards the limit")
+		})
+	}
 }
 
 func TestBlockedAuditFileStopsOnlyAdministration(t *testing.T) {
