@@ -153,7 +153,7 @@ func (d *diskDriver) createStore() {
 				d.discard(store)
 			default:
 				s.options.Logger.Info("the data have outgrown `memory`, and move to disk", "shard", s.options.Shard)
-				state.Spill(store)
+				state.Spill(progressStore{store, s.loop})
 				d.setStore(store)
 			}
 			d.finish(err)
@@ -299,7 +299,7 @@ func (o *storeOpener) open(index [32]byte) (rows.Store, bool, error) {
 	stats := store.Stats()
 	bytes := max(stats.DiskBytes, stats.RowBytes) + rowMemoryBytes*stats.Rows
 	o.store, o.keep = store, bytes >= o.memoryMax/2 || bytes > o.room.SpareBytes/2
-	return store, o.keep, nil
+	return progressStore{store, o.disk.server.loop}, o.keep, nil
 }
 
 // MemoryMax implements rows.LoadLimit.
@@ -335,7 +335,7 @@ func (o *storeOpener) Create() rows.Store {
 		o.disk.closeStore(o.store)
 	}
 	o.store, o.keep = store, true
-	return store
+	return progressStore{store, o.disk.server.loop}
 }
 
 // records estimates the cost of hashing the data on disk, in versions.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/rows"
@@ -37,7 +38,7 @@ func newSpillingShard(t *testing.T, omitted omit.Set, diskOf func(replica int) r
 	s := &spillingShard{value: strings.Repeat("v", 1000)}
 	s.cluster, s.realShard = newReal(t, func(o *Options) {
 		if o.Shard == 1 {
-			o.MemoryMax, o.Omit = spillMemory, omitted
+			o.MemoryMax, o.Omit, o.Backlog = spillMemory, omitted, new(diskwatch.Backlog)
 			o.Disk, o.ThresholdLag, o.VersionHorizonLag = new(diskOf(int(o.Replica))), 8*time.Second, 8*time.Second
 		}
 	})

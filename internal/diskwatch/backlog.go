@@ -12,6 +12,26 @@ type Backlog struct {
 	// Steps are those of the server's event loop, and wait only for this node. Requests are its proposals and read
 	// barriers, which also wait for the other members.
 	Steps, Requests Queue
+	// progressed is set if Progress was called since the last Sample.
+	progressed atomic.Bool
+}
+
+// Progress reports that the current step has finished a part of its work, such as one of many reads.
+func (b *Backlog) Progress() {
+	if !b.progressed.Load() { // cheaper than a store
+		b.progressed.Store(true)
+	}
+}
+
+// Sample calls Queue.Sample for both queues. A long step that makes progress has not stalled, and neither have the
+// requests behind it. Progress in short steps says nothing about the requests.
+func (b *Backlog) Sample(interval time.Duration) (step, request health.Millis) {
+	step, request = b.Steps.Sample(interval), b.Requests.Sample(interval)
+	if progressed := b.progressed.Swap(false); progressed && step > 0 {
+		b.Steps.stalled, b.Requests.stalled = 0, 0
+		return 0, 0
+	}
+	return step, request
 }
 
 // Queue counts unfinished work. It is on the path of every request, so it reads no clock: work belongs to one of two

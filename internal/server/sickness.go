@@ -148,10 +148,11 @@ func (w *sicknessWatch) tick() {
 			r = &watchedReplica{localReplica: local, handover: &handoverAttempt{}, reports: map[string]memberReport{}}
 			r.status.Store(&replication.Status{})
 		}
-		if r.waited = r.backlog.Requests.Sample(sicknessTick); r.waited > 0 {
+		step, request := r.backlog.Sample(sicknessTick)
+		if r.waited = request; r.waited > 0 {
 			r.refreshStatus() // so that it is current when the wait becomes a stall
 		}
-		stalledStep = max(stalledStep, r.backlog.Steps.Sample(sicknessTick))
+		stalledStep = max(stalledStep, step)
 		w.vitals.StallAfter = max(w.vitals.StallAfter, diskwatch.Millis(r.options.Tuning.ViewChangeTimeoutMax))
 		w.replicas[local], open = r, append(open, r)
 	}

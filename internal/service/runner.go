@@ -133,6 +133,9 @@ func (r *Runner) runEffects(limit int) {
 	r.mu.Unlock()
 }
 
+// Progress reports that a long step has not stalled. It may be called from any goroutine.
+func (r *Runner) Progress() { r.backlog.Progress() }
+
 // Now returns the time of the current step. It reads the clock at most once per step.
 func (r *Runner) Now() time.Time {
 	if r.now.IsZero() {

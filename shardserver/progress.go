@@ -1,0 +1,35 @@
+package shardserver
+
+import (
+	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/service"
+)
+
+// progressStore is the store as the state reads it. A step that reads more rows than the caches hold can take seconds on
+// a healthy disk, so each row counts as progress. Otherwise every primary in turn would withdraw during that request.
+type progressStore struct {
+	rows.Store
+	loop *service.Runner
+}
+
+// Get implements rows.Reader.
+func (s progressStore) Get(key string) ([]byte, error) {
+	defer s.loop.Progress()
+	return s.Store.Get(key)
+}
+
+// Iterate implements rows.Reader.
+func (s progressStore) Iterate(from, to string, reverse bool) rows.Cursor {
+	return progressCursor{s.Store.Iterate(from, to, reverse), s.loop}
+}
+
+type progressCursor struct {
+	rows.Cursor
+	loop *service.Runner
+}
+
+// Next implements rows.Cursor.
+func (c progressCursor) Next() (key string, value []byte) {
+	defer c.loop.Progress()
+	return c.Cursor.Next()
+}
