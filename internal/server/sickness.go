@@ -88,6 +88,7 @@ type watchedReplica struct {
 	assessor   health.Assessor
 	waited     health.Millis
 	suspicious bool
+	logged     health.Condition
 	handover   *handoverAttempt
 	reports    map[string]memberReport // by address
 	// status is the last one that the replica has returned. refreshing is set while it is being asked.
@@ -200,7 +201,7 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 		if condition.Successor != 0 {
 			r.handOver(r.handover, condition.Successor, durationOf(2*own.StallAfter))
 		}
-		r.logChange(next[r.config.Group], condition)
+		r.logChange(condition, group.Primary)
 		next[r.config.Group] = condition
 	}
 	// Clients are refused from the same instant at which a replica withdraws, so its lease reads end before its
@@ -273,7 +274,12 @@ func (r *localReplica) handOver(attempt *handoverAttempt, successor uint32, time
 	})
 }
 
-func (r *localReplica) logChange(was, is health.Condition) {
+// logChange logs a new condition. A backup refuses clients during each long write, even if all disks are as slow, so
+// that alone is not logged.
+func (r *watchedReplica) logChange(is health.Condition, primary bool) {
+	was := r.logged
+	is.Refuses = is.Withdrawn || is.Refuses && primary
+	r.logged = is
 	switch {
 	case is.Cause == was.Cause && is.Withdrawn == was.Withdrawn && is.Refuses == was.Refuses:
 	case is.Problem != "":
