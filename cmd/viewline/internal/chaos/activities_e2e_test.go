@@ -6,9 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -16,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/fastio"
 	"github.com/viewline/viewline/internal/operator"
@@ -30,11 +27,12 @@ const (
 	// timersTime is how long an activity waits for the node's timers.
 	timersTime  = 3 * time.Second
 	shardMemory = 32 << 20
+	filledKeys  = shardMemory * 5 / 4 / ballastValueBytes
 	// peerDowntime is long enough for the coordinator to suspect a node.
 	peerDowntime = 8 * time.Second
 	// patient is a flag for runs without limits on time. It keeps a busy machine from causing elections.
 	patient   = "--election-timeout=2s"
-	auditFile = "audit.log"
+	auditFile = "audit.jsonl"
 )
 
 // blockableCluster is a cluster whose first node runs under a blocker, and has all primaries.
@@ -50,14 +48,14 @@ type blockableCluster struct {
 	victimStops bool
 }
 
-// startBlockable uses two shards, so that their logs share a journal, and the smallest memory, so that they soon spill.
+// startBlockable uses three shards, so that their logs share a journal, and little memory, so that they soon spill.
 func startBlockable(
 	t *testing.T, binary string, program *blocker.Program, backend string, flags ...string,
 ) *blockableCluster {
 	b := &blocker.Blocker{Program: program}
 	t.Cleanup(b.Wait)
 	c := &blockableCluster{blocker: b}
-	c.measuredCluster = startCluster(t, Options{Binary: binary, Backend: backend, Shards: 2},
+	c.measuredCluster = startCluster(t, Options{Binary: binary, Backend: backend, Shards: 3},
 		append(flags, fmt.Sprintf("--memory=%dMiB", shardMemory>>20))...)
 	ctx, cancel := context.WithTimeout(t.Context(), healthyTimeout)
 	defer cancel()
@@ -66,16 +64,12 @@ func startBlockable(
 	c.victim, b.Directory = c.List()[victimIndex], c.List()[victimIndex].Directory
 	require.NoError(t, c.victim.terminate(ctx))
 
-	files, _ := filepath.Glob(filepath.Join(c.victim.Directory, "coordinator-*", cluster.NodeFile))
-	require.Len(t, files, 1)
-	settings, err := os.ReadFile(files[0])
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(files[0], fmt.Appendf(nil, "audit = %q\n%s", auditFile, settings), 0o600))
 	c.victim.Options.Launch = func(command *exec.Cmd) error {
 		command.Env = append(command.Env, fastio.PortableVariable+"=1") // the blocker cannot reach an io_uring
 		return inside(c.run.network.host(c.victim.id), func() error { return b.Start(command) })
 	}
-	if err = c.Start(c.victim); errors.Is(err, blocker.ErrUnavailable) {
+	err := c.Start(c.victim)
+	if errors.Is(err, blocker.ErrUnavailable) {
 		t.Skip(err)
 	}
 	require.NoError(t, err)
@@ -110,9 +104,11 @@ func activities() []activity {
 		{name: busy, run: (*blockableCluster).awaitTimers},
 		{name: "peer-restart", run: (*blockableCluster).restartPeer},
 		{name: "commands", run: (*blockableCluster).administer},
-		{name: "spill", run: (*blockableCluster).spill},
-		{name: "restart", run: (*blockableCluster).restartVictim, spilled: true},
+		{name: "crash", run: (*blockableCluster).crashVictim},
 		{name: "new-shard", run: (*blockableCluster).addAndRemoveShard},
+		{name: "spill", run: (*blockableCluster).spill},
+		{name: "peer-catch-up", run: (*blockableCluster).leavePeerBehind, spilled: true},
+		{name: "restart", run: (*blockableCluster).restartVictim, spilled: true},
 	}
 }
 
@@ -151,12 +147,19 @@ func (c *blockableCluster) administer(ctx context.Context) error {
 
 // fill writes more data to the first shard than its memory holds, or reads them.
 func (c *blockableCluster) fill(ctx context.Context, write bool) error {
-	var keys []string
-	for n := 0; len(keys) < shardMemory*5/4/ballastValueBytes; n++ {
-		if c.clerk.ShardOf(ballastKey(n)) == measuredShard {
+	return c.access(ctx, c.keysOf(measuredShard, filledKeys), write)
+}
+
+func (c *blockableCluster) keysOf(shard uint32, count int) (keys []string) {
+	for n := 0; len(keys) < count; n++ {
+		if c.clerk.ShardOf(ballastKey(n)) == shard {
 			keys = append(keys, ballastKey(n))
 		}
 	}
+	return keys
+}
+
+func (c *blockableCluster) access(ctx context.Context, keys []string, write bool) error {
 	for batch := range slices.Chunk(keys, ballastBatch) {
 		err := operator.Poll(ctx, func() error {
 			return c.clerk.Update(ctx, func(tx *clerk.Txn) (err error) {
@@ -182,6 +185,12 @@ func (c *blockableCluster) spill(ctx context.Context) error {
 	return errors.Join(c.fill(ctx, true), c.awaitTimers(ctx), c.fill(ctx, false), c.lead(ctx))
 }
 
+// outrunLog writes more than a log and its archive keep, to the spilled shard and to one that stays in memory.
+func (c *blockableCluster) outrunLog(ctx context.Context) error {
+	overwritten := slices.Repeat(c.keysOf(measuredShard+1, ballastBatch), filledKeys/ballastBatch)
+	return errors.Join(c.fill(ctx, true), c.fill(ctx, true), c.access(ctx, overwritten, true))
+}
+
 func (c *blockableCluster) restartPeer(ctx context.Context) error {
 	return c.restart(ctx, peerIndex, c.List()[peerIndex].Kill, func() error {
 		time.Sleep(peerDowntime) // also after a call is blocked, because what the victim does next may wait for that
@@ -189,10 +198,20 @@ func (c *blockableCluster) restartPeer(ctx context.Context) error {
 	})
 }
 
+// leavePeerBehind writes so much while a peer is down that it needs the victim's checkpoint.
+func (c *blockableCluster) leavePeerBehind(ctx context.Context) error {
+	return c.restart(ctx, peerIndex, c.List()[peerIndex].Kill, func() error { return c.outrunLog(ctx) })
+}
+
+// crashVictim makes the victim read its journal.
+func (c *blockableCluster) crashVictim(ctx context.Context) error {
+	return c.restart(ctx, victimIndex, c.victim.Kill, func() error { return nil })
+}
+
 // restartVictim lets the others write so much meanwhile that the victim needs their checkpoints.
 func (c *blockableCluster) restartVictim(ctx context.Context) error {
 	return c.restart(ctx, victimIndex, func() error { return c.victim.terminate(ctx) },
-		func() error { return c.fill(ctx, true) })
+		func() error { return c.outrunLog(ctx) })
 }
 
 func (c *blockableCluster) restart(ctx context.Context, index int, stop, meanwhile func() error) error {

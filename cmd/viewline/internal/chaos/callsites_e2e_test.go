@@ -75,6 +75,7 @@ func TestBlockedCallsReachEverySite(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		name = closureSuffix.ReplaceAllString(strings.TrimPrefix(name, module), "")
+		name = strings.NewReplacer("(*", "", ")", "").Replace(name) // a method may be inlined into its pointer's
 		reached[name] = reached[name] || called
 	}
 	for _, function := range program.Callers(module, func(callee string) bool {
