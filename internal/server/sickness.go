@@ -94,6 +94,8 @@ type watchedReplica struct {
 	// status is the last one that the replica has returned. refreshing is set while it is being asked.
 	status     atomic.Pointer[replication.Status]
 	refreshing atomic.Bool
+	// refreshes has that call. It counts as a step, because the status may be outdated for as long as it blocks.
+	refreshes diskwatch.Queue
 }
 
 type handoverAttempt struct {
@@ -153,7 +155,7 @@ func (w *sicknessWatch) tick() {
 		if r.waited = request; r.waited > 0 {
 			r.refreshStatus() // so that it is current when the wait becomes a stall
 		}
-		stalledStep = max(stalledStep, step)
+		stalledStep = max(stalledStep, step, r.refreshes.Sample(sicknessTick))
 		w.vitals.StallAfter = max(w.vitals.StallAfter, diskwatch.Millis(r.options.Tuning.ViewChangeTimeoutMax))
 		w.replicas[local], open = r, append(open, r)
 	}
@@ -226,6 +228,7 @@ func (r *watchedReplica) refreshStatus() {
 	}
 	r.tasks.start(func(context.Context) {
 		defer r.refreshing.Store(false)
+		defer r.refreshes.Begin(0).End()
 		r.status.Store(new(r.hosted.Load().Replicator.Status()))
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/config"
@@ -28,6 +29,7 @@ import (
 	"github.com/viewline/viewline/internal/wire"
 	"github.com/viewline/viewline/manage"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
 )
 
 // These tests run nodes with the default timeouts and TLS, under the load of an ordinary user. With one sick node or
@@ -536,6 +538,35 @@ func TestAStallIsNoticedWhicheverCallBlocks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// blockedStatus is a replicator whose Status waits for its disk.
+type blockedStatus struct {
+	replication.Replicator
+	released chan struct{}
+}
+
+func (b blockedStatus) Status() replication.Status {
+	<-b.released
+	return b.Replicator.Status()
+}
+
+// The node cannot know whether such a replica has become primary since its last status.
+func TestAReplicaWithoutAStatusHasStalled(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		s := newUserSite(f)
+		s.placePrimary(1, 1)
+		node := s.nodes[1].node
+		hosted := *node.localOf(1).hosted.Load()
+		blocked := blockedStatus{hosted.Replicator, make(chan struct{})}
+		defer close(blocked.released)
+		hosted.Replicator = blocked
+		node.localOf(1).hosted.Store(&hosted)
+		time.Sleep(pollIntervalMax + 3*time.Second)
+		require.Equal(s, health.DiskStalled, node.conditionOf(1).Cause)
+		require.True(s, node.conditionOf(1).Withdrawn)
+	})
 }
 
 // Node 1 has both primaries. The others are faster, but have no link to each other.
