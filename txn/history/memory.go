@@ -11,7 +11,7 @@ import (
 
 // The memory limit applies to live data: the newest value of each key. History takes what live data leave, and is
 // shortened when it needs more. Only the primary enforces the limit, through the operations that it logs, so the limit
-// may differ between replicas.
+// may differ between replicas. Writers wait if history grows faster than it can be shortened.
 //
 // A spilled replica gives half of the limit to history, and the other half to the rows that wait for a fold. At the
 // limit, writers must wait.
@@ -30,6 +30,8 @@ const (
 	memoryReserveRatio = 16
 	// growthPerUsageMax bounds the growth of live data that a transaction causes, as a multiple of its usage.
 	growthPerUsageMax = (objectBytes+versionOnlyBytes)/entryBytes + 1
+	// historyExcessMin is by how much history may always exceed the limit before writers must wait.
+	historyExcessMin = 8 << 20
 	// horizonStep is the resolution with which history is shortened: 64 ms.
 	horizonStep = txn.Timestamp(64 << txn.CounterBits)
 	// horizonBytesMax limits what a spilled replica compacts for its limit at once, and so the pause that this causes.
@@ -149,11 +151,15 @@ func (p *Primary) diskState() rows.DiskState {
 	return p.disk
 }
 
-// isSaturated reports whether a replica that spills has used up its memory, until compaction or a fold frees some.
+// isSaturated reports whether a replica has used up its memory, until compaction or a fold frees some.
 func (p *Primary) isSaturated() bool {
 	s, limit := p.state, p.options.MemoryMax
-	if s.versions.base == nil || limit == 0 {
+	if limit == 0 {
 		return false
+	}
+	if s.versions.base == nil { // history normally fills the limit, and exceeds it between two compactions
+		excess := s.HistoryBytes() - max(limit-s.DataBytes(), limit/memoryReserveRatio)
+		return excess > max(2*(limit/memoryReserveRatio), historyExcessMin)
 	}
 	if !s.versions.holdsOnlyRecent() {
 		return s.versions.base.bytes() >= limit/2

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -61,6 +62,27 @@ func TestHorizonForMemory(t *testing.T) {
 		require.EqualValues(t, c.want, horizon.Millis()/1000, name)
 		s.advance(horizon, horizon, 0)
 		require.Zero(t, s.primary.HorizonForMemory(atSecond(c.upTo)), name)
+	}
+}
+
+// The primary may not shorten the latest history, so fast overwrites of a few keys would exceed any limit.
+func TestWritersWaitWhileHistoryExceedsTheLimit(t *testing.T) {
+	value := strings.Repeat("v", 1<<20)
+	for limitMiB, admittedMiB := range map[int64]int{4: 12, 80: 90} {
+		s := newSpiller(t, 0, FormatSpill)
+		s.primary.SetMemoryMax(limitMiB << 20)
+		s.primary.SetDisk(rows.DiskAvailable)
+		for i := 1; i <= admittedMiB; i++ {
+			require.False(t, s.primary.SpillStatus().Saturated, "%d MiB of %d", i, limitMiB)
+			s.logged(s.txn(i, atSecond(i)).put("x", value))
+		}
+		next := s.txn(100, atSecond(100)).put("x", value)
+		require.True(t, s.primary.SpillStatus().Saturated)
+		require.Equal(t, "slowed", s.admission(next))
+
+		horizon := s.primary.HorizonForMemory(atSecond(99))
+		s.advance(horizon, horizon, 0)
+		require.Equal(t, "admitted", s.admission(next))
 	}
 }
 

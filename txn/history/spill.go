@@ -24,7 +24,9 @@ func (p *Primary) SpillStatus() rows.Status {
 	b, fileBytes := s.versions.base, s.versions.liveFileBytes()
 	if b == nil {
 		outgrown := limit > 0 && p.outgrown || isOutgrown(s.DataBytes(), limit)
-		return rows.Status{SpillDue: outgrown && p.diskState() == rows.DiskAvailable, FileBytes: fileBytes}
+		return rows.Status{
+			SpillDue: outgrown && p.diskState() == rows.DiskAvailable, Saturated: p.isSaturated(), FileBytes: fileBytes,
+		}
 	}
 	foldBytes := int64(foldBytesMax)
 	if limit > 0 {
