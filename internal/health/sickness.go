@@ -108,7 +108,7 @@ func (a *Assessor) Assess(now Millis, own Vitals, group Group) Condition {
 	case cause == DiskStalled && own.stalled(): // it is of no use to the others, even if they elect nobody
 		condition.Withdrawn, a.withdrawnAt = canElect, now
 	case group.HasOtherPrimary || !group.Primary && !a.withdrawn:
-		if a.withdrawn {
+		if group.HasOtherPrimary {
 			a.failures = 0
 		}
 	case a.withdrawn && (!canElect || now-a.withdrawnAt >= 2*own.StallAfter):
@@ -232,14 +232,16 @@ func (c *comparison) isFaster(p Peer) bool {
 	return c.isConnected(p) && p.DiskDelay < SlowLatency && betterFactor*max(p.DiskDelay, p.ReadDelay) <= c.Disk.ReadLatency
 }
 
-// isConnected reports whether a peer reaches the coordinator no worse than this node does.
-func (c *comparison) isConnected(p Peer) bool { return p.Silence < c.Unanswered+2*ContactInterval }
+// isConnected reports whether a peer reaches the coordinator no worse than this node does, or may be about to.
+func (c *comparison) isConnected(p Peer) bool {
+	return c.Reconnected || p.Silence < c.Unanswered+2*ContactInterval
+}
 
 // hasContact reports whether the coordinator has responded to a peer well after it had stopped responding to this node.
 // Nodes find a new primary at different times, so that must not be recent. A peer that has since lost contact too is no
 // better off, and might return the role.
 func (c *comparison) hasContact(p Peer) bool {
-	return p.Contact >= 2*ContactInterval && p.Silence < 2*ContactInterval &&
+	return p.Contact >= SteadyContact && p.Silence < 2*ContactInterval &&
 		p.Silence+ContactInterval/2 <= c.Unanswered-(c.now-p.AskedAt)
 }
 

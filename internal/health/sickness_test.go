@@ -180,6 +180,9 @@ func testWorkingReplica(t *testing.T, stall Millis) {
 		"full, beside one that is stalled": {full, primary(well[0], stalledPeer), Condition{Successor: 2}},
 		"full, beside worse ones":          {full, primary(stalledPeer, cutPeer), Condition{}},
 		"full like another":                {full, primary(well[0], fullPeer), Condition{}},
+		"full, after the coordinator's failover": {
+			Vitals{Full: true, Reconnected: true}, primary(well[0], cutPeer), Condition{Successor: 3},
+		},
 		"full, and little faster": {
 			Vitals{Disk: Disk{Delay: 100}, Full: true}, primary(slowPeer, cutPeer), Condition{Successor: 2},
 		},
@@ -342,7 +345,8 @@ func testCourseOfAWithdrawal(t *testing.T, stall Millis) {
 		"it makes the peers fall behind": {{1, waiting, leads, true}, {1, waiting, ahead, true}},
 		"it ends with the fault":         {begins, {1, Vitals{}, leads, false}, {1, slow, electing, false}},
 		"it fails without a majority":    {begins, {1, slow, primary(well[0]), false}, {1, slow, leads, false}},
-		"a failure outlasts the role":    {begins, fails, {1, slow, follows, false}, {1, slow, leads, false}},
+		"a failure outlasts an election": {begins, fails, {1, slow, electing, false}, {1, slow, leads, false}},
+		"a late successor is a success":  {begins, fails, {1, slow, follows, false}, begins},
 		"a success cancels the failures": {
 			begins, fails, {stall - 1, cutOff, stuck(well...), false}, {1, cutOff, stuck(well...), true},
 			{1, cutOff, follows, false}, begins,

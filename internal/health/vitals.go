@@ -20,6 +20,8 @@ const (
 	betterFactor = 4
 	// ContactInterval is the longest time between two requests of a node to the coordinator.
 	ContactInterval = second
+	// SteadyContact is the time within which all nodes find a new primary of the coordinator.
+	SteadyContact = 2 * ContactInterval
 )
 
 // Disk describes the recent operations of a disk.
@@ -51,6 +53,8 @@ type Vitals struct {
 	// requests.
 	Unanswered  Millis
 	Coordinator string
+	// Reconnected is set if that primary has served the node for less than SteadyContact.
+	Reconnected bool
 
 	// Waited is the age of the replica's oldest unfinished commit or read, which may be the fault of other members.
 	Waited Millis

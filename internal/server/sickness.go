@@ -183,6 +183,7 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 	if w.node.router != nil {
 		contact := w.node.router.contact()
 		w.vitals.Unanswered, w.vitals.Coordinator = diskwatch.Millis(contact.Unanswered), contact.Primary
+		w.vitals.Reconnected = diskwatch.Millis(contact.Steady) < health.SteadyContact
 	}
 	next := conditions{}
 	for r := range w.replicas { // without those that have been removed
