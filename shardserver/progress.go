@@ -5,8 +5,8 @@ import (
 	"github.com/viewline/viewline/internal/service"
 )
 
-// progressStore is the store as the state reads it. A step that reads more rows than the caches hold can take seconds on
-// a healthy disk, so each row counts as progress. Otherwise every primary in turn would withdraw during that request.
+// progressStore is the store as the state reads it. A step that reads more rows than the caches hold can take seconds
+// on a healthy disk, so each row counts as progress. Otherwise each primary in turn would withdraw during that request.
 type progressStore struct {
 	rows.Store
 	loop *service.Runner
