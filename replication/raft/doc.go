@@ -160,6 +160,8 @@
 //     (divergence.go).
 //   - If the writes of a term and a vote take longer than the election timeout, no election succeeds. Here the timeout
 //     grows with the duration of the last write, and with each term that gets no leader (election.go).
+//   - A leader may lose a new voter's acknowledgement of its own promotion, which then stays uncommitted. Here a barrier
+//     follows if that takes too long (Replica.applyStep).
 //   - A leader syncs entries before it sends them, and a follower syncs each request separately. Here the log is
 //     written in the background, and acknowledgements wait for it (log_writer.go).
 //   - The log above a snapshot is not retained for the follower that restores it (type retention).

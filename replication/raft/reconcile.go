@@ -143,6 +143,10 @@ func (r *Replica) applyStep(next step) error {
 	case stepAdd:
 		return r.raft.AddNonvoter(p.server(), p.address(), 0, wait).Error()
 	case stepPromote:
+		// The library sends the entry before it counts the new voter, and loses an acknowledgement that comes in between.
+		// Only a further entry is acknowledged again, and a leader that is no longer a member proposes none.
+		further := time.AfterFunc(r.options.ViewChangeTimeout, func() { r.raft.Barrier(wait) })
+		defer further.Stop()
 		return r.raft.AddVoter(p.server(), p.address(), 0, wait).Error()
 	case stepRemove:
 		return r.raft.RemoveServer(p.server(), 0, wait).Error()
