@@ -74,6 +74,8 @@ func TestCoordinatorCacheRetriesFailedWrite(t *testing.T) {
 	require.Contains(t, log.String(), "cannot save")
 	require.NoError(t, os.Remove(data))
 	m.save(1, []string{"two:1"})
+	require.NoError(t, os.Mkdir(data, 0o700), "a missing directory is not created")
+	m.save(1, []string{"two:1"})
 	require.Equal(t, []string{"two:1"}, loadCoordinatorCache(data, nil, nil).saved)
 }
 

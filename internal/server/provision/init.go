@@ -192,7 +192,7 @@ func loadOrCreateID(path string) (string, error) {
 	if _, err := rand.Read(id[:]); err != nil {
 		return "", fmt.Errorf("cluster: init: %w", err)
 	}
-	return hex.EncodeToString(id[:]), datadir.WriteFile(path, []byte(hex.EncodeToString(id[:])+"\n"))
+	return hex.EncodeToString(id[:]), datadir.CreateFile(path, []byte(hex.EncodeToString(id[:])+"\n"))
 }
 
 func createNode(directory string, cfg *config.NodeConfig, format uint32, done bool) error {

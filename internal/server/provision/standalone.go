@@ -160,7 +160,7 @@ func CreateStandalone(directory, address string, forRestore bool, store StoreLay
 	if peeked, err := config.ReadNodeConfig(files[0]); err == nil {
 		address = peeked.Address()
 	}
-	if err := datadir.WriteFile(filepath.Join(directory, standaloneFile), []byte(standaloneText(store))); err != nil {
+	if err := datadir.CreateFile(filepath.Join(directory, standaloneFile), []byte(standaloneText(store))); err != nil {
 		return false, err
 	}
 	if store.Cluster != "" && !datadir.Exists(directory, idFile) {
