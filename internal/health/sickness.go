@@ -13,6 +13,8 @@ const (
 	// backoffDoublingsMax times.
 	withdrawalBackoff   = 60 * second
 	backoffDoublingsMax = 4
+	// handoverWrites is how many writes a handover waits for. If they take longer than a stall, an election is quicker.
+	handoverWrites = 4
 )
 
 // Peer is the report of another member.
@@ -102,13 +104,13 @@ func (a *Assessor) Assess(now Millis, own Vitals, group Group) Condition {
 	c := &comparison{Vitals: own, Group: group, polled: polled, now: now, roomAt: a.roomAt, withdrawn: a.withdrawn}
 	cause, successor, canElect := c.diagnose()
 	condition := Condition{Cause: cause, Problem: own.describe(cause), Hung: own.hung()}
-	// A handover waits for several writes, which on a slow disk takes longer than an election.
-	mustWithdraw := a.withdrawn || group.HandoverFailed || own.Disk.WriteLatency > 0 || cause == DiskStalled
+	tooSlow := handoverWrites*own.Disk.WriteLatency >= StallMin
+	mustWithdraw := a.withdrawn || group.HandoverFailed || tooSlow || cause == DiskStalled
 	switch {
 	case cause == DiskStalled && own.stalled(): // it is of no use to the others, even if they elect nobody
 		condition.Withdrawn, a.withdrawnAt = canElect, now
 	case group.HasOtherPrimary || !group.Primary && !a.withdrawn:
-		if group.HasOtherPrimary {
+		if a.withdrawn { // a successor that needed this replica's vote proves nothing
 			a.failures = 0
 		}
 	case a.withdrawn && (!canElect || now-a.withdrawnAt >= 2*own.StallAfter):

@@ -151,6 +151,9 @@ func testWorkingReplica(t *testing.T, stall Millis) {
 		"slow, with a long write": {
 			Vitals{Disk: Disk{WriteLatency: 500, Pending: stall + 1999}}, backup, Condition{Cause: DiskSlow},
 		},
+		"slow, but fast enough for a handover": {
+			Vitals{Disk: Disk{WriteLatency: 249}}, primary(well...), Condition{Cause: DiskSlow, Successor: 3},
+		},
 		"slow like the others": {slow, primary(asSlow...), Condition{}},
 		"slow reads":           {slowReads, primary(well...), Condition{Cause: DiskSlow, Successor: 3}},
 		"slow reads, as earlier on another node": {
@@ -304,7 +307,7 @@ func withdrawals(own Vitals, until Millis) (changes []Millis) {
 
 func TestAWithdrawalWithoutASuccessorIsRemembered(t *testing.T) {
 	require.Equal(t, []Millis{1, 3, 63, 65, 185, 187, 427, 429, 909, 911, 1871, 1873, 2833, 2835},
-		withdrawals(Vitals{Disk: Disk{WriteLatency: 150}}, 3000*second), "a slow primary still serves")
+		withdrawals(Vitals{Disk: Disk{WriteLatency: 250}}, 3000*second), "a slow primary still serves")
 	require.Equal(t, []Millis{1, 3, 4, 6, 7}, withdrawals(Vitals{Waited: 1200}, 8*second),
 		"its requests cannot complete while it is withdrawn")
 	require.Equal(t, []Millis{1}, withdrawals(Vitals{Disk: Disk{Pending: 1200}}, 300*second),
@@ -321,7 +324,7 @@ func testCourseOfAWithdrawal(t *testing.T, stall Millis) {
 		withdrawn bool
 	}
 	var (
-		slow     = Vitals{Disk: Disk{WriteLatency: 150}}
+		slow     = Vitals{Disk: Disk{WriteLatency: 250}}
 		stalled  = Vitals{Disk: Disk{Pending: stall}}
 		waiting  = Vitals{Waited: stall}
 		cutOff   = Vitals{Unanswered: stall}
@@ -339,14 +342,13 @@ func testCourseOfAWithdrawal(t *testing.T, stall Millis) {
 		},
 		"it outlasts the failed handover": {{1, cutOff, stuck(well...), true}, {1, cutOff, leads, true}},
 		"it outlasts a hang": {
-			begins, {1, Vitals{Disk: Disk{WriteLatency: 150, Pending: hungAfter}}, leads, true},
+			begins, {1, Vitals{Disk: Disk{WriteLatency: 250, Pending: hungAfter}}, leads, true},
 		},
 		"it outlasts a stall":            {{1, stalled, leads, true}, {2 * stall, stalled, leads, true}, begins},
 		"it makes the peers fall behind": {{1, waiting, leads, true}, {1, waiting, ahead, true}},
 		"it ends with the fault":         {begins, {1, Vitals{}, leads, false}, {1, slow, electing, false}},
 		"it fails without a majority":    {begins, {1, slow, primary(well[0]), false}, {1, slow, leads, false}},
-		"a failure outlasts an election": {begins, fails, {1, slow, electing, false}, {1, slow, leads, false}},
-		"a late successor is a success":  {begins, fails, {1, slow, follows, false}, begins},
+		"a failure outlasts the role":    {begins, fails, {1, slow, follows, false}, {1, slow, leads, false}},
 		"a success cancels the failures": {
 			begins, fails, {stall - 1, cutOff, stuck(well...), false}, {1, cutOff, stuck(well...), true},
 			{1, cutOff, follows, false}, begins,

@@ -572,7 +572,10 @@ func TestAReplicaWithoutAStatusHasStalled(t *testing.T) {
 // Node 1 has both primaries. The others are faster, but have no link to each other.
 func TestASlowPrimaryReturnsIfNoSuccessorIsElected(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	for _, latency := range []time.Duration{110 * time.Millisecond, 170 * time.Millisecond} {
+	// The first is fast enough for a handover. With the second, a withdrawal fails, and every election is slow.
+	for latency, limit := range map[time.Duration]time.Duration{
+		170 * time.Millisecond: pauseMax, 270 * time.Millisecond: 3 * pauseMax,
+	} {
 		t.Run(latency.String(), func(t *testing.T) {
 			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 				s := newUserSite(f)
@@ -582,11 +585,11 @@ func TestASlowPrimaryReturnsIfNoSuccessorIsElected(t *testing.T) {
 				s.network.Partition(s.address(2), s.address(3))
 				s.Cleanup(s.network.Heal)
 				s.impairDisk(1, latency, nil)
-				time.Sleep(15 * time.Second)
+				time.Sleep(limit + 10*time.Second)
 				settled, views := time.Now(), s.views()
 				time.Sleep(15 * time.Second)
 				s.note("pause %v, then %v, views %v", p.longestPause(began), p.longestPause(settled), s.views())
-				require.LessOrEqual(s, p.longestPause(began), pauseMax)
+				require.LessOrEqual(s, p.longestPause(began), limit)
 				require.Less(s, p.longestPause(settled), time.Second)
 				require.Equal(s, views, s.views())
 			})
