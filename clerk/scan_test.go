@@ -213,7 +213,8 @@ func TestALimitedScanCommitsWhereItHasRead(t *testing.T) {
 			}
 			_, err := tx.Commit(t.Context())
 			require.Error(t, err)
-			f.mu.Lock() // the clerk may still send requests
+			time.Sleep(time.Second) // the first refusal may precede the request to the other shard
+			f.mu.Lock()             // the clerk may still send requests
 			defer f.mu.Unlock()
 			require.Equal(t, test.want, slices.Sorted(maps.Keys(asked)), "%+v", test.options)
 		})
