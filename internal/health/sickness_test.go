@@ -103,7 +103,8 @@ func testStalledReplica(t *testing.T, stall Millis) {
 		"stalled with a witness":  {stalled, primary(well[0], witness), withdrawn(DiskStalled)},
 		"stalled, others cut off": {stalled, primary(cutOff...), withdrawn(DiskStalled)},
 		"stalled, beside a slower": {
-			Vitals{Disk: Disk{Pending: 60 * second}}, primary(well[0], Peer{Replica: 3, DiskDelay: hungAfter}),
+			Vitals{Disk: Disk{Pending: 60 * second}},
+			primary(well[0], Peer{Replica: 3, DiskDelay: hungAfter}),
 			withdrawn(DiskStalled),
 		},
 		"stalled and needed":      {stalled, primary(well[0], Peer{Replica: recovering}), Condition{}},
@@ -114,7 +115,8 @@ func testStalledReplica(t *testing.T, stall Millis) {
 		"stalled and deposed":     {stalled, deposed(well[0]), unaware},
 		"stalled and replaced":    {stalled, deposed(well...), withdrawn(DiskStalled)},
 		"stalled, needed and cut off": {
-			Vitals{Disk: stalled.Disk, Unanswered: stall}, Group{Members: 3, Peers: []Peer{well[0], asSlow[1]}},
+			Vitals{Disk: stalled.Disk, Unanswered: stall},
+			Group{Members: 3, Peers: []Peer{well[0], asSlow[1]}},
 			Condition{Cause: CutOff},
 		},
 		"hung and alone": {hung, Group{Members: 1, Primary: true}, Condition{Cause: DiskStalled, Hung: true}},
@@ -160,7 +162,8 @@ func testWorkingReplica(t *testing.T, stall Millis) {
 			slowReads, primary(well[0], Peer{Replica: 3, ReadDelay: 400}), Condition{},
 		},
 		"slow reads, beside slow writes": {
-			Vitals{Disk: Disk{ReadLatency: 900}}, primary(well[0], Peer{Replica: 3, DiskDelay: SlowLatency}),
+			Vitals{Disk: Disk{ReadLatency: 900}},
+			primary(well[0], Peer{Replica: 3, DiskDelay: SlowLatency}),
 			Condition{},
 		},
 		"slow reads, beside writes that are little faster": {
@@ -208,7 +211,8 @@ func testCutOffReplica(t *testing.T, stall Millis) {
 	conditionCases{
 		"cut off": {cutOff, primary(well[0]), Condition{Cause: CutOff, Successor: 2}},
 		"cut off, beside a late probe": {
-			Vitals{Unanswered: stall + 2000}, primary(Peer{Replica: 2, Silence: 1999, Contact: 9000}),
+			Vitals{Unanswered: stall + 2000},
+			primary(Peer{Replica: 2, Silence: 1999, Contact: 9000}),
 			Condition{Cause: CutOff, Successor: 2},
 		},
 		"cut off and needed":     {cutOff, stuck(well[0]), Condition{Cause: CutOff, Successor: 2}},
@@ -220,7 +224,8 @@ func testCutOffReplica(t *testing.T, stall Millis) {
 			Condition{Cause: CutOff, Successor: 2},
 		},
 		"cut off and slow, beside a hung": {
-			Vitals{Disk: slow.Disk, Unanswered: stall}, primary(well[0], hungPeer),
+			Vitals{Disk: slow.Disk, Unanswered: stall},
+			primary(well[0], hungPeer),
 			Condition{Cause: CutOff, Successor: 2},
 		},
 		"cut off, but a witness":  {cutOff, primary(witness), Condition{}},
@@ -258,8 +263,11 @@ func TestAPeerReportsTheMembersThatThePrimaryCannotReach(t *testing.T) {
 
 func TestWellPeers(t *testing.T) {
 	group := Group{Peers: []Peer{
-		{Replica: 1, Able: true, HasRoom: true}, {Replica: 2, Able: true, Witness: true}, {Replica: 3, HasRoom: true},
-		{Replica: 4, Able: true}, {Replica: 5, Able: true, HasRoom: true, DiskDelay: SlowLatency},
+		{Replica: 1, Able: true, HasRoom: true},
+		{Replica: 2, Able: true, Witness: true},
+		{Replica: 3, HasRoom: true},
+		{Replica: 4, Able: true},
+		{Replica: 5, Able: true, HasRoom: true, DiskDelay: SlowLatency},
 	}}
 	require.Equal(t, []uint32{1, 2}, group.WellPeers())
 }
@@ -350,8 +358,11 @@ func testCourseOfAWithdrawal(t *testing.T, stall Millis) {
 		"it fails without a majority":    {begins, {1, slow, primary(well[0]), false}, {1, slow, leads, false}},
 		"a failure outlasts the role":    {begins, fails, {1, slow, follows, false}, {1, slow, leads, false}},
 		"a success cancels the failures": {
-			begins, fails, {stall - 1, cutOff, stuck(well...), false}, {1, cutOff, stuck(well...), true},
-			{1, cutOff, follows, false}, begins,
+			begins, fails,
+			{stall - 1, cutOff, stuck(well...), false},
+			{1, cutOff, stuck(well...), true},
+			{1, cutOff, follows, false},
+			begins,
 		},
 	} {
 		var (
