@@ -99,7 +99,7 @@ func commonMutants() []mutant {
 		{"history.RuleFingerprintOfAllWrites", atomicOps, ofHistory(history.RuleFingerprintOfAllWrites), 15},
 		{
 			"history.RuleCompactionKeepsFingerprint", foldedCachedReads,
-			ofHistory(history.RuleCompactionKeepsFingerprint), 162,
+			ofHistory(history.RuleCompactionKeepsFingerprint), 2468,
 		},
 		{"history.RuleRecentDeltas", restartsFromFiles, ofHistory(history.RuleRecentDeltas), 6},
 		{"history.RuleExpiryOfReader", atomicOps, ofHistory(history.RuleExpiryOfReader), 1},
@@ -158,18 +158,18 @@ func specialMutants() []mutant {
 		{"history.RuleRemoveOlderAttempt", format1LateRequests, ofHistory(history.RuleRemoveOlderAttempt), 658},
 		{"history.RuleSnapshotHorizon", longSnapshots, ofHistory(history.RuleSnapshotHorizon), 5},
 		{"history.RuleCompactBelowPrepared", deletesInDoubt, ofHistory(history.RuleCompactBelowPrepared), 6},
-		{"history.RuleHorizonsBelowThreshold", silentClerks, ofHistory(history.RuleHorizonsBelowThreshold), 14},
-		{"history.RuleAttemptSpan", silentClerks, ofHistory(history.RuleAttemptSpan), 123},
-		{"commit.RuleForgottenUnknown", longOutages, ofCommit(commit.RuleForgottenUnknown), 317},
+		{"history.RuleHorizonsBelowThreshold", silentClerks, ofHistory(history.RuleHorizonsBelowThreshold), 16},
+		{"history.RuleAttemptSpan", silentClerks, ofHistory(history.RuleAttemptSpan), 167},
+		{"commit.RuleForgottenUnknown", longOutages, ofCommit(commit.RuleForgottenUnknown), 12},
 		{"commit.RuleEndWhenApplied", longOutages, ofCommit(commit.RuleEndWhenApplied), 48},
 		{"commit.RuleAttemptSpan", silentClerks, ofCommit(commit.RuleAttemptSpan), 734},
 		{"terminate.RuleOwnFencedAfterForgotten", longOutages, ofTerminate(terminate.RuleOwnFencedAfterForgotten), 294},
-		{"terminate.RuleEndWhenApplied", longOutages, ofTerminate(terminate.RuleEndWhenApplied), 152},
+		{"terminate.RuleEndWhenApplied", longOutages, ofTerminate(terminate.RuleEndWhenApplied), 163},
 		{"shardserver.RuleIssued", lateRequests, ofShard(shardserver.RuleIssued), 2},
 		{"history.RuleOwnSlots", rawWrongShard, ofHistory(history.RuleOwnSlots), 1},
 		{"history.RuleRecentPlaceholder", rawOverdue, ofHistory(history.RuleRecentPlaceholder), 1},
 		{"history.RuleShardAssignedOneCopy", rawShardAssigned, ofHistory(history.RuleShardAssignedOneCopy), 16},
-		{"commit.RuleEveryCopyRejected", rawRetries, ofCommit(commit.RuleEveryCopyRejected), 1},
+		{"commit.RuleEveryCopyRejected", rawRetries, ofCommit(commit.RuleEveryCopyRejected), 11},
 	}
 }
 
