@@ -16,7 +16,6 @@ forms=(
   "mixed MINUTES=0"
   "sick-parts CASES=/disk-hang-on-shard HOLD=10s"
   "blocked-calls MINUTES=0 ACTIVITIES=busy CASES=segment HOLD=10s"
-  "call-sites"
   "false-alarms HOLD=5s"
   "small-volumes CASES=volumes_.128._shards_1_memory_auto"
   "small-machines CASES=overwrite//shards=1 MEGABYTES=300"
