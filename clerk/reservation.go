@@ -29,6 +29,7 @@ type reservations struct {
 	claim           uint64
 	usual           *profile
 	began, deadline time.Time // deadline is zero if the call is never refused
+	schedule        concurrency.Schedule
 	// isRenewal gives the call the first place in all queues after renewal.PriorityDelay.
 	isRenewal bool
 	mode      concurrency.Mode
@@ -57,7 +58,10 @@ type reservedShard struct {
 func (r *reservations) init(ctx context.Context, c *Clerk, usual *profile) {
 	r.clerk, r.claim, r.usual, r.provisional = c, c.claims.Add(1), usual, true
 	r.began, r.isRenewal, r.mode = c.env.Now(), renewal.IsMarked(ctx), concurrency.Of(ctx)
-	r.run.began = r.began
+	r.run.began, r.schedule = r.began, concurrency.ScheduleOf(ctx)
+	if !r.schedule.Began.IsZero() {
+		r.began = r.began.Add(-min(r.began.Sub(r.schedule.Began), 25*time.Second))
+	}
 	if !r.isRenewal {
 		r.deadline, _ = ctx.Deadline()
 	}
@@ -90,6 +94,9 @@ func (r *reservations) annotateLocked(request *pb.Request) *pb.Request {
 	if r.provisional {
 		r.priority, r.provisional = r.clerk.clusterTime(r.began)
 		r.roundTrip = r.clerk.router.TimestampRTT()
+	}
+	if r.schedule.Deadline != nil {
+		r.deadline = r.schedule.Deadline()
 	}
 	request.Priority, request.ReserveAll = uint64(r.priority), r.run.isRetry
 	extension := 2 * (r.roundTrip + max(r.longestRun, r.usual.firstRun.get()))
