@@ -1,0 +1,260 @@
+package programs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/cmd/viewline/internal/gateway"
+	"github.com/viewline/viewline/internal/memnet"
+)
+
+const (
+	nodeLatency = 50 * time.Microsecond
+	callersMax  = 256
+	// sampleCalls is the least number of calls from which a rate or a share is computed.
+	sampleCalls = 200
+)
+
+// testbed runs a program on one cluster. Each run has new clients and keys.
+type testbed struct {
+	program
+	t       *testing.T
+	cluster *cluster.Cluster
+	network *memnet.Network
+	runs    int
+}
+
+func newTestbed(t *testing.T, p program) *testbed {
+	network := memnet.New()
+	network.SetLatency(nodeLatency)
+	network.Delay("client", p.RoundTrip-2*nodeLatency)
+	options := cluster.Options{
+		Coordinators: 1, Shards: p.Shards, Replicas: p.Replicas, Backend: p.Backend, Network: network,
+	}
+	return &testbed{program: p, t: t, network: network, cluster: clustertest.Start(t, options)}
+}
+
+// run is one measurement in progress.
+type run struct {
+	clients []client
+	calls   sync.WaitGroup
+
+	mu   sync.Mutex
+	next func() job
+}
+
+// begin connects the clients. Each has committed a call on other keys, so no measured call waits for a connection.
+func (b *testbed) begin(wrapped bool) *run {
+	shared, options := &link{perByte: b.PerByte}, b.cluster.ClerkOptions()
+	options.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
+		conn, err := b.network.Dial(ctx, "client", to)
+		return linkConn{conn, shared}, err
+	})}
+	b.runs++
+	r := &run{next: b.jobs(fmt.Sprint("run", b.runs, "/"))}
+	for i := range b.Clerks {
+		if i < b.Gateways {
+			r.clients = append(r.clients, httpClient{gateway.New(gateway.Options{Clerk: options}), b.Keys < manyKeys})
+		} else {
+			connected, err := clerk.Dial(b.t.Context(), options)
+			require.NoError(b.t, err)
+			r.clients = append(r.clients, clerkClient{connected, wrapped})
+		}
+		all := job{function: function{Reads: 8, Writes: 8, Rounds: 1}}
+		for key := range all.Reads {
+			all.keys = append(all.keys, fmt.Sprint("connect", b.runs, "/", i, "/", key))
+		}
+		require.NoError(b.t, r.clients[i].run(b.t.Context(), &call{job: all}))
+	}
+	return r
+}
+
+func (r *run) newCall() *call {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return &call{job: r.next()}
+}
+
+func (r *run) end() {
+	r.calls.Wait()
+	for _, c := range r.clients {
+		c.close()
+	}
+}
+
+// latency returns that of the slowest function and client, without load.
+func (b *testbed) latency() (slowest time.Duration) {
+	r := b.begin(false)
+	defer r.end()
+	for _, c := range []client{r.clients[0], r.clients[b.Clerks-1]} {
+		for measured := map[int]bool{}; len(measured) < len(b.Functions); {
+			if next, began := r.newCall(), time.Now(); !measured[next.index] {
+				require.NoError(b.t, c.run(b.t.Context(), next))
+				measured[next.index], slowest = true, max(slowest, time.Since(began))
+			}
+		}
+	}
+	return slowest
+}
+
+// capacity returns the best rate of a closed loop without deadlines. It doubles the callers up to callersMax, or until
+// two doublings have gained nothing.
+func (b *testbed) capacity() (best float64, bestCallers int) {
+	for callers := 1; callers <= min(callersMax, 4*max(bestCallers, 1)); callers *= 2 {
+		rate := b.closedLoop(callers)
+		if rate > 1.02*best {
+			bestCallers = callers
+		}
+		best = max(best, rate)
+	}
+	return best, bestCallers
+}
+
+func (b *testbed) closedLoop(callers int) float64 {
+	r := b.begin(false)
+	defer r.end()
+	ctx, cancel := context.WithCancel(b.t.Context())
+	defer cancel()
+	commits, started := make(chan struct{}), 0
+	for range callers {
+		r.calls.Go(func() {
+			for ctx.Err() == nil {
+				r.mu.Lock()
+				c := r.clients[started%b.Clerks]
+				started++
+				r.mu.Unlock()
+				if c.run(ctx, r.newCall()) == nil {
+					select {
+					case commits <- struct{}{}:
+					case <-ctx.Done():
+					}
+				}
+			}
+		})
+	}
+	await := func(count int) float64 {
+		began := time.Now()
+		for range count {
+			<-commits
+		}
+		return float64(count) / time.Since(began).Seconds()
+	}
+	await(2*callers + 10)
+	return await(max(min(40*callers, sampleCalls), 4*callers))
+}
+
+// tally describes the calls of an open loop that have ended within its window.
+type tally struct {
+	// Goodput is the rate of the calls that have committed in time.
+	Goodput                            float64
+	Committed, Refused, Unknown, Other int
+	Runs                               int
+	// Overrun is the longest time that any call has waited beyond its deadline.
+	Overrun time.Duration
+	// Failure is one of the errors. A refusal is the last choice.
+	Failure string
+}
+
+func (t *tally) calls() int { return t.Committed + t.Refused + t.Unknown + t.Other }
+
+func (t *tally) add(c *call, err error, late bool) {
+	t.Runs += c.runs
+	refused := errors.Is(err, clerk.ErrOverloaded) && !late
+	if err != nil && (!refused || t.Failure == "") {
+		t.Failure = err.Error()
+	}
+	switch {
+	case err == nil && !late:
+		t.Committed++
+	case errors.Is(err, clerk.ErrOutcomeUnknown):
+		t.Unknown++
+	case refused:
+		t.Refused++
+	default:
+		t.Other++
+	}
+}
+
+// openLoop describes calls that arrive at a rate, whatever happens to the earlier ones.
+type openLoop struct {
+	rate                     float64
+	deadline, warmUp, window time.Duration
+	wrapped                  bool
+}
+
+func (b *testbed) offer(load openLoop) (result tally) {
+	r, arrivals := b.begin(load.wrapped), rand.New(rand.NewPCG(b.Seed, 2))
+	from := time.Now().Add(load.warmUp)
+	until := from.Add(load.window)
+	all, stop := context.WithCancel(b.t.Context())
+	for time.Now().Before(until) {
+		c, next := r.clients[arrivals.IntN(b.Clerks)], r.newCall()
+		r.calls.Go(func() {
+			deadline := time.Now().Add(load.deadline)
+			ctx, cancel := context.WithDeadline(all, deadline)
+			defer cancel()
+			err, now := c.run(ctx, next), time.Now()
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			result.Overrun = max(result.Overrun, min(now.Sub(deadline), now.Sub(next.thoughtUntil)))
+			if now.After(from) && now.Before(until) {
+				result.add(next, err, now.After(deadline))
+			}
+		})
+		gap := 1.0
+		if !b.Regular {
+			gap = arrivals.ExpFloat64()
+		}
+		time.Sleep(seconds(gap / load.rate))
+	}
+	stop()
+	r.end()
+	result.Goodput = float64(result.Committed) / load.window.Seconds()
+	return result
+}
+
+func seconds(count float64) time.Duration { return time.Duration(count * float64(time.Second)) }
+
+// result is what the search measures for one program.
+type result struct {
+	Latency  time.Duration
+	Capacity float64
+	Callers  int // that reach the capacity
+	// Direct and Wrapped are the overload, without and with a wrapper. Half has half of the capacity.
+	Direct, Wrapped, Half tally
+}
+
+// measure returns only the latency of a program whose deadline is too short for the targets.
+func (b *testbed) measure() (r result) {
+	if r.Latency = b.latency(); !r.qualifies(b.program) {
+		return r
+	}
+	r.Capacity, r.Callers = b.capacity()
+	sample := seconds(sampleCalls / r.Capacity)
+	overload := openLoop{
+		rate: b.Load * r.Capacity, deadline: b.Deadline, window: max(2*b.Deadline, sample),
+		warmUp: seconds(b.Deadline.Seconds() * (1 + 1/(b.Load-1))), // until the queues are full
+	}
+	r.Direct = b.offer(overload)
+	if r.Wrapped, overload.wrapped = r.Direct, true; len(b.Functions) > 1 && b.Gateways < b.Clerks {
+		r.Wrapped = b.offer(overload)
+	}
+	r.Half = b.offer(openLoop{
+		rate: r.Capacity / 2, deadline: 20 * r.Latency, window: max(3*sample, 40*r.Latency), wrapped: b.Wrapped,
+	})
+	return r
+}
+
+func (r result) qualifies(p program) bool { return p.Deadline >= slackMin*r.Latency }

@@ -1,0 +1,134 @@
+package programs
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testutil"
+)
+
+var (
+	firstSeed    = flag.Uint64("seed", 1, "the first seed of TestSearch")
+	programCount = flag.Int("programs", 0, "the number of programs that TestSearch judges")
+	resultsFlag  = flag.String("results", "", "the directory in which TestSearch keeps its measurements")
+)
+
+func TestMain(m *testing.M) { testutil.Main(m) }
+
+// The targets of a program, and the share of the programs that must meet all of them.
+const (
+	goodputTarget, halfLoadTarget, wrapperTarget = 0.8, 0.99, 0.9
+	programsTarget                               = 0.97
+)
+
+// score is a result in the units of the targets.
+type score struct {
+	goodput, halfLoad, wrapper float64
+	// overrun is in round trips.
+	overrun float64
+}
+
+func (r result) score(p program) score {
+	overload := r.Direct
+	if p.Wrapped {
+		overload = r.Wrapped
+	}
+	return score{
+		goodput:  overload.Goodput / r.Capacity,
+		halfLoad: float64(r.Half.Committed) / float64(r.Half.calls()),
+		wrapper:  r.Wrapped.Goodput / max(r.Direct.Goodput, 1e-9),
+		overrun:  float64(max(r.Direct.Overrun, r.Wrapped.Overrun, r.Half.Overrun)) / float64(p.RoundTrip),
+	}
+}
+
+func (s score) meetsTargets() bool {
+	return s.goodput >= goodputTarget && s.halfLoad >= halfLoadTarget && s.wrapper >= wrapperTarget
+}
+
+func (s score) String() string {
+	return fmt.Sprintf("goodput %.2f, half load %.3f, wrapper %.2f", s.goodput, s.halfLoad, s.wrapper)
+}
+
+// measure runs a program, unless -results has its result.
+func measure(t *testing.T, p program) (r result) {
+	file := filepath.Join(*resultsFlag, fmt.Sprint(p.Seed, ".json"))
+	if text, err := os.ReadFile(file); *resultsFlag != "" && err == nil && json.Unmarshal(text, &r) == nil {
+		return r
+	}
+	synctest.Test(t, func(t *testing.T) { r = newTestbed(t, p).measure() })
+	if *resultsFlag != "" && !t.Failed() {
+		text, _ := json.Marshal(r) // it has only numbers and strings
+		require.NoError(t, os.MkdirAll(*resultsFlag, 0o700))
+		require.NoError(t, os.WriteFile(file, text, 0o600))
+	}
+	return r
+}
+
+// judge returns the score of a seed, or false if its deadline is too short. No program may have less than half of the
+// goodput target, or wait beyond its deadline.
+func judge(t *testing.T, seed uint64) (score, bool) {
+	p := draw(seed)
+	r := measure(t, p)
+	if !r.qualifies(p) {
+		return score{}, false
+	}
+	s := r.score(p)
+	if t.Logf("seed %d: %v", seed, s); !s.meetsTargets() {
+		t.Logf("missed: %v\n%+v", p, r)
+	}
+	assert.GreaterOrEqual(t, s.goodput, goodputTarget/2)
+	assert.LessOrEqual(t, s.overrun, 1.0, "round trips of waiting beyond the deadline")
+	return s, true
+}
+
+// TestSearch judges the first programs from -seed on whose deadline is long enough.
+func TestSearch(t *testing.T) {
+	if *programCount == 0 {
+		t.Skip("run make programs")
+	}
+	var mu sync.Mutex
+	var scores []score
+	for next := *firstSeed; len(scores) < *programCount; {
+		require.Less(t, next-*firstSeed, uint64(10**programCount+100), "too few programs have a result")
+		t.Run("seeds", func(t *testing.T) {
+			for range *programCount - len(scores) {
+				seed := next
+				next++
+				t.Run(fmt.Sprint(seed), func(t *testing.T) {
+					t.Parallel()
+					if s, qualifies := judge(t, seed); qualifies {
+						mu.Lock()
+						defer mu.Unlock()
+						scores = append(scores, s)
+					}
+				})
+			}
+		})
+	}
+	t.Log("goodput:", summarize(scores, goodputTarget, func(s score) float64 { return s.goodput }))
+	t.Log("half load:", summarize(scores, halfLoadTarget, func(s score) float64 { return s.halfLoad }))
+	t.Log("wrapper:", summarize(scores, wrapperTarget, func(s score) float64 { return s.wrapper }))
+	met := len(slices.DeleteFunc(slices.Clone(scores), func(s score) bool { return !s.meetsTargets() }))
+	t.Logf("%d of %d programs meet all targets", met, len(scores))
+	require.GreaterOrEqual(t, float64(met), programsTarget*float64(len(scores)))
+}
+
+func summarize(scores []score, target float64, of func(score) float64) string {
+	values := make([]float64, len(scores))
+	for i, s := range scores {
+		values[i] = of(s)
+	}
+	slices.Sort(values)
+	below, _ := slices.BinarySearch(values, target)
+	return fmt.Sprintf("%d below %.2f; least %.3f, median %.3f", below, target, values[0], values[len(values)/2])
+}
