@@ -29,10 +29,11 @@ type Clerk struct {
 	ends             *endBatcher
 	cache            *cache
 	slow             lograte.Limiter
-	upgraded         sync.Map        // shards known to support scans; see checkFeatures
-	latencies        sync.Map        // *commitLatency by shard
-	profiles         sync.Map        // *profile by the address of a function
-	turnTimers       chan *turnTimer // idle ones; a sync.Pool would make simulations depend on the garbage collector
+	upgraded         sync.Map // shards known to support scans; see checkFeatures
+	latencies        sync.Map // *commitLatency by shard
+	profiles         *profileTable
+	rounds           [64]roundsAverage // see roundsAt
+	turnTimers       chan *turnTimer   // idle ones; a sync.Pool would make simulations depend on the garbage collector
 	placeholders     placeholderRefresher
 	boundsRefused    atomic.Pointer[time.Time] // see fallBackFromBounds
 	watches          watchCounts
@@ -84,6 +85,7 @@ func Over(router *route.Router, options Options, _, _ omit.Set) *Clerk {
 		options: options, router: router, env: router.Env(), limiter: newAdmissionLimiter(options.BackgroundMax, router),
 		ends: newEndBatcher(router), id: env.ID(router.Env()), cache: newCache(options.CacheBytes), // the id must be unique
 		turnTimers: make(chan *turnTimer, idleTurnTimersMax), routerHolder: route.Hold(router),
+		profiles: newProfileTable(),
 	}
 	if user := options.user(); user != "" {
 		mark := grants.Owner(user) // a user may commit or abort only transactions whose id has this prefix

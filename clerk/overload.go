@@ -27,6 +27,8 @@ const (
 // context.DeadlineExceeded, which such a call would otherwise have returned a little later.
 type refusalError struct {
 	reason error
+	// hotKey is the key for which it waited, if a shard has named one.
+	hotKey string
 	// unavailable wraps it in ErrUnavailable, for a read. An overloaded client cannot afford fmt.Errorf for that.
 	unavailable bool
 }
@@ -58,7 +60,7 @@ func ranOutOfTime(ctx context.Context, err error) bool {
 }
 
 // waitUntil returns when a wait that began at some time must end, or the zero time without a deadline. It may always take a
-// quarter of the time, because the estimate of its work may belong to other calls of the same function.
+// quarter of the time, because the estimate of its work comes from other calls.
 func waitUntil(began, deadline time.Time, work time.Duration) time.Time {
 	if deadline.IsZero() {
 		return deadline
@@ -109,23 +111,28 @@ func (c *Clerk) admit(ctx context.Context, shards []txn.ShardID, call route.NewC
 
 // admit waits until the shards have room for the transaction, which is about to send its first read or its commit.
 func (t *Txn) admit(ctx context.Context, shards []txn.ShardID) error {
-	call, work := route.NewCall{Began: t.clerk.env.Now(), Commits: 1}, time.Duration(0)
-	switch {
-	case t.commitCalled:
-	case t.call == nil:
-		call.Reads = 1
-	default:
-		usual := t.call.reservations.usual
-		call.Reads, work = max(int(usual.rounds.get()+500)/1000, 1), usual.thought.get()
+	call := route.NewCall{Began: t.clerk.env.Now(), Commits: 1}
+	if !t.commitCalled {
+		call.Reads = t.clerk.roundsAt(shards[0]).get()
 	}
-	call.Deadline, _ = ctx.Deadline()
-	call.StartBy = waitUntil(call.Began, call.Deadline, work)
+	call.Deadline = t.deadline(ctx)
+	call.StartBy = waitUntil(call.Began, call.Deadline, 0)
 	err := t.clerk.admit(ctx, shards, call)
 	t.admitted = err == nil
 	waited := t.clerk.env.Now().Sub(call.Began)
 	t.watch().recordQueued(waited)
 	t.reservations().recordWait(waited)
+	t.reservations().recordAdmission(shards[0])
 	return err
+}
+
+// deadline returns the time by which a request with this context must have led to a commit, or the zero time.
+func (t *Txn) deadline(ctx context.Context) time.Time {
+	if t.call != nil && t.call.reservations.schedule.Deadline != nil {
+		return t.call.reservations.deadline()
+	}
+	deadline, _ := ctx.Deadline()
+	return deadline
 }
 
 // admitCommit returns when the transaction may send its commit. One that has read goes ahead of new calls, unless it is
@@ -134,8 +141,8 @@ func (t *Txn) admitCommit(ctx context.Context, shards []txn.ShardID) error {
 	if !t.admitted {
 		return t.admit(ctx, shards)
 	}
-	deadline, limited := ctx.Deadline()
-	if !limited || renewal.IsMarked(ctx) {
+	deadline := t.deadline(ctx)
+	if deadline.IsZero() || renewal.IsMarked(ctx) {
 		return nil
 	}
 	for _, shard := range shards {
@@ -146,10 +153,24 @@ func (t *Txn) admitCommit(ctx context.Context, shards []txn.ShardID) error {
 	return nil
 }
 
-// timeToWait returns how much longer a call with a deadline may wait for its turn. The caller holds the lock.
-func (r *reservations) timeToWait() time.Duration {
-	now := r.clerk.env.Now()
-	return waitUntil(now.Add(-r.waited), r.deadline, r.usual.remainingWork(r.run, now)).Sub(now)
+// timeToWait returns how much longer a call with a deadline may wait for its turn. A first run expects the work of other
+// calls, and a retry that of its last run. The caller holds the lock.
+func (r *reservations) timeToWait() (left time.Duration, limited bool) {
+	deadline, now := r.deadline(), r.clerk.env.Now()
+	if deadline.IsZero() {
+		return 0, false
+	}
+	expected := r.history.usual.work
+	switch {
+	case !r.run.commitBegan.IsZero() && !r.history.awaitsRetry:
+		expected = work{total: r.roundTrip}
+	case r.history.lastRun > 0:
+		expected = work{run: r.history.lastRun, total: r.history.lastRun + 2*r.roundTrip}
+	}
+	if r.schedule.ExcludesFunction {
+		expected.total = max(expected.total-expected.run, 0)
+	}
+	return waitUntil(now.Add(-r.history.waited), deadline, expected.total).Sub(now), true
 }
 
 // blockage says whether older transactions have blocked a round of requests until its end.
@@ -167,26 +188,32 @@ func (b *blockage) add(p *readPart) {
 	}
 }
 
-// checkWait ends the turn of a round that would not wait. For any other, it returns an ErrOverloaded if the call has no
-// time left to wait. A shard of an earlier release does not notice that itself.
-func (r *reservations) checkWait(wait blockage) error {
+// checkWait reports whether a round of requests must be repeated, or returns an ErrOverloaded if the call has no time left
+// to wait. It ends the turn of a round that would not wait.
+//
+// Only the shard ends a wait, because a call that left on its own could hold the key until its release has arrived. A shard
+// of an earlier release does not, and reports an overdue request as blocked.
+func (r *reservations) checkWait(wait blockage) (again bool, err error) {
 	if r == nil || !wait.blocked && wait.hotKey == nil {
-		return nil
+		return false, nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	key := "a hot key"
-	switch {
-	case wait.hotKey != nil && r.run.wontWait:
+	if wait.hotKey != nil && r.run.wontWait {
 		r.endTurn()
-		return nil
-	case wait.hotKey != nil:
-		key = "the hot key " + keytext.Quote(string(wait.hotKey))
-	case r.deadline.IsZero() || r.timeToWait() > 0:
-		return nil
+		return wait.blocked, nil
 	}
-	r.clerk.router.CountRefusal(uint32(wait.shard))
-	return refusalError{reason: fmt.Errorf(
+	r.history.refresh(r.clerk.profiles)
+	left, limited := r.timeToWait()
+	if !limited || left >= time.Millisecond || wait.hotKey == nil && !r.run.isOverdue {
+		return true, nil
+	}
+	key := "a hot key"
+	if wait.hotKey != nil {
+		key = "the hot key " + keytext.Quote(string(wait.hotKey))
+	}
+	r.history.refusedAt = wait.shard
+	return false, refusalError{hotKey: string(wait.hotKey), reason: fmt.Errorf(
 		"the call waited %v for its turn at %s of shard %d, and could not finish in time",
-		r.waited.Round(time.Millisecond), key, wait.shard)}
+		r.history.waited.Round(time.Millisecond), key, wait.shard)}
 }

@@ -1,97 +1,142 @@
 package clerk
 
 import (
-	"cmp"
-	"reflect"
-	"slices"
-	"strings"
+	"hash/maphash"
+	"math/bits"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/txn"
 )
 
-// profile describes how the runs of one function usually go. It decides how long a turn lasts, and how long a call can
-// wait and still finish. A wrong profile costs a retry or a refusal, never a wrong result.
+// The clerk cannot tell one function from another: wrappers and gateways pass all of them through the same code. So it
+// learns from the calls that have used the same keys. A wrong estimate costs a retry or a refusal, never a wrong result.
+
+const (
+	// profileCalls is the number of calls that a profile remembers.
+	profileCalls = 16
+	// A clerk keeps the profiles of the profilesMax keys that it has used last, and at most twice as many.
+	profilesMax = 1024
+	// profiledKeysMax is the number of keys of one read or call that have profiles.
+	profiledKeysMax = 64
+	// A key is rarely written if fewer than rareWritesPercent of at least rareWritesCallsMin calls have written it.
+	rareWritesPercent, rareWritesCallsMin = 30, 4
+)
+
+// work describes how long a call takes.
+type work struct {
+	// run is the time from the start of the last run to its commit, without waits.
+	run time.Duration
+	// total is the time of the whole call, with its retries, but without its longest wait.
+	total time.Duration
+}
+
+// estimate is what the profile of a key predicts for the next call. The zero value means that nothing is known.
+type estimate struct {
+	work
+	calls int
+	// writesPercent is the share of the calls that have written the key.
+	writesPercent int
+}
+
+func (e estimate) isRarelyWritten() bool {
+	return e.calls >= rareWritesCallsMin && e.writesPercent < rareWritesPercent
+}
+
+// or returns the estimate that says more about a call that reads both keys. That is the one of the key that is written
+// more often: unrelated functions share the keys that they only read.
+func (e estimate) or(other estimate) estimate {
+	if e.total == 0 || other.total > 0 && other.writesPercent > e.writesPercent ||
+		other.writesPercent == e.writesPercent && other.total > e.total {
+		return other
+	}
+	return e
+}
+
+// profile has the last calls that have read a contended key.
 type profile struct {
-	// firstRun and retry are the durations of runs until their commit, and commit that of the commit. They exclude the
-	// time in queues.
-	firstRun, retry, commit average[time.Duration]
-	// thought is the part of a first run that the caller's code takes after the first read.
-	thought average[time.Duration]
-	// rounds is the number of rounds of reads in a first run, and readOnly the share of its keys that it reads without
-	// writing them. Both are in thousandths.
-	rounds, readOnly average[int64]
+	estimate
+	runs, totals [profileCalls]time.Duration
+	written      uint16 // a bit for each call
+	next         int
 }
 
-// profileOf returns the profile of a function. All closures of one function literal share it, so the program's size
-// bounds their number.
-func (c *Clerk) profileOf(function any) *profile {
-	address := reflect.ValueOf(function).UnsafePointer()
-	known, ok := c.profiles.Load(address)
-	if !ok {
-		known, _ = c.profiles.LoadOrStore(address, &profile{})
+func (p *profile) add(call work, written bool) {
+	p.runs[p.next], p.totals[p.next], p.next = call.run, call.total, (p.next+1)%profileCalls
+	if p.written <<= 1; written {
+		p.written |= 1
 	}
-	return known.(*profile)
+	p.calls = min(p.calls+1, profileCalls)
+	p.run, p.total = secondLongest(&p.runs), secondLongest(&p.totals)
+	p.writesPercent = 100 * bits.OnesCount16(p.written) / p.calls
 }
 
-// recordRun adds a run that has reached its commit.
-func (p *profile) recordRun(run runState, took time.Duration, all content) {
-	if run.isRetry {
-		addDuration(&p.retry, took)
-		return
+// secondLongest covers the slowest of the functions that use a key regularly. No single call affects it.
+func secondLongest(samples *[profileCalls]time.Duration) (second time.Duration) {
+	longest := time.Duration(0)
+	for _, sample := range samples {
+		longest, second = max(longest, sample), max(second, min(longest, sample))
 	}
-	addDuration(&p.firstRun, took)
-	addDuration(&p.thought, run.thought)
-	p.rounds.add(1000 * int64(run.rounds))
-	if len(all.reads) == 0 {
-		return
+	return second
+}
+
+// profileTable holds the profiles of a clerk, by the hash of their key. It is safe for concurrent use.
+type profileTable struct {
+	seed maphash.Seed
+	mu   sync.Mutex
+	// When recent is full, it replaces older.
+	recent, older map[uint64]*profile
+}
+
+func newProfileTable() *profileTable {
+	return &profileTable{seed: maphash.MakeSeed(), recent: map[uint64]*profile{}}
+}
+
+func (t *profileTable) estimateFor(key string) estimate {
+	hash := maphash.String(t.seed, key)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.recent[hash]; p != nil {
+		return p.estimate
 	}
-	readOnly := int64(0)
-	for _, read := range all.reads {
-		_, written := slices.BinarySearchFunc(all.writes, read.OID, func(w txn.WriteEntry, oid string) int {
-			return strings.Compare(w.OID, oid)
-		})
-		if !written {
-			readOnly++
+	if p := t.older[hash]; p != nil {
+		return p.estimate
+	}
+	return estimate{}
+}
+
+func (t *profileTable) add(key string, call work, written bool) {
+	hash := maphash.String(t.seed, key)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.recent[hash]
+	if p == nil {
+		if p = t.older[hash]; p == nil {
+			p = &profile{}
 		}
+		if len(t.recent) == profilesMax {
+			t.older, t.recent = t.recent, map[uint64]*profile{}
+		}
+		t.recent[hash] = p
 	}
-	p.readOnly.add(1000 * readOnly / int64(len(all.reads)))
+	p.add(call, written)
 }
 
-// remainingWork estimates how much longer a call needs if it does not have to wait.
-func (p *profile) remainingWork(run runState, now time.Time) time.Duration {
-	usual := p.firstRun.get()
-	switch {
-	case !run.commitBegan.IsZero():
-		usual = 0
-	case run.isRetry:
-		usual = cmp.Or(p.retry.get(), usual)
-	}
-	return max(usual-now.Sub(run.began), 0) + p.commit.get()
+// roundsAverage is the moving average of the rounds of reads in the calls that begin at a shard. It is at least 1. It
+// is safe for concurrent use, but may then lose a sample.
+type roundsAverage struct{ extraThousandths atomic.Int64 }
+
+func (c *Clerk) roundsAt(shard txn.ShardID) *roundsAverage {
+	return &c.rounds[int(shard)%len(c.rounds)]
 }
 
-// mostlyReads reports whether the function writes few of the keys that it reads.
-func (p *profile) mostlyReads() bool { return p.readOnly.get() > 700 }
+func (a *roundsAverage) get() int { return 1 + int(a.extraThousandths.Load()+500)/1000 }
 
-// average is an exponential moving average, which is 0 before the first sample. It is safe for concurrent use, but may
-// then lose a sample.
-type average[T ~int64] struct{ plusOne atomic.Int64 }
-
-func (a *average[T]) get() T { return T(max(a.plusOne.Load()-1, 0)) }
-
-func (a *average[T]) add(sample T) {
-	if a.plusOne.Load() > 0 {
-		old := a.get()
-		sample = old + (sample-old)/8
+// add counts at most twice the average, so that a single long call does not delay the others.
+func (a *roundsAverage) add(rounds int) {
+	old := 1000 + a.extraThousandths.Load()
+	if step := (min(1000*int64(rounds), 2*old) - old) / 8; step != 0 {
+		a.extraThousandths.Store(old - 1000 + step)
 	}
-	a.plusOne.Store(int64(sample) + 1)
-}
-
-// addDuration adds a sample, but at most the length of a turn, so that a rare stall does not become the usual.
-func addDuration(usual *average[time.Duration], sample time.Duration) {
-	if old := usual.get(); old > 0 {
-		sample = min(sample, turnFor(old))
-	}
-	usual.add(max(sample, 1))
 }

@@ -9,27 +9,21 @@ import (
 	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
-const (
-	// renewalInterval is the age at which a read renews the reservations at other shards. A blocked read returns after
-	// half the timeout of its reservation, which is at least 200 ms.
-	renewalInterval = 40 * time.Millisecond
-	// reservationTimeoutMax is the longest timeout that a shard grants.
-	reservationTimeoutMax = 10 * time.Second
-)
-
 // reservations is the state that one call of Update has in the shards' wait queues. It lasts for all runs of the
 // function. A nil pointer belongs to a transaction that does not wait in queues; see Txn.reservations.
 type reservations struct {
-	clerk           *Clerk
-	claim           uint64
-	usual           *profile
-	began, deadline time.Time // deadline is zero if the call is never refused
-	schedule        concurrency.Schedule
+	clerk *Clerk
+	claim uint64
+	began time.Time
+	// schedule has a Deadline only if that replaces the context's, which is fixedDeadline.
+	schedule      concurrency.Schedule
+	fixedDeadline time.Time
 	// isRenewal gives the call the first place in all queues after renewal.PriorityDelay.
 	isRenewal bool
 	mode      concurrency.Mode
@@ -41,9 +35,7 @@ type reservations struct {
 	roundTrip   time.Duration
 	run         runState
 	turnTimer   *turnTimer
-	longestRun  time.Duration // of the runs that a timeout could cover
-	turnMin     time.Duration // twice the longest run of all
-	waited      time.Duration // the call's total time in queues
+	history     callRecord
 	// granted is set if a shard has reported a reservation since the last commit began.
 	granted bool
 	shards  []reservedShard // where there may be a reservation
@@ -55,16 +47,31 @@ type reservedShard struct {
 }
 
 // init prepares the reservations of a call that begins.
-func (r *reservations) init(ctx context.Context, c *Clerk, usual *profile) {
-	r.clerk, r.claim, r.usual, r.provisional = c, c.claims.Add(1), usual, true
+func (r *reservations) init(ctx context.Context, c *Clerk) {
+	r.clerk, r.claim, r.provisional = c, c.claims.Add(1), true
 	r.began, r.isRenewal, r.mode = c.env.Now(), renewal.IsMarked(ctx), concurrency.Of(ctx)
 	r.run.began, r.schedule = r.began, concurrency.ScheduleOf(ctx)
-	if !r.schedule.Began.IsZero() {
-		r.began = r.began.Add(-min(r.began.Sub(r.schedule.Began), 25*time.Second))
+	r.fixedDeadline, _ = ctx.Deadline()
+}
+
+// deadline returns the zero time if the call is never refused.
+func (r *reservations) deadline() time.Time {
+	switch {
+	case r.isRenewal:
+		return time.Time{}
+	case r.schedule.Deadline != nil:
+		return r.schedule.Deadline()
+	default:
+		return r.fixedDeadline
 	}
-	if !r.isRenewal {
-		r.deadline, _ = ctx.Deadline()
+}
+
+// priorityTime returns the time that decides the call's place in the queues.
+func (r *reservations) priorityTime() time.Time {
+	if r.schedule.Began.IsZero() {
+		return r.began
 	}
+	return r.began.Add(-min(r.began.Sub(r.schedule.Began), timeouts.AgeMax))
 }
 
 // id returns the claim that requests carry, or 0.
@@ -92,15 +99,12 @@ func (r *reservations) annotate(request *pb.Request) *pb.Request {
 // retry of a slow function is protected for longer than the run that failed.
 func (r *reservations) annotateLocked(request *pb.Request) *pb.Request {
 	if r.provisional {
-		r.priority, r.provisional = r.clerk.clusterTime(r.began)
+		r.priority, r.provisional = r.clerk.clusterTime(r.priorityTime())
 		r.roundTrip = r.clerk.router.TimestampRTT()
 	}
-	if r.schedule.Deadline != nil {
-		r.deadline = r.schedule.Deadline()
-	}
 	request.Priority, request.ReserveAll = uint64(r.priority), r.run.isRetry
-	extension := 2 * (r.roundTrip + max(r.longestRun, r.usual.firstRun.get()))
-	request.LeaseMillis = uint32(min(extension, reservationTimeoutMax).Milliseconds())
+	extension := 2 * (r.roundTrip + max(r.history.longestRun, r.history.usual.run))
+	request.LeaseMillis = uint32(min(extension, timeouts.ReservationMax).Milliseconds())
 	if r.isRenewal && r.clerk.env.Now().Sub(r.began) >= renewal.PriorityDelay {
 		request.Priority = uint64(renewal.Priority)
 	}
@@ -110,8 +114,10 @@ func (r *reservations) annotateLocked(request *pb.Request) *pb.Request {
 		request.Priority = unqueuedPriority
 	case isRead && r.run.wontWait:
 		request.QueueMillis = wire.QueueMillis(0)
-	case !r.deadline.IsZero():
-		request.QueueMillis = wire.QueueMillis(r.timeToWait())
+	default:
+		if left, limited := r.timeToWait(); limited {
+			request.QueueMillis, r.run.isOverdue = wire.QueueMillis(left), left < time.Millisecond
+		}
 	}
 	return request
 }
@@ -134,7 +140,7 @@ func (r *reservations) record(shard txn.ShardID, response *pb.Response) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.granted = r.granted || response != nil
+	r.granted, r.history.contended = r.granted || response != nil, true
 	i := slices.IndexFunc(r.shards, func(s reservedShard) bool { return s.id == shard })
 	if i < 0 {
 		i, r.shards = len(r.shards), append(r.shards, reservedShard{id: shard})
@@ -149,18 +155,17 @@ func (r *reservations) recordWait(waited time.Duration) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.waited += waited
+	r.history.addWait(waited)
 	r.run.began = r.run.began.Add(waited)
-	if !r.run.turnEnds.IsZero() {
-		r.run.turnEnds = r.run.turnEnds.Add(waited)
+	if !r.run.turnBegan.IsZero() {
+		r.run.turnBegan = r.run.turnBegan.Add(waited)
 	}
 	if !r.run.commitBegan.IsZero() {
 		r.run.commitBegan = r.run.commitBegan.Add(waited)
 	}
 }
 
-// beginCommit ends the measurement of a run. A run that is longer than any timeout would block other transactions in
-// vain.
+// beginCommit ends the measurement of a run.
 func (r *reservations) beginCommit(all content) {
 	if r == nil {
 		return
@@ -168,16 +173,13 @@ func (r *reservations) beginCommit(all content) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.clerk.env.Now()
-	took := now.Sub(r.run.began)
-	r.run.suspendFunction(now)
-	if r.run.commitBegan.IsZero() && took <= reservationTimeoutMax {
-		r.usual.recordRun(r.run, took, all)
+	if r.run.commitBegan.IsZero() {
+		r.history.addRun(now.Sub(r.run.began), all)
+		if r.run.firstShard != 0 && r.run.rounds > 0 {
+			r.clerk.roundsAt(r.run.firstShard).add(r.run.rounds)
+		}
 	}
-	r.longestRun, r.turnMin = max(r.longestRun, took), max(r.turnMin, 2*took)
-	if r.longestRun > reservationTimeoutMax {
-		r.longestRun = 0
-	}
-	r.granted, r.run.wontWait, r.run.commitBegan = false, false, now
+	r.granted, r.run.wontWait, r.run.inFunction, r.run.commitBegan = false, false, false, now
 }
 
 // endCommit notes the outcome of a commit. One that succeeds ends the reservations at its shards. One that fails may
@@ -188,7 +190,6 @@ func (r *reservations) endCommit(shards []txn.ShardID, committed bool) {
 	case committed:
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		addDuration(&r.usual.commit, r.clerk.env.Now().Sub(r.run.commitBegan))
 		r.shards = slices.DeleteFunc(r.shards, func(s reservedShard) bool { return slices.Contains(shards, s.id) })
 	case len(shards) > 1:
 		for _, shard := range shards {
@@ -238,7 +239,7 @@ func (r *reservations) renew() {
 	if r == nil {
 		return
 	}
-	for _, shard := range r.shardsRenewedBefore(renewalInterval) {
+	for _, shard := range r.shardsRenewedBefore(timeouts.Renewal) {
 		r.notify(shard, r.annotate(r.request(pb.ReserveAction_RESERVE_ACTION_RENEW)))
 	}
 }
@@ -259,21 +260,25 @@ func (r *reservations) release() {
 // timestamps: a run must not use a timestamp from before it began.
 func (r *reservations) awaitUnblocked(ctx context.Context, watch *stopwatch) error {
 	defer watch.start(stageQueued).end()
+	r.beginWait()
 	for ctx.Err() == nil {
+		shards, limited, stop := r.responsiveShards(ctx, r.shardsRenewedBefore(0))
 		round := &readRound{}
-		for _, shard := range r.shardsRenewedBefore(0) {
+		for _, shard := range shards {
 			round.parts = append(round.parts, readPart{shard: shard})
 		}
 		sent := r.clerk.env.Now()
-		r.clerk.sendAll(ctx, round, func([]string) *pb.Request {
+		r.clerk.sendAll(limited, round, func([]string) *pb.Request {
 			return r.annotate(r.request(pb.ReserveAction_RESERVE_ACTION_WAIT))
 		})
 		var wait blockage
 		for i := range round.parts {
 			wait.add(&round.parts[i])
 		}
+		interrupted := limited.Err() != nil
+		stop()
 		r.recordWait(r.clerk.env.Now().Sub(sent))
-		if err := r.checkWait(wait); err != nil || !wait.blocked {
+		if again, err := r.checkWait(wait); err != nil || !again && !interrupted {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package clerk
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -42,23 +43,31 @@ func (t *Txn) footprint() footprint {
 }
 
 // expectedWrites returns pb.ReadRequest.ExpectedWrites for some keys. A retry expects the writes of the previous run.
-// In a first run the shard guesses, and tends to expect a write, which is wrong for a function that mostly reads.
+// In a first run the shard guesses.
 func (t *Txn) expectedWrites(oids []string) []byte {
 	written := t.local.previous.writes
-	if r := t.reservations(); r == nil || written == nil && !r.usual.mostlyReads() {
+	if t.reservations() == nil || written == nil {
 		return nil
 	}
 	return bitmapOf(oids, func(oid string) bool { return written[oid] })
 }
 
 // readOnlyKeys returns pb.ReadRequest.ReadOnly for some keys: those of concurrency.WithReadOnly, unless the previous
-// run wrote them.
-func (t *Txn) readOnlyKeys(ctx context.Context, oids []string) []byte {
-	prefix := concurrency.ReadOnly(ctx)
-	if prefix == "" || t.reservations() == nil {
+// run wrote them. A first run adds the keys that are rarely written, because the shard tends to expect a write.
+func (t *Txn) readOnlyKeys(ctx context.Context, oids []string, intent readIntent) []byte {
+	if t.reservations() == nil {
 		return nil
 	}
-	return bitmapOf(oids, func(oid string) bool { return strings.HasPrefix(oid, prefix) && !t.local.previous.writes[oid] })
+	prefix, written := concurrency.ReadOnly(ctx), t.local.previous.writes
+	guesses := written == nil && intent == plainRead && len(oids) <= profiledKeysMax
+	isReadOnly := func(oid string) bool {
+		return prefix != "" && strings.HasPrefix(oid, prefix) && !written[oid] ||
+			guesses && t.clerk.profiles.estimateFor(oid).isRarelyWritten()
+	}
+	if !slices.ContainsFunc(oids, isReadOnly) {
+		return nil
+	}
+	return bitmapOf(oids, isReadOnly)
 }
 
 func bitmapOf(oids []string, isSet func(oid string) bool) []byte {
@@ -80,26 +89,32 @@ func (u *updateCall) retryValues() localValues {
 }
 
 // readAhead reads the keys of the previous run together with the first keys that a retry asks for. They enter the read
-// set only when the function reads them.
+// set only when the function reads them. Its only error is a refusal at one of those first keys: after any other
+// failure, the function's own reads may still succeed.
 func (t *Txn) readAhead(ctx context.Context, oids []string) error {
 	if t.local.known != nil || len(t.local.previous.reads) == 0 || len(oids) == 0 {
 		return nil
 	}
 	t.local.known = map[string]readValue{}
+	needed := t.clerk.shardsOf(oids, nil)
+	optional := t.clerk.shardsOf(t.local.previous.reads, slices.Clone(needed))[len(needed):]
+	optional, ctx, stop := t.reservations().responsiveShards(ctx, optional)
+	defer stop()
+	current := t.clerk.router.Map()
+	keys := slices.DeleteFunc(slices.Concat(oids, t.local.previous.reads), func(oid string) bool {
+		return !slices.Contains(needed, current.Locate(oid)) && !slices.Contains(optional, current.Locate(oid))
+	})
 	ahead := t.beginAuxiliary()
 	ahead.local.previous = t.local.previous
-	err := ahead.fetch(ctx, slices.Concat(oids, t.local.previous.reads), plainRead)
+	err := ahead.fetch(ctx, keys, plainRead)
 	t.prefetch, t.piggybacked, t.piggybackedAt = ahead.prefetch, ahead.piggybacked, ahead.piggybackedAt
-	if _, tooLarge := errors.AsType[*txn.LimitError](err); tooLarge { // the function's own reads may fit
-		return nil
-	}
-	if err != nil {
+	if refusal, refused := errors.AsType[refusalError](err); refused && slices.Contains(oids, refusal.hotKey) {
 		return err
 	}
-	for oid, read := range ahead.reads.all {
-		t.local.known[oid] = read
+	if err == nil {
+		maps.Insert(t.local.known, ahead.reads.all)
+		t.local.knownAt = t.clerk.env.Now()
 	}
-	t.local.knownAt = t.clerk.env.Now()
 	return nil
 }
 

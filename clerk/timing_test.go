@@ -54,7 +54,7 @@ func TestTiming(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, c := t.Context(), dialFake(t, &fake{shard: slowShard(test.queued)})
-			require.Nil(t, c.newUpdateCall(ctx, &profile{}).watch, "nothing is measured without the hook")
+			require.Nil(t, c.newUpdateCall(ctx).watch, "nothing is measured without the hook")
 			var got []Timing
 			c.options.Hooks.Timed = func(timing Timing) { got = append(got, timing) }
 			began := time.Now()

@@ -5,13 +5,15 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
 )
 
 // A run that holds reservations blocks other calls, and those hold their other keys meanwhile. This file keeps such
 // chains short. A run gives up its reservations, and continues as in plain OCC, in two cases:
 //
-//   - It takes much longer than its function usually does.
+//   - It takes much longer than the runs on its keys usually do, or its deadline has passed.
 //   - It is a first run, and would have to wait for one key while it holds another. It only learns its keys then, and
 //     its retry waits for all of them at once.
 
@@ -32,63 +34,71 @@ type runState struct {
 	isRetry bool
 	// began is when the run began, plus the time that it has been blocked.
 	began time.Time
-	// turnEnds is zero until the run holds a reservation. It also moves by the time blocked.
-	turnEnds time.Time
-	// resumed is when the caller's code last continued after a read, or zero during a request. thought is the total time
-	// in that code since the first read.
-	resumed time.Time
-	thought time.Duration
+	// turnBegan is zero until the run holds a reservation. It also moves by the time blocked.
+	turnBegan time.Time
+	// inFunction is set while the caller's code runs.
+	inFunction bool
 	// unqueued is set once the run has given up its reservations.
 	unqueued bool
 	// wontWait is set if the current round of reads must not wait for its turn.
-	wontWait    bool
+	wontWait bool
+	// isOverdue is set if the last request had no time left to wait.
+	isOverdue   bool
 	hasIntent   bool
+	firstShard  txn.ShardID // whose gate has admitted a first run, or 0
 	rounds      int
 	commitBegan time.Time
 }
 
-// suspendFunction is called when the caller's code makes a request.
-func (run *runState) suspendFunction(now time.Time) {
-	if !run.resumed.IsZero() {
-		run.resumed, run.thought = time.Time{}, run.thought+now.Sub(run.resumed)
-	}
-}
-
 // beginRound is called before the requests of a read. A write intent always waits for its turn.
-func (r *reservations) beginRound(intent readIntent) {
+func (r *reservations) beginRound(oids []string, intent readIntent) {
 	if r == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.run.suspendFunction(r.clerk.env.Now())
+	r.run.inFunction, r.history.wait = false, 0
 	r.run.rounds++
+	r.history.addKeys(r.clerk.profiles, oids)
 	if intent == writeIntent {
 		r.run.hasIntent, r.run.unqueued = true, false
 	}
 	r.run.wontWait = !r.run.isRetry && !r.run.hasIntent && len(r.shards) > 0
 }
 
-// resumeFunction is called when the caller's code continues. It starts the timer that ends the turn. Each retry gets
-// twice the longest run so far, so the turn grows until it covers the function.
+// resumeFunction is called when the caller's code continues. It starts the timer that ends the turn.
 func (r *reservations) resumeFunction() {
 	if r == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now, usual := r.clerk.env.Now(), r.usual.firstRun.get()
-	r.run.resumed = now
-	if len(r.shards) == 0 || usual == 0 { // only the reservation's timeout limits the first run of a function
+	r.run.inFunction = true
+	if len(r.shards) == 0 {
 		return
 	}
-	if r.run.turnEnds.IsZero() {
-		r.run.turnEnds = now.Add(max(turnFor(usual), r.turnMin))
+	now := r.clerk.env.Now()
+	if r.run.turnBegan.IsZero() {
+		r.run.turnBegan = now
 	}
-	if r.turnTimer == nil {
-		r.turnTimer = r.clerk.takeTurnTimer(r)
+	if end := r.turnEnd(); !end.IsZero() {
+		if r.turnTimer == nil {
+			r.turnTimer = r.clerk.takeTurnTimer(r)
+		}
+		r.turnTimer.Reset(end.Sub(now))
 	}
-	r.turnTimer.Reset(r.run.turnEnds.Sub(now))
+}
+
+// turnEnd returns the zero time if only the reservation's timeout limits the turn. Each retry gets twice the longest run
+// so far, so the turn grows until it covers the function. The caller holds the lock.
+func (r *reservations) turnEnd() (end time.Time) {
+	if usual := r.history.usual.run; usual > 0 {
+		end = r.run.turnBegan.Add(max(turnFor(usual), r.history.turnMin))
+	}
+	if deadline := r.deadline(); !r.schedule.ExcludesFunction && !deadline.IsZero() && (end.IsZero() || deadline.Before(end)) {
+		return deadline
+	}
+	return end
 }
 
 // turnTimer calls checkTurn. Most calls on a busy cluster need one, so the clerk reuses them. A late or extra call of
@@ -104,7 +114,7 @@ func (c *Clerk) takeTurnTimer(owner *reservations) *turnTimer {
 	case timer = <-c.turnTimers:
 	default:
 		timer = &turnTimer{}
-		timer.Timer = c.env.AfterFunc(reservationTimeoutMax, timer.fire)
+		timer.Timer = c.env.AfterFunc(timeouts.ReservationMax, timer.fire)
 	}
 	timer.owner.Store(owner)
 	return timer
@@ -129,7 +139,10 @@ func (c *Clerk) returnTurnTimer(timer *turnTimer) {
 func (r *reservations) checkTurn() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.run.resumed.IsZero() && !r.run.turnEnds.IsZero() && !r.clerk.env.Now().Before(r.run.turnEnds) {
+	if !r.run.inFunction || r.run.turnBegan.IsZero() {
+		return
+	}
+	if end := r.turnEnd(); !end.IsZero() && !r.clerk.env.Now().Before(end) {
 		r.endTurn()
 	}
 }
@@ -139,5 +152,5 @@ func (r *reservations) endTurn() {
 	for _, shard := range r.shards {
 		r.notify(shard.id, r.annotateLocked(r.request(pb.ReserveAction_RESERVE_ACTION_RELEASE)))
 	}
-	r.shards, r.run.unqueued, r.run.turnEnds = nil, true, time.Time{}
+	r.shards, r.run.unqueued, r.run.turnBegan = nil, true, time.Time{}
 }

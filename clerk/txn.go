@@ -233,7 +233,7 @@ func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error
 		}
 	}
 	t.prefetchTimestamp()
-	t.reservations().beginRound(intent)
+	t.reservations().beginRound(oids, intent)
 	defer t.reservations().resumeFunction()
 	for {
 		t.reservations().renew()
@@ -260,7 +260,7 @@ func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (b
 		request := wire.ReadRequest(pb.ReadMode_READ_MODE_UPDATE, part)
 		read := request.GetRead()
 		read.Claim, read.WriteIntent = t.reservations().id(), intent == writeIntent
-		read.ExpectedWrites, read.ReadOnly = t.expectedWrites(part), t.readOnlyKeys(ctx, part)
+		read.ExpectedWrites, read.ReadOnly = t.expectedWrites(part), t.readOnlyKeys(ctx, part, intent)
 		return t.reservations().annotate(request)
 	}, func(p *readPart) error {
 		t.reservations().record(p.shard, p.response)
@@ -289,17 +289,16 @@ func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (b
 		return nil
 	})
 	if (queued || blocked || wait.hotKey != nil) && t.reservations() != nil {
-		took := t.clerk.env.Now().Sub(sent)
-		t.reservations().recordWait(took)
 		if blocked || longestWait == 0 { // it has read nothing, or an older node has not reported the wait
-			longestWait = took
+			longestWait = t.clerk.env.Now().Sub(sent)
 		}
+		t.reservations().recordWait(longestWait)
 	}
 	t.watch().recordQueued(longestWait)
 	if err != nil {
 		return false, err
 	}
-	if err := t.reservations().checkWait(wait); err != nil {
+	if blocked, err = t.reservations().checkWait(wait); err != nil {
 		return false, t.clerk.readError(ctx, err)
 	}
 	return blocked, nil

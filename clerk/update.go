@@ -23,7 +23,7 @@ const selfConflictRuns = 2
 // until the transaction commits or ctx ends. The function may therefore run several times and must not have side
 // effects. In a run that does not commit, its reads may be stale, mutually inconsistent, or written by a transaction
 // that does not commit either. Calls that use the same hot keys wait for each other, the oldest first. A run that
-// takes much longer than the function usually does loses its turn. Its retry gets a longer one, so it is not starved.
+// takes much longer than is usual for its keys loses its turn. Its retry gets a longer one, so it is not starved.
 //
 // The function must write through its Txn. Clerk.Put is a separate transaction, so calling it on a key that the
 // function has read causes a conflict in every run.
@@ -44,17 +44,13 @@ const selfConflictRuns = 2
 // If ctx has a deadline, and the call has been queued for so long that it cannot finish in time, it fails before the
 // deadline with an error that wraps ErrOverloaded. If time runs out after conflicts, the error describes the last one.
 func (c *Clerk) Update(ctx context.Context, update func(*Txn) error) error {
-	return c.update(ctx, c.profileOf(update), update)
-}
-
-// update is Update with the profile of the caller's function, which update may wrap.
-func (c *Clerk) update(ctx context.Context, usual *profile, update func(*Txn) error) error {
-	u := c.newUpdateCall(ctx, usual)
+	u := c.newUpdateCall(ctx)
 	err := u.run(ctx, update)
 	if u.ownConflicts >= selfConflictRuns && ranOutOfTime(ctx, err) {
 		err = fmt.Errorf("%w; the last %d conflicts were with this clerk's own writes: "+
 			"if the function writes through the Clerk, use its Txn instead", err, u.ownConflicts)
 	}
+	u.reservations.recordCall(ctx, err)
 	c.reportTiming(u.watch)
 	c.logIfSlow(ctx, u.trace, u.watch, err)
 	return err
@@ -90,9 +86,9 @@ type updateCall struct {
 	rejected footprint
 }
 
-func (c *Clerk) newUpdateCall(ctx context.Context, usual *profile) *updateCall {
+func (c *Clerk) newUpdateCall(ctx context.Context) *updateCall {
 	u := &updateCall{clerk: c, trace: c.newTrace(ctx), backoff: c.options.BackoffMin}
-	u.reservations.init(ctx, c, usual)
+	u.reservations.init(ctx, c)
 	if u.trace != nil || c.options.Hooks.Timed != nil {
 		u.watch = c.newStopwatch()
 	}
@@ -325,7 +321,7 @@ func (c *Clerk) Delete(ctx context.Context, oid string) error {
 // error.
 func Do[T any](ctx context.Context, c *Clerk, update func(*Txn) (T, error)) (T, error) {
 	var result, none T
-	err := c.update(ctx, c.profileOf(update), func(t *Txn) (err error) {
+	err := c.Update(ctx, func(t *Txn) (err error) {
 		result, err = update(t)
 		return err
 	})

@@ -11,12 +11,10 @@ import (
 	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
-
-// watchTimeout is the timeout of a watch request. A shard responds within two seconds.
-const watchTimeout = 5 * time.Second
 
 // ErrWatch means that a range of a watch is empty.
 var ErrWatch = sentinel.New("clerk: bad watch")
@@ -94,7 +92,7 @@ type Event struct {
 // ErrWatch, ErrDenied and ErrUpgrade.
 func (c *Clerk) Watch(ctx context.Context, after txn.Timestamp, options WatchOptions, ranges ...Range) iter.Seq2[Event, error] {
 	if options.StallTimeout != 0 {
-		options.StallTimeout = max(options.StallTimeout, watchTimeout)
+		options.StallTimeout = max(options.StallTimeout, timeouts.WatchRequest)
 	}
 	issued := after == 0
 	within, err := watchRanges(ranges)

@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -194,7 +195,7 @@ func (w *watchMerge) send(request *watchRequest) {
 	s.inFlight = append(s.inFlight, request)
 	results := w.results // start replaces it
 	request.sent = w.clerk.router.Send(route.Call{
-		Group: uint32(s.id), Deadline: w.clerk.env.Now().Add(watchTimeout), Resend: true, Request: &pb.Request{Body: &pb.Request_Watch{Watch: body}},
+		Group: uint32(s.id), Deadline: w.clerk.env.Now().Add(timeouts.WatchRequest), Resend: true, Request: &pb.Request{Body: &pb.Request_Watch{Watch: body}},
 	}, func(response *pb.Response, err error) { results <- watchResult{request, response, err} })
 }
 
@@ -214,7 +215,7 @@ func (w *watchMerge) wait(ctx context.Context) error {
 	}
 	w.stalled += w.clerk.env.Now().Sub(began)
 	switch cause := ctxerr.Cause(ctx); {
-	case cause != nil && w.stalled >= watchTimeout:
+	case cause != nil && w.stalled >= timeouts.WatchRequest:
 		return fmt.Errorf("%w: %w", cause, w.stalledError())
 	case cause == nil && !ok:
 		return w.stalledError()
@@ -244,7 +245,7 @@ func (w *watchMerge) handle(ctx context.Context, a watchResult) error {
 		s.addChanges(a.response.GetWatch(), w.options.KeysOnly)
 		return nil
 	case !s.accepted && errors.As(a.err, &refusal) && strings.HasPrefix(refusal.LimitName, wire.WatchLimit):
-		// The router has retried for watchTimeout, so the requests of cancelled watches have expired.
+		// The router has retried for timeouts.WatchRequest, so the requests of cancelled watches have expired.
 		return fmt.Errorf("%w: shard %d: %w", ErrOverloaded, s.id, &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual})
 	case retryable(a.err):
 		s.stallReason = a.err.Error()

@@ -3,6 +3,7 @@ package shardserver
 import (
 	"slices"
 
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -117,7 +118,7 @@ func (p *prepareCall) decideBlocked(blocker waitqueue.Blocker) admission {
 		return admission{action: actionReject, verdict: p.conflictOn(blocker.Key)}
 	case p.owner.Kind == waitqueue.Inferred && len(p.txn.Reads) > 0: // its reads did not queue, and will be stale
 		return admission{action: actionReject, verdict: p.conflictOn(blocker.Key)}
-	case !p.mayWait(queueTimeout):
+	case !p.mayWait(timeouts.Blocked):
 		return admission{action: actionReject, verdict: p.conflictOn(blocker.Key), blocker: blocker}
 	default:
 		return admission{action: actionWaitInQueue, blocker: blocker}
@@ -149,7 +150,7 @@ func (p *prepareCall) act(decision admission) {
 		p.fail(decision.err)
 	case actionWaitInQueue:
 		p.reserve()
-		p.await(decision.blocker, queueTimeout, p.proceed)
+		p.await(decision.blocker, timeouts.Blocked, p.proceed)
 	case actionAwaitWriters:
 		p.reserve()
 		p.awaitWriters(decision.oids)

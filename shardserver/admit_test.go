@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/waitqueue"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -72,7 +73,7 @@ var decideTests = []struct {
 	},
 	{
 		name: "blocked for too long", key: reservedByOlder,
-		adjust: func(p *prepareCall) { p.queuedAt = time.Now().Add(-queueTimeout) },
+		adjust: func(p *prepareCall) { p.queuedAt = time.Now().Add(-timeouts.Blocked) },
 		action: actionReject, reason: txn.ConflictWithPrepared,
 	},
 	{

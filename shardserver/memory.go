@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -59,7 +60,7 @@ func (s *Server) isHistoryShortened() bool {
 	if s.disk.store != nil { // the other half is for rows
 		limit /= 2
 	}
-	return limit > 0 && s.primary.Bytes() >= limit-limit/8 && s.retention(horizon, lag)+boundAheadMillis*time.Millisecond < lag
+	return limit > 0 && s.primary.Bytes() >= limit-limit/8 && s.retention(horizon, lag)+timeouts.BoundAheadMillis*time.Millisecond < lag
 }
 
 // describeRetention adds the counters of memory, history and decision records.

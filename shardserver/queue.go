@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/renewal"
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -17,18 +18,11 @@ import (
 // and timeout, and what a blocked request does. docs/internals/HOT-KEYS.md has the protocol.
 
 const (
-	// A reservation expires reservationTimeoutMin after the last request of its transaction, plus what the clerk asks
-	// for, up to reservationTimeoutMax.
-	reservationTimeoutMin, reservationTimeoutMax = 200 * time.Millisecond, 10 * time.Second
-	// inferredTimeoutMax replaces reservationTimeoutMax if the shard has inferred the priority. After a failover two
+	// inferredTimeoutMax replaces timeouts.ReservationMax if the shard has inferred the priority. After a failover two
 	// shards can infer different ones, and the resulting deadlock lasts until a reservation expires.
 	inferredTimeoutMax = time.Second
 	// anonymousTimeout is the timeout after a response to a client without a claim, which may never retry.
 	anonymousTimeout = 5 * time.Millisecond
-	// queueTimeout limits the wait of a commit or a snapshot read. See also blockedTimeout.
-	queueTimeout = reservationTimeoutMin / 2
-	// priorityWindow is how far a priority may be from the present. It bounds the delay that a wrong one can cause.
-	priorityWindow = 30 * time.Second
 	// recentWrite is how long after a write the readers of a key reserve it.
 	recentWrite = time.Second
 	// The limits of the memory of all reservations, and of one user's.
@@ -49,7 +43,7 @@ type waitQueues struct {
 
 func newWaitQueues(s *Server) *waitQueues {
 	q := &waitQueues{server: s, waiters: map[uint64]*waiter{}, Table: waitqueue.New(waitqueue.Limits{
-		Bytes: reservedBytesMax, UserBytes: userReservedBytesMax, Hold: priorityWindow,
+		Bytes: reservedBytesMax, UserBytes: userReservedBytesMax, Hold: timeouts.PriorityWindow,
 	})}
 	q.OnUnfinished = s.recordWait
 	q.expiry.fire = func() {
@@ -85,10 +79,10 @@ func (s *Server) EndSession(stream uint64) {
 	})
 }
 
-// isPlausible reports whether a priority is within priorityWindow of the present. The timestamps of an idle shard are
+// isPlausible reports whether a priority is within timeouts.PriorityWindow of the present. The timestamps of an idle shard are
 // old, so the upper limit also uses the clock.
 func (s *Server) isPlausible(priority txn.Timestamp) bool {
-	window, observed := uint64(priorityWindow.Milliseconds()), s.primary.MaxObserved()
+	window, observed := uint64(timeouts.PriorityWindow.Milliseconds()), s.primary.MaxObserved()
 	if priority == 0 || priority < observed.Before(window) {
 		return false
 	}
@@ -151,9 +145,9 @@ func (c *contender) reservationTimeout() time.Duration {
 		}
 	}
 	if c.owner.Kind == waitqueue.Inferred {
-		return min(reservationTimeoutMin+extension, inferredTimeoutMax)
+		return min(timeouts.ReservationMin+extension, inferredTimeoutMax)
 	}
-	return min(reservationTimeoutMin+extension, reservationTimeoutMax)
+	return min(timeouts.ReservationMin+extension, timeouts.ReservationMax)
 }
 
 // renew restarts the timeout before a response, and reports whether there is a reservation for the clerk to use.
@@ -173,7 +167,7 @@ func (c *contender) renew() (reserved bool) {
 // clerk can renew those at other shards in time.
 func (c *contender) blockedTimeout() time.Duration {
 	if c.owner.Kind != waitqueue.Declared {
-		return queueTimeout
+		return timeouts.Blocked
 	}
 	return c.reservationTimeout() / 2
 }
@@ -193,8 +187,11 @@ func (c *contender) waitDeadline(timeout time.Duration) time.Time {
 	if !c.deadline.IsZero() { // leave time to respond
 		timeout = min(timeout, c.deadline.Sub(since)/2)
 	}
-	if !c.queueUntil.IsZero() {
-		timeout = min(timeout, c.queueUntil.Sub(since))
+	// In an overload, turns come just before queueUntil. A request that was on its way back then would idle the key.
+	if left := c.queueUntil.Sub(since); !c.queueUntil.IsZero() && left <= timeout {
+		timeout = left
+	} else if !c.queueUntil.IsZero() {
+		timeout = min(timeout, left/2)
 	}
 	return since.Add(timeout)
 }
@@ -407,18 +404,18 @@ func (p *prepareCall) queueBlocker() waitqueue.Blocker {
 
 // enqueue determines the priority of a commit, and updates the queues with its keys. Without a priority of its own, a
 // transaction is as old as its first attempt, which all its shards have seen. One without a claim cannot wait before it
-// reads, so it counts as reservationTimeoutMin older.
+// reads, so it counts as timeouts.ReservationMin older.
 func (p *prepareCall) enqueue() {
 	if p.enqueued { // before a wait
 		return
 	}
 	s := p.server
 	if !p.identify() {
-		p.owner.Priority.Start = max(p.txn.TS, s.primary.MaxObserved().Before(uint64(priorityWindow.Milliseconds())))
+		p.owner.Priority.Start = max(p.txn.TS, s.primary.MaxObserved().Before(uint64(timeouts.PriorityWindow.Milliseconds())))
 	}
 	if p.claim == 0 {
 		p.owner.Kind = waitqueue.Anonymous
-		p.owner.Priority.Start = p.owner.Priority.Start.Before(uint64(reservationTimeoutMin.Milliseconds()))
+		p.owner.Priority.Start = p.owner.Priority.Start.Before(uint64(timeouts.ReservationMin.Milliseconds()))
 		if !p.caller.ReadOnly {
 			p.owner.ID.Claim = claimFor(p.txn)
 		}
@@ -496,7 +493,7 @@ func (p *prepareCall) awaitWriters(oids []string) {
 	s := p.server
 	p.awaitedDecisions = true
 	s.hot.waits(s.loop.Now(), oids)
-	timeout := max(s.options.ReadWait, min(p.reservationTimeout()/2, 2*queueTimeout))
+	timeout := max(s.options.ReadWait, min(p.reservationTimeout()/2, 2*timeouts.Blocked))
 	p.awaitNewest(s.primary.UndecidedBelow(oids, p.txn.TS), timeout, p.proceed)
 }
 

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/viewline/viewline/internal/service"
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -125,7 +126,7 @@ func withCluster(t *testing.T, play func(t *testing.T, c *cluster)) {
 		c := newCluster(t, 2, 3, func(o *Options) { o.InDoubtAge, o.TerminateEarlyAfter = time.Hour, -1 })
 		defer c.close()
 		play(t, c)
-		pass(priorityWindow + time.Second)
+		pass(timeouts.PriorityWindow + time.Second)
 		server := c.shards[1].primary()
 		left := inStep(server, server.queues.Stats)
 		require.Equal(t, waitqueue.Stats{Expired: left.Expired, Refused: left.Refused}, left)
@@ -270,7 +271,7 @@ func TestBlockedReadKeepsItsPosition(t *testing.T) {
 		runs[0].timeout = time.Second
 		runs[0].mustRead(t)
 		first, second := runs[1].read(), runs[2].read()
-		pass(queueTimeout)
+		pass(timeouts.Blocked)
 		require.True(t, first.done() && first.await(t).GetBlocked() && second.await(t).GetBlocked())
 		second = runs[2].read()
 		runs[0].mustCommit(t, "a")
@@ -296,16 +297,16 @@ func TestReservationEnds(t *testing.T) {
 		meanwhile func(holder *run)
 		lasts     time.Duration
 	}{
-		"default timeout":  {0, func(*run) {}, reservationTimeoutMin},
-		"longer timeout":   {time.Second, func(*run) {}, reservationTimeoutMin + time.Second},
-		"longest timeout":  {time.Hour, func(*run) {}, reservationTimeoutMax},
-		"renewed always":   {0, renew, priorityWindow},
-		"released":         {time.Second, func(r *run) { r.reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE) }, queueTimeout},
-		"stream ended":     {time.Second, func(r *run) { r.c.shards[1].primary().EndSession(r.caller.Session) }, queueTimeout},
-		"priority changed": {time.Second, func(r *run) { r.priority = r.c.newTimestamp(); renew(r) }, queueTimeout},
+		"default timeout":  {0, func(*run) {}, timeouts.ReservationMin},
+		"longer timeout":   {time.Second, func(*run) {}, timeouts.ReservationMin + time.Second},
+		"longest timeout":  {time.Hour, func(*run) {}, timeouts.ReservationMax},
+		"renewed always":   {0, renew, timeouts.PriorityWindow},
+		"released":         {time.Second, func(r *run) { r.reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE) }, timeouts.Blocked},
+		"stream ended":     {time.Second, func(r *run) { r.c.shards[1].primary().EndSession(r.caller.Session) }, timeouts.Blocked},
+		"priority changed": {time.Second, func(r *run) { r.priority = r.c.newTimestamp(); renew(r) }, timeouts.Blocked},
 		"released by another stream": {time.Second, func(r *run) {
 			(&run{c: r.c, claim: r.claim, priority: r.priority}).reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE)
-		}, reservationTimeoutMin + time.Second},
+		}, timeouts.ReservationMin + time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, cluster *cluster) {
@@ -401,7 +402,7 @@ func TestSnapshotsYieldToOvertakenWriter(t *testing.T) {
 				writer.mustCommit(t, "a")
 				want = "0a"
 			}
-			pass(queueTimeout)
+			pass(timeouts.Blocked)
 			require.True(t, snapshot.done() && scan.done())
 			requireValue(t, want, snapshot.await(t))
 			require.Equal(t, want, string(requirePage(t, scan.await(t), writer.oid).GetValues()[0].GetValue()))
@@ -579,7 +580,7 @@ func TestOverdueRequestLosesItsReservation(t *testing.T) {
 		"reserve": func(r *run) *pb.Request {
 			r.read()
 			reserve := &pb.ReserveRequest{Claim: r.claim, Action: pb.ReserveAction_RESERVE_ACTION_WAIT}
-			pass(queueTimeout)
+			pass(timeouts.Blocked)
 			return &pb.Request{Body: &pb.Request_Reserve{Reserve: reserve}}
 		},
 	} {

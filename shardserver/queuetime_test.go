@@ -6,13 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // A wait of several requests is recorded once, with the time between them, however it begins and ends.
 func TestWaitIsMeasuredAcrossRequests(t *testing.T) {
 	const polls, roundTrip = 10, 10 * time.Millisecond
-	const polled = polls*(queueTimeout+roundTrip) - roundTrip
+	const polled = polls*(timeouts.Blocked+roundTrip) - roundTrip
 	release := func(t *testing.T, r *run) { r.reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE).await(t) }
 	ends := map[string]struct {
 		end  func(t *testing.T, holder, waiter *run)
@@ -50,13 +51,13 @@ func TestWaitIsMeasuredAcrossRequests(t *testing.T) {
 					waiter.got(holder.mustRead(t).GetRead())
 					for poll := range polls {
 						sent := request(waiter, poll)
-						time.Sleep(queueTimeout + roundTrip)
+						time.Sleep(timeouts.Blocked + roundTrip)
 						require.True(t, sent.done())
 						waiter.reserve(pb.ReserveAction_RESERVE_ACTION_RENEW).await(t)
 					}
 					test.end(t, holder, waiter)
 					requireOneWait(t, server, waiter.oid, test.want)
-					pass(reservationTimeoutMax)
+					pass(timeouts.ReservationMax)
 					requireOneWait(t, server, waiter.oid, test.want)
 				})
 			})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -178,8 +179,8 @@ func (r *readCall) bindTerm() {
 	r.term = s.servingTerm()
 	if writer := r.overtakenWriter(); writer.Found() {
 		r.recordBlocked(writer)
-		if r.mayWait(queueTimeout) {
-			r.await(writer, queueTimeout, r.bindTerm)
+		if r.mayWait(timeouts.Blocked) {
+			r.await(writer, timeouts.Blocked, r.bindTerm)
 			return
 		}
 	}

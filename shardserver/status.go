@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -179,9 +180,6 @@ func (c *counters) describe(into map[string]uint64) {
 	}
 }
 
-// boundAheadMillis is the maximum by which the coordinator's bound exceeds the timestamps it has issued.
-const boundAheadMillis = 3000
-
 // oldestPreparedAge returns the age of the oldest prepared transaction in milliseconds, or 0 if there is none.
 func (s *Server) oldestPreparedAge() (age uint64) {
 	s.state.Prepared(func(first history.Prepared) bool {
@@ -194,7 +192,7 @@ func (s *Server) oldestPreparedAge() (age uint64) {
 // ageOf returns the age of a timestamp in milliseconds, by the local clock or, if timestamps are ahead of that clock,
 // by the coordinator's bound.
 func (s *Server) ageOf(ts txn.Timestamp) uint64 {
-	reached := max(s.loop.Now().UnixMilli(), int64(s.options.Router.Bound().Before(boundAheadMillis).Millis()))
+	reached := max(s.loop.Now().UnixMilli(), int64(s.options.Router.Bound().Before(timeouts.BoundAheadMillis).Millis()))
 	return uint64(max(reached-int64(ts.Millis()), 0))
 }
 

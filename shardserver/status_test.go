@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -160,6 +161,6 @@ func TestOldestPreparedWhereTimestampsAreAhead(t *testing.T) {
 		c.mu.Unlock()
 		status := &pb.ReplicaStatus{}
 		server.Describe(status, false)
-		require.InDelta(t, time.Minute.Milliseconds(), status.Counters["oldest_prepared_milliseconds"], boundAheadMillis)
+		require.InDelta(t, time.Minute.Milliseconds(), status.Counters["oldest_prepared_milliseconds"], timeouts.BoundAheadMillis)
 	})
 }

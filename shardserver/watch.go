@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -12,9 +13,6 @@ import (
 )
 
 const (
-	// watchTimeout is how long a watch request waits before it gets an empty response. It is shorter than the time
-	// after which a client abandons a silent connection (route.DefaultStallTimeout).
-	watchTimeout = 2 * time.Second
 	// pollsPerHistory is the least number of responses that an idle watch gets within the retained history.
 	pollsPerHistory = 4
 	// watchesMax and watchBytesMax limit the number and the size of waiting watch requests. A multi-shard watch can
@@ -102,7 +100,7 @@ func (w *watchCall) start() {
 // longPollTimeout returns how long a watch request may wait. Its client resumes from the last response after a
 // reconnect or a failover, so that must be well within the history, which the memory limit can shorten.
 func (s *Server) longPollTimeout() time.Duration {
-	return min(watchTimeout, max(s.retention(s.state.VersionHorizon(), s.options.VersionHorizonLag), historyMin)/pollsPerHistory)
+	return min(timeouts.WatchPoll, max(s.retention(s.state.VersionHorizon(), s.options.VersionHorizonLag), historyMin)/pollsPerHistory)
 }
 
 // poll responds if there are changes, the requested timestamp is resolved, or the request has timed out. Otherwise it

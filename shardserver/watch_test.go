@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -91,7 +92,7 @@ func TestWatchesWait(t *testing.T) {
 		defer c.close()
 		server, now := c.shards[1].primary(), c.newTimestamp()
 		first := begin(server, watchRequest(now, 0), time.Time{})
-		pass(watchTimeout - 2*time.Millisecond)
+		pass(timeouts.WatchPoll - 2*time.Millisecond)
 		require.False(t, first.done())
 		require.Equal(t, 1, inStep(server, server.watches.count))
 		mark := first.await(t).GetWatch().GetMark()
@@ -124,7 +125,7 @@ func TestWatchesCostLittle(t *testing.T) {
 		before = member.submissions()
 		for after := c.newTimestamp(); member.submissions()-before < 12; {
 			waiting := begin(server, watchRequest(after, 0), time.Time{})
-			pass(watchTimeout)
+			pass(timeouts.WatchPoll)
 			after = txn.Timestamp(waiting.await(t).GetWatch().GetMark())
 		}
 		require.Less(t, inStep(server, server.loop.Now).Sub(termOf(server).advancedAt), time.Minute)
@@ -330,7 +331,7 @@ func TestIdleWatchesDoNotExamineUnrelatedChanges(t *testing.T) {
 			last = s.put(t, c, 1, fmt.Sprint("busy", i), "v")
 			pass(time.Millisecond)
 		}
-		pass(watchTimeout)
+		pass(timeouts.WatchPoll)
 		for _, one := range idle {
 			require.Greater(t, one.await(t).GetWatch().GetMark(), uint64(last))
 		}

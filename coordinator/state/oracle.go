@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -27,7 +28,7 @@ const (
 	// headroomMillisHandover applies for handoverMillis after BeginHandover.
 	headroomMillisHandover, handoverMillis = 20, 5000
 	// In a slow group the headroom is headroomRounds replication rounds, up to headroomMillisMax.
-	headroomRounds, headroomMillisMax = 4, 3000
+	headroomRounds, headroomMillisMax = 4, timeouts.BoundAheadMillis
 )
 
 // millisMax is the last millisecond that a Timestamp can hold.

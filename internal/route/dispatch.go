@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/groupname"
+	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -145,7 +146,7 @@ func (r *request) isIgnored(now int64) bool {
 	}
 	waited := time.Duration(now - r.written)
 	return silent(waited, time.Duration(now-r.node.heard)) ||
-		waited >= suspectAfter && r.retry.resend && r.group.unreachable(now)
+		waited >= timeouts.Suspect && r.retry.resend && r.group.unreachable(now)
 }
 
 // after returns now plus a duration, saturating at never.
@@ -219,7 +220,7 @@ func (r *Router) withdraw(q *request) {
 	if q.queue != nil {
 		q.noteNodeFailure()
 		q.queue.remove(q)
-		q.group.release(q.keys)
+		q.group.release(q)
 	}
 	if q.node != nil {
 		r.abandon(q)
@@ -354,7 +355,7 @@ func (r *Router) resume(g *group) {
 		case q.node == nil:
 			r.enqueue(q)
 		case q.node.address != g.choose():
-			r.schedule(q, r.now()+int64(suspectAfter))
+			r.schedule(q, r.now()+int64(timeouts.Suspect))
 		}
 	}
 	r.dispatch(g)

@@ -7,15 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/waitqueue"
+	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
-
-// suspectAfter is how long a node may leave a request unanswered, without sending anything, before it is suspected.
-const suspectAfter = 200 * time.Millisecond
-
-// unreachableAfter is how long a group may leave all requests unanswered before it counts as unreachable.
-const unreachableAfter = time.Second
 
 // group is a group of replicas, with the requests that wait for it. It does no I/O and has no clock.
 //
@@ -38,13 +32,11 @@ type group struct {
 	// Queued requests are in ends if they end a transaction, in watches if they are long polls, and otherwise in
 	// others.
 	ends, watches, others queue
-	// reading counts the reads in flight. held holds back further reads of a key that has too many, oldest transaction
-	// first. Invariant: a read of that key is in flight or in others, and its completion releases them.
+	// reading counts the reads in flight. held holds back further reads of a lane that has too many, oldest transaction
+	// first. Invariant: a read of that lane is in flight or in others, and its completion releases them.
 	reading map[readTarget]int
-	held    map[string]*queue
+	held    map[lane]*queue
 	heldAt  string // the address of the node that has those reads
-	// youngest is the latest priority of a held read. A held read without a priority takes this one.
-	youngest waitqueue.Priority
 	// node has been the destination of the queued requests since the time moved. It is nil if the queues are empty.
 	node  *node
 	moved int64
@@ -67,10 +59,19 @@ type group struct {
 	deniedSince int64
 }
 
-// readTarget is a key at a node. Reads that a hung node has not answered must not hold back those for its successor.
+// lane is the reads of one key that have a priority, or those that have none. Only the former wait for a turn, which can
+// take long. The others must not wait behind them: they may even belong to the call whose turn it is.
+type lane struct {
+	key         string
+	prioritized bool
+}
+
+func (r *request) laneOf(key string) lane { return lane{key, r.priority.Start != 0} }
+
+// readTarget is a lane at a node. Reads that a hung node has not answered must not hold back those for its successor.
 type readTarget struct {
 	node *node
-	key  string
+	lane lane
 }
 
 // setMembers stores the members of an epoch, unless a later epoch is known. It returns whether they have changed. A
@@ -247,9 +248,9 @@ func (g *group) backOff(q *request, now int64) {
 	}
 }
 
-// unreachable reports whether the group has left its requests unanswered for unreachableAfter.
+// unreachable reports whether the group has left its requests unanswered for timeouts.Unreachable.
 func (g *group) unreachable(now int64) bool {
-	return g.silentSince != 0 && now-g.silentSince >= int64(unreachableAfter)
+	return g.silentSince != 0 && now-g.silentSince >= int64(timeouts.Unreachable)
 }
 
 // hasQueued reports whether a request is ready to be sent.
@@ -261,8 +262,8 @@ func (g *group) first() *request { return cmp.Or(g.ends.first, g.others.first, g
 // not end a transaction.
 //
 // A read may block at the server on an undecided writer of its key. So that readers of that key do not starve readers
-// of other keys, their number is limited to the number of open slots. One key then gets half of the slots, two keys get
-// a third each, and a slot always remains for another key. Reads of younger transactions do not count, because they may
+// of other keys, their number is limited to the number of open slots. One lane then gets half of the slots, two lanes get
+// a third each, and a slot always remains for another. Reads of younger transactions do not count, because they may
 // be blocked by the one that is held.
 func (g *group) pick(n *node, free, open int) *request {
 	if free > 0 && g.ends.first != nil {
@@ -271,13 +272,13 @@ func (g *group) pick(n *node, free, open int) *request {
 	for free > 0 && open > 0 && g.others.first != nil {
 		q := g.others.first
 		crowded := slices.IndexFunc(q.keys, func(key string) bool {
-			return g.reading[readTarget{n, key}] >= open && (q.body.GetPriority() == 0 || olderReads(n.sent, q, key)+1 >= open)
+			return g.reading[readTarget{n, q.laneOf(key)}] >= open && (q.priority.Start == 0 || olderReads(n.sent, q, key)+1 >= open)
 		})
 		if crowded < 0 || q.impatient {
 			return q
 		}
 		g.others.remove(q)
-		g.hold(q, q.keys[crowded])
+		g.hold(q, q.laneOf(q.keys[crowded]))
 		g.heldAt = n.address
 	}
 	return nil
@@ -286,38 +287,34 @@ func (g *group) pick(n *node, free, open int) *request {
 // olderReads counts the reads of a key that precede q in its wait queue.
 func olderReads(sent map[uint64]*request, q *request, key string) (count int) {
 	for _, other := range sent {
-		if other.group == q.group && other.priority.Compare(q.priority) <= 0 && slices.Contains(other.keys, key) {
+		if other.group == q.group && other.priority.Start != 0 && other.priority.Compare(q.priority) <= 0 &&
+			slices.Contains(other.keys, key) {
 			count++
 		}
 	}
 	return count
 }
 
-// hold holds back a read of a key, in the order of the shard's wait queue. In arrival order, the transaction at the head of
-// that queue would wait here for all the reads that it blocks there.
-func (g *group) hold(q *request, key string) {
+// hold holds back a read, in the order of the shard's wait queue. In arrival order, the transaction at the head of that
+// queue would wait here for all the reads that it blocks there.
+func (g *group) hold(q *request, crowded lane) {
 	if g.held == nil {
-		g.held = map[string]*queue{}
+		g.held = map[lane]*queue{}
 	}
-	if g.held[key] == nil {
-		g.held[key] = &queue{}
-	}
-	if q.priority.Start == 0 {
-		q.priority = g.youngest
-	} else if q.priority.Compare(g.youngest) > 0 {
-		g.youngest = q.priority
+	if g.held[crowded] == nil {
+		g.held[crowded] = &queue{}
 	}
 	q.held = true
-	g.held[key].insertByPriority(q)
+	g.held[crowded].insertByPriority(q)
 }
 
-// countReads adjusts the number of reads in flight at a node for these keys, by 1 or -1.
-func (g *group) countReads(n *node, objects []string, change int) {
-	if len(objects) > 0 && g.reading == nil {
+// countReads adjusts the number of reads in flight at a node for the keys of a request, by 1 or -1.
+func (g *group) countReads(n *node, q *request, change int) {
+	if len(q.keys) > 0 && g.reading == nil {
 		g.reading = map[readTarget]int{}
 	}
-	for _, object := range objects {
-		target := readTarget{n, object}
+	for _, key := range q.keys {
+		target := readTarget{n, q.laneOf(key)}
 		if count := g.reading[target] + change; count == 0 {
 			delete(g.reading, target)
 		} else {
@@ -326,33 +323,50 @@ func (g *group) countReads(n *node, objects []string, change int) {
 	}
 }
 
-// release requeues held reads when a read of their key completes. It releases two for each one, so that their number
-// can grow again when slots are free.
-func (g *group) release(objects []string) {
-	for _, object := range objects {
-		held := g.held[object]
-		for n := 0; held != nil && held.first != nil && n < 2; n++ {
-			q := held.first
-			held.remove(q)
-			g.others.push(q)
-		}
-		if held != nil && held.first == nil {
-			delete(g.held, object)
-		}
+// release requeues the reads that were held back for one that has completed.
+func (g *group) release(completed *request) {
+	for _, key := range completed.keys {
+		g.releaseLane(completed.laneOf(key))
+	}
+}
+
+// releaseLane requeues two reads, so that their number can grow again when slots are free.
+func (g *group) releaseLane(l lane) {
+	held := g.held[l]
+	for n := 0; held != nil && held.first != nil && n < 2; n++ {
+		q := held.first
+		held.remove(q)
+		g.others.push(q)
+	}
+	if held != nil && held.first == nil {
+		delete(g.held, l)
 	}
 }
 
 // releaseIfMoved requeues all held reads if the group has left the node of the reads that they wait for.
 func (g *group) releaseIfMoved() {
 	for len(g.held) > 0 && g.heldAt != g.choose() {
-		g.release(slices.Sorted(maps.Keys(g.held)))
+		for _, l := range slices.SortedFunc(maps.Keys(g.held), lane.compare) { // in an order that a seed can replay
+			g.releaseLane(l)
+		}
+	}
+}
+
+func (l lane) compare(other lane) int {
+	switch {
+	case l.key != other.key || l.prioritized == other.prioritized:
+		return cmp.Compare(l.key, other.key)
+	case l.prioritized:
+		return 1
+	default:
+		return -1
 	}
 }
 
 // silent reports whether a node that did not respond to a request in time should be suspected: the request was sent
 // long enough ago, and the node has sent nothing since.
 func silent(waited, sinceHeard time.Duration) bool {
-	return waited >= suspectAfter && sinceHeard >= waited
+	return waited >= timeouts.Suspect && sinceHeard >= waited
 }
 
 // stalledAt returns when to close a stream that has had an unanswered request since pendingSince and last received data

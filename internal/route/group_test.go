@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -207,7 +208,7 @@ func TestGroupSuspects(t *testing.T) {
 }
 
 func TestSilence(t *testing.T) {
-	require.False(t, silent(suspectAfter-1, time.Hour), "the request is too recent")
+	require.False(t, silent(timeouts.Suspect-1, time.Hour), "the request is too recent")
 	require.False(t, silent(time.Second, time.Second-1), "the node has sent something since")
 	require.True(t, silent(time.Second, time.Second))
 }
@@ -227,23 +228,41 @@ func TestGroupWithoutMembersKeepsItsPrimary(t *testing.T) {
 	require.Equal(t, "b", g.choose())
 }
 
-// A read without a priority (0) keeps its position behind the reads that were held before it.
+func readOfHot(priority uint64) *request {
+	read := &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{[]byte("hot")}}}
+	return newRequest(Call{Request: &pb.Request{Priority: priority, Body: read}}, never, nil)
+}
+
 func TestHeldReadsAreReleasedOldestFirst(t *testing.T) {
-	g, read := &group{}, &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{[]byte("hot")}}}
-	n := &node{}
-	g.countReads(n, []string{"hot"}, 1)
-	for _, priority := range []uint64{50, 30, 0, 70, 10, 60, 20, 55} {
-		g.others.push(newRequest(Call{Request: &pb.Request{Priority: priority, Body: read}}, never, nil))
+	g, n := &group{}, &node{}
+	g.countReads(n, readOfHot(5), 1)
+	for _, priority := range []uint64{50, 30, 70, 10, 60, 20, 55} {
+		g.others.push(readOfHot(priority))
 	}
 	require.Nil(t, g.pick(n, 1, 1))
 	for range 4 {
-		g.release([]string{"hot"})
+		g.release(readOfHot(5))
 	}
 	var order []uint64
 	for q := g.others.first; q != nil; q = q.next {
 		order = append(order, q.body.GetPriority())
 	}
-	require.Equal(t, []uint64{10, 20, 30, 50, 0, 55, 60, 70}, order)
+	require.Equal(t, []uint64{10, 20, 30, 50, 55, 60, 70}, order)
+}
+
+func TestAReadWithoutAPriorityWaitsOnlyForItsOwnKind(t *testing.T) {
+	g, n, first, second := &group{}, &node{}, readOfHot(0), readOfHot(0)
+	g.countReads(n, readOfHot(5), 1)
+	g.others.push(readOfHot(10))
+	g.others.push(first)
+	g.others.push(second)
+	require.Same(t, first, g.pick(n, 1, 1))
+	g.others.remove(first)
+	g.countReads(n, first, 1)
+	require.Nil(t, g.pick(n, 1, 1))
+	g.release(first)
+	require.Same(t, second, g.others.first)
+	require.Equal(t, 1, g.others.length)
 }
 
 func TestWaitsForReservationsLeaveSlotsForOtherRequests(t *testing.T) {
@@ -251,7 +270,7 @@ func TestWaitsForReservationsLeaveSlotsForOtherRequests(t *testing.T) {
 		return newRequest(Call{Request: &pb.Request{Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Action: action}}}}, never, nil)
 	}
 	g, n, renew := &group{}, &node{}, reserve(pb.ReserveAction_RESERVE_ACTION_RENEW)
-	g.countReads(n, reserve(pb.ReserveAction_RESERVE_ACTION_WAIT).keys, 1)
+	g.countReads(n, reserve(pb.ReserveAction_RESERVE_ACTION_WAIT), 1)
 	g.others.push(reserve(pb.ReserveAction_RESERVE_ACTION_WAIT))
 	g.others.push(renew)
 	require.Same(t, renew, g.pick(n, 1, 1))
@@ -262,7 +281,7 @@ func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
 		priority uint64
 		open     int
 		held     bool
-	}{{10, 3, false}, {25, 3, false}, {35, 3, true}, {0, 3, true}, {10, 1, true}, {50, 4, false}} {
+	}{{10, 3, false}, {25, 3, false}, {35, 3, true}, {0, 3, false}, {10, 1, true}, {50, 4, false}} {
 		g, n := &group{}, &node{sent: map[uint64]*request{}}
 		read := func(priority uint64) *request {
 			q := newRequest(Call{Request: &pb.Request{Priority: priority, Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{{'k'}}}}}}, never, nil)
@@ -271,7 +290,7 @@ func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
 		}
 		for _, priority := range []uint64{20, 30, 40} {
 			n.sent[priority] = read(priority)
-			g.countReads(n, n.sent[priority].keys, 1)
+			g.countReads(n, n.sent[priority], 1)
 		}
 		g.others.push(read(c.priority))
 		require.Equal(t, c.held, g.pick(n, c.open, c.open) == nil, "%+v", c)

@@ -307,7 +307,7 @@ func (n *node) count(q *request, change int) {
 	case !q.endsTxn:
 		n.others += change
 	}
-	q.group.countReads(n, q.keys, change)
+	q.group.countReads(n, q, change)
 }
 
 // free releases a request's slot at its node.
@@ -315,7 +315,7 @@ func (r *Router) free(q *request) {
 	delete(q.node.sent, q.id)
 	q.node.count(q, -1)
 	q.node = nil
-	q.group.release(q.keys)
+	q.group.release(q)
 	r.dispatch(q.group)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/nonnegative"
+	"github.com/viewline/viewline/internal/timeouts"
 )
 
 // The defaults of Options.
@@ -22,7 +23,7 @@ const (
 	DefaultBackoffMax     = 100 * time.Millisecond
 	DefaultConnectTimeout = time.Second
 	DefaultReconnectMax   = 500 * time.Millisecond
-	DefaultStallTimeout   = 3 * time.Second
+	DefaultStallTimeout   = timeouts.Stall
 )
 
 // Connection is a connection to one node.
@@ -57,7 +58,7 @@ type Options struct {
 	Logger *slog.Logger
 
 	// OutstandingMax limits the requests in flight on the stream to one node; further requests are queued. Reads of one
-	// key get at most half of it. Watches have a separate limit, which the node announces. It must not exceed the
+	// key get at most two thirds of it. Watches have a separate limit, which the node announces. It must not exceed the
 	// servers' limit. The default is 256.
 	OutstandingMax int
 	// ReservedForEnd is the part of OutstandingMax that is reserved for requests that decide or end a transaction

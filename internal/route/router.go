@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/groupname"
+	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -349,10 +350,18 @@ func (r *Router) Timeout(group uint32, bytes int) time.Duration {
 	if g := r.groups[group]; g != nil {
 		return g.estimator.timeout(bytes)
 	}
-	return timeoutMin
+	return timeouts.RequestMin
 }
 
-// Unreachable reports whether a group has left its requests unanswered for unreachableAfter.
+// Responds reports whether a group has a primary that is not suspected, and has been silent for less than a limit.
+func (r *Router) Responds(group uint32, limit time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	g := r.groups[group]
+	return g != nil && g.hasPrimary() && (g.silentSince == 0 || r.now()-g.silentSince < int64(limit))
+}
+
+// Unreachable reports whether a group has left its requests unanswered for timeouts.Unreachable.
 func (r *Router) Unreachable(group uint32) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -3,13 +3,14 @@ package route
 import (
 	"sync"
 	"time"
+
+	"github.com/viewline/viewline/internal/timeouts"
 )
 
 // A paused primary keeps its connections open without responding, and an overloaded one responds late. The request
 // timeout therefore adapts to the group's response times, like TCP's retransmission timer (RFC 6298). With a fixed
 // timeout, a slow group would receive endless retries and its responses would always arrive too late.
 const (
-	timeoutMin = 500 * time.Millisecond
 	timeoutMax = 16 * time.Second
 	// timeoutPerMiB is added for the size of a request, which is encoded, sent and synced several times. It adapts to
 	// the connection's throughput, up to timeoutPerMiBMax; otherwise a large request on a slow link would be retried
@@ -23,7 +24,7 @@ const (
 // rttEstimator derives a group's request timeout from its response times. It has no clock.
 type rttEstimator struct {
 	smoothed, jitter time.Duration // of the response times; 0 before the first
-	current          time.Duration // lower values count as timeoutMin
+	current          time.Duration // lower values count as timeouts.RequestMin
 	raised           int64         // when current was last doubled
 	heldUntil        int64         // responses do not lower current before then
 	perMiB           time.Duration // lower values count as timeoutPerMiB
@@ -31,7 +32,7 @@ type rttEstimator struct {
 
 // timeout returns the timeout for a request of this size.
 func (e *rttEstimator) timeout(bytes int) time.Duration {
-	return max(e.current, timeoutMin) + time.Duration(bytes)*max(e.perMiB, timeoutPerMiB)/(1<<20)
+	return max(e.current, timeouts.RequestMin) + time.Duration(bytes)*max(e.perMiB, timeoutPerMiB)/(1<<20)
 }
 
 // observe adds the time of a response that has arrived now.
@@ -67,7 +68,7 @@ func (e *rttEstimator) backOff(asked, now int64, bytes int) {
 	if e.raised != 0 && asked <= e.raised {
 		return
 	}
-	e.current, e.raised = min(2*max(e.current, timeoutMin), timeoutMax), now
+	e.current, e.raised = min(2*max(e.current, timeouts.RequestMin), timeoutMax), now
 	if bytes > sampleBytesMax {
 		e.perMiB = min(2*max(e.perMiB, timeoutPerMiB), timeoutPerMiBMax)
 	}

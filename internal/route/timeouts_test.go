@@ -5,16 +5,18 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/timeouts"
 )
 
 func TestRTTEstimator(t *testing.T) {
 	p := &rttEstimator{}
-	require.Equal(t, timeoutMin, p.timeout(0))
-	require.Equal(t, timeoutMin+4*time.Second, p.timeout(16<<20), "large requests get more time")
+	require.Equal(t, timeouts.RequestMin, p.timeout(0))
+	require.Equal(t, timeouts.RequestMin+4*time.Second, p.timeout(16<<20), "large requests get more time")
 	for range 3 {
 		p.backOff(1, 2, 0)
 	}
-	require.Equal(t, 2*timeoutMin, p.timeout(0), "simultaneous timeouts double it only once")
+	require.Equal(t, 2*timeouts.RequestMin, p.timeout(0), "simultaneous timeouts double it only once")
 	for now := range int64(10) {
 		p.backOff(now+3, now+3, 0)
 	}
@@ -22,7 +24,7 @@ func TestRTTEstimator(t *testing.T) {
 	p.observe(0, 1<<20, 0)
 	require.Equal(t, timeoutMax, p.timeout(0), "only responses to small requests measure the group's latency")
 	p.observe(0, 0, 0)
-	require.Equal(t, timeoutMin, p.timeout(0))
+	require.Equal(t, timeouts.RequestMin, p.timeout(0))
 }
 
 func TestTimeoutAdaptsToASlowGroup(t *testing.T) {
@@ -34,7 +36,7 @@ func TestTimeoutAdaptsToASlowGroup(t *testing.T) {
 	for range 50 {
 		p.observe(20*time.Millisecond, 0, 0)
 	}
-	require.Equal(t, timeoutMin, p.timeout(0))
+	require.Equal(t, timeouts.RequestMin, p.timeout(0))
 	p.observe(time.Hour, 0, 0)
 	require.Equal(t, timeoutMax, p.timeout(0))
 }
@@ -56,7 +58,7 @@ func TestTimeoutAdaptsToASlowLink(t *testing.T) {
 	require.LessOrEqual(t, p.timeout(16<<20), timeoutMax+16*timeoutPerMiBMax)
 	p.observe(0, 16<<20, 0)
 	p.observe(0, 0, 0)
-	require.Equal(t, timeoutMin+16*timeoutPerMiB, p.timeout(16<<20))
+	require.Equal(t, timeouts.RequestMin+16*timeoutPerMiB, p.timeout(16<<20))
 }
 
 // TestMinRTT: a sample counts for one to two minutes.

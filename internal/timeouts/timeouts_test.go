@@ -1,0 +1,30 @@
+package timeouts_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/viewline/viewline/internal/renewal"
+	. "github.com/viewline/viewline/internal/timeouts"
+)
+
+func TestRelations(t *testing.T) {
+	for reason, c := range map[string]struct{ shorter, longer time.Duration }{
+		"a call that waits at one shard renews its other reservations in time": {Renewal + Blocked, ReservationMin},
+		"a blocked response causes a renewal, also after half of the wait":     {Renewal, Blocked / 2},
+		"the shortest wait in a queue does not look like a hung node":          {Blocked, Suspect},
+		"a shard that uses half of a request's time can wait in full":          {Blocked, RequestMin / 2},
+		"the renewal of a lease goes first after one blocked response":         {renewal.PriorityDelay - 1, Blocked},
+		"a shard accepts the priority of the oldest remote call":               {AgeMax + Stall, PriorityWindow},
+		"a turn can last for the longest reservation":                          {ReservationMax, PriorityWindow},
+		"a request that times out can suspect its node":                        {Suspect, RequestMin},
+		"one lost request does not make a group unreachable":                   {RequestMin, Unreachable},
+		"a client tries other replicas before it abandons a connection":        {Unreachable, Stall},
+		"an idle watch does not look like a silent connection":                 {WatchPoll, Stall},
+		"a watch outlasts the detection of a silent connection":                {Stall, WatchRequest},
+	} {
+		assert.Less(t, c.shorter, c.longer, reason)
+	}
+}
