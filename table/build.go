@@ -10,10 +10,11 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// A backfill transaction ends at either limit. They are low because writers of its rows may have to wait for it.
+// A transaction of BuildIndex or Rewrite ends at either limit. They are low because writers of its rows may have to
+// wait for it.
 const (
-	backfillRowsMax  = 256
-	backfillBytesMax = 2 << 20
+	batchRowsMax  = 256
+	batchBytesMax = 2 << 20
 )
 
 // BuildIndex adds an index of the definition to the stored table, and returns when it is ready for queries. It does
@@ -97,6 +98,14 @@ func (t *rowStore) endOfScan(ctx context.Context, within clerk.Range, options cl
 	})
 }
 
+// firstRows shortens a range to its first rows. A retry reserves the range that it scans, so a batch must not scan the
+// rest of the table.
+func (t *rowStore) firstRows(ctx context.Context, within clerk.Range, limit int) (clerk.Range, error) {
+	end, err := t.endOfScan(ctx, within, clerk.ScanOptions{Limit: limit})
+	within.To = cmp.Or(end, within.To)
+	return within, err
+}
+
 // continueBuild indexes the next batch of rows, or marks the index as ready. The cursor has its own key, so that
 // advancing it does not conflict with the readers of the schema.
 //
@@ -132,16 +141,13 @@ func (t *rowStore) continueBuild(ctx context.Context, tx *clerk.Txn, b build) (r
 
 // backfill writes the entries of the first rows of a range, and returns where to continue.
 func (t *rowStore) backfill(ctx context.Context, tx *clerk.Txn, x *boundIndex, rows clerk.Range) (string, error) {
-	// A retry reserves the range that it scans, so the range must not be the rest of the table.
-	options := clerk.ScanOptions{Limit: backfillRowsMax}
-	end, err := t.endOfScan(ctx, rows, options)
+	rows, err := t.firstRows(ctx, rows, batchRowsMax)
 	if err != nil {
 		return "", err
 	}
-	rows.To = cmp.Or(end, rows.To)
 	var writes []rowWrite
 	next, size := rows.To, 0
-	scan := tx.Scan(ctx, rows, options) // rule: BackfillReads
+	scan := tx.Scan(ctx, rows, clerk.ScanOptions{Limit: batchRowsMax}) // rule: BackfillReads
 	for object, err := range scan {
 		if err != nil {
 			return "", err
@@ -152,7 +158,7 @@ func (t *rowStore) backfill(ctx context.Context, tx *clerk.Txn, x *boundIndex, r
 		}
 		writes, next = append(writes, rowWrite{key: object.OID, row: row}), txn.Successor(object.OID)
 		size += len(object.Value)
-		if size >= backfillBytesMax {
+		if size >= batchBytesMax {
 			break
 		}
 	}

@@ -23,7 +23,7 @@ import (
 
 const (
 	writerCount = 32
-	loadRows    = backfillRowsMax + 50
+	loadRows    = batchRowsMax + 50
 )
 
 // TestIndexesEqualTheTable adds indexes under load, while primaries fail and slots move.

@@ -29,7 +29,7 @@ func runWithFailedCalls(t *testing.T, test func(f *fixture, in *failcall.Injecto
 
 func TestBuildIndexWithFailedCalls(t *testing.T) {
 	runWithFailedCalls(t, func(f *fixture, in *failcall.Injector) {
-		rows := someUsers(backfillRowsMax + 3)
+		rows := someUsers(batchRowsMax + 3)
 		users := f.unindexed(byEmail)
 		require.NoError(f, putMulti(f, users, rows...))
 		err := in.Do(f.T, func(ctx context.Context) error { return users.BuildIndex(ctx, "email") })
@@ -120,5 +120,32 @@ func TestResumedWatchWithFailedCalls(t *testing.T) {
 			require.NoError(f, follow(ctx))
 		}
 		require.Equal(f, []string{"0 false", "1 false", "2 false", "1 true"}, got)
+	})
+}
+
+func TestRewriteWithFailedCalls(t *testing.T) {
+	runWithFailedCalls(t, func(f *fixture, in *failcall.Injector) {
+		users, rows := f.open(byAge), someUsers(batchRowsMax+3)
+		require.NoError(f, putMulti(f, users, rows...))
+		var count int
+		var rest Query
+		err := in.Do(f.T, func(ctx context.Context) (err error) {
+			count, rest, err = users.Rewrite(ctx, Query{}, birthday)
+			return err
+		})
+		f.resume(users, len(rows), count, rest, err)
+	})
+}
+
+func TestRaiseWithFailedCalls(t *testing.T) {
+	runWithFailedCalls(t, func(f *fixture, in *failcall.Injector) {
+		older, newer, tx := openVersion[user](f, 1), openVersion[user](f, 2), f.clerk.Begin()
+		err := in.Do(f.T, func(ctx context.Context) error { return newer.Put(ctx, tx, user{ID: 1}) })
+		require.NotErrorIs(f, err, clerk.ErrOutcomeUnknown, "the caller has not committed")
+		if err == nil {
+			require.ErrorIs(f, put(f, older, user{ID: 2}), ErrMismatch)
+		}
+		require.NoError(f, put(f, newer, user{ID: 3}))
+		require.Equal(f, 2, f.storedVersion())
 	})
 }

@@ -75,9 +75,10 @@ func (t *Table[R]) getMulti(ctx context.Context, r clerk.Reader, get getFunc, ke
 }
 
 // readRows returns the values of rows. A transaction also reads the copies of the schema that a write of these rows
-// would need, if they are on the same shards, which saves that write a round trip.
+// would need, if they are on the same shards, which saves that write a round trip. It does not while that write
+// may raise the version, because the copies would become stale.
 func (t *rowStore) readRows(ctx context.Context, r clerk.Reader, get getFunc, rowKeys []string) ([]clerk.Value, error) {
-	if _, writable := r.(*clerk.Txn); !writable {
+	if _, writable := r.(*clerk.Txn); !writable || !t.raised.Load() {
 		return getLarge(ctx, get, rowKeys)
 	}
 	keys := slices.Clone(rowKeys)

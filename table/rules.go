@@ -45,4 +45,8 @@ const (
 	ruleRowVersion
 	// ruleFieldsKept: a program with a version does not replace a row that has a field which it lacks.
 	ruleFieldsKept
+	// ruleRaisedFirst: a write that has read a lower version than its program requires raises the table first.
+	ruleRaisedFirst
+	// ruleRewriteReads: Rewrite reads the rows in the transaction that replaces them.
+	ruleRewriteReads
 )

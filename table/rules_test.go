@@ -40,6 +40,8 @@ func TestRules(t *testing.T) {
 			{ruleSearchReadsCursor, unreadableRowDeletedDuringBackfill},
 			{ruleRowVersion, olderProgramWrites},
 			{ruleFieldsKept, fieldRenamed},
+			{ruleRaisedFirst, tableRecreatedWithoutVersion},
+			{ruleRewriteReads, rowChangedDuringRewrite},
 		} {
 			f.name, f.omitted = fmt.Sprint("with ", i), 0
 			assert.True(f, test.scenario(f), f.name)
@@ -108,7 +110,7 @@ func duplicateWritten(f *fixture) bool {
 }
 
 func duplicateDeletedDuringBuild(f *fixture) bool {
-	users := f.unindexed(byEmail, append(someUsers(backfillRowsMax), user{ID: 999, Email: new("0")})...)
+	users := f.unindexed(byEmail, append(someUsers(batchRowsMax), user{ID: 999, Email: new("0")})...)
 	err := users.BuildIndex(f.ctx, "email")
 	require.ErrorIs(f, err, ErrDuplicate)
 	require.Regexp(f, `row \(0\) .* row \(999\) .* "email"`, err.Error())
@@ -251,4 +253,27 @@ func fieldRenamed(f *fixture) bool {
 	}
 	require.NoError(f, put(f, openVersion[user](f, 1), user{ID: 1, Notes: "old"}))
 	return errors.Is(put(f, openVersion[changed](f, 2), changed{ID: 1}), ErrMismatch)
+}
+
+func tableRecreatedWithoutVersion(f *fixture) bool {
+	newer := openVersion[user](f, 1)
+	_, err := f.clerk.DeleteRange(f.ctx, tuplesUnder(f.pack("table", f.name)))
+	require.NoError(f, err)
+	older := openVersion[narrowUser](f, 0)
+	require.NoError(f, put(f, newer, user{ID: 1, Notes: "new"}))
+	return errors.Is(put(f, older, narrowUser{ID: 1}), ErrMismatch)
+}
+
+func rowChangedDuringRewrite(f *fixture) bool {
+	users, calls := f.open(byAge), 0
+	require.NoError(f, put(f, users, user{ID: 1}))
+	_, _, err := users.Rewrite(f.ctx, Query{}, func(row user) (user, error) {
+		if calls++; calls == 1 {
+			require.NoError(f, put(f, users, user{ID: 1, Notes: "concurrent"}))
+		}
+		return birthday(row)
+	})
+	require.NoError(f, err)
+	row, err := get(f, users, 1)
+	return err == nil && row == user{ID: 1, Age: 1, Notes: "concurrent"}
 }

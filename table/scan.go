@@ -16,9 +16,9 @@ import (
 // lookupRowsMax is the number of rows that a scan of an index fetches at once.
 const lookupRowsMax = 128
 
-// SkipUndecodable returns a handle of the same table whose Scan, List and Watch skip the rows that do not decode,
-// instead of failing. They call report for each, with a row that has only the primary key, and the reason. Skipped rows
-// do not count towards Query.Limit. Put and Delete can replace or remove such a row. report may be nil.
+// SkipUndecodable returns a handle of the same table whose Scan, List, Watch and Rewrite skip the rows that do not
+// decode, instead of failing. They call report for each, with a row that has only the primary key, and the reason.
+// Skipped rows do not count towards Query.Limit. Put and Delete can replace or remove such a row. report may be nil.
 func (t *Table[R]) SkipUndecodable(report func(key R, err error)) *Table[R] {
 	skipping := *t
 	skipping.skipped = report

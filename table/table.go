@@ -31,8 +31,9 @@ type Definition struct {
 	// RequiredIndexes names the indexes that the program relies on. Unless they are ready, Open and all writes fail
 	// with ErrIndexNotReady. Without it, a unique index that has not been built or was dropped enforces nothing.
 	RequiredIndexes []string
-	// Version is the version of the row type; 0 means none. The program's first write raises the table to it. From
-	// then on, the writes of programs with a lower version fail with ErrMismatch, so they cannot erase new fields.
+	// Version is the version of the row type; 0 means none. The program's first write raises the table to it, in a
+	// separate transaction, so even if the caller's transaction then fails. From then on, the writes of programs with a
+	// lower version fail with ErrMismatch, so they cannot erase new fields.
 	//
 	// With a version and the default codec, Put also refuses to replace a row that has a field which the row type
 	// lacks. Give new fields the option omitzero.
@@ -75,6 +76,8 @@ type rowStore struct {
 	schemaKeys              [schemaCopies]string
 	lastRead                atomic.Pointer[binding] // the schema that was read last; never nil
 	indexScans              atomic.Uint32
+	raised                  atomic.Bool   // a hint that the stored version is at least versionMin
+	raising                 chan struct{} // has an element while a caller raises the version
 }
 
 // nameBytesMax limits the names of tables and indexes.
@@ -122,6 +125,7 @@ func openRowStore(ctx context.Context, c *clerk.Clerk, rowType reflect.Type, def
 		return nil, err
 	}
 	t.lastRead.Store(&binding{schema: s})
+	t.raised.Store(s.RowVersion >= t.versionMin)
 	return t, nil
 }
 
@@ -130,7 +134,7 @@ func newRowStore(c *clerk.Clerk, rowType reflect.Type, definition Definition) (_
 	t := &rowStore{
 		clerk: c, name: definition.Name, codec: definition.Codec,
 		rowType: indirect(rowType), indexes: map[string]index{},
-		required: slices.Clone(definition.RequiredIndexes), version: definition.Version,
+		required: slices.Clone(definition.RequiredIndexes), version: definition.Version, raising: make(chan struct{}, 1),
 	}
 	if !definition.AllowOlderWriters {
 		t.versionMin = t.version

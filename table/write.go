@@ -7,6 +7,7 @@ import (
 	"reflect"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/txn"
 )
 
 // Put inserts a row, or replaces the one with the same primary key, and updates the indexes. It returns a
@@ -63,7 +64,8 @@ type rowWrite struct {
 	key      string
 	row      reflect.Value
 	encoded  []byte
-	replaced clerk.Value // the stored row
+	expires  txn.Timestamp // 0 unless Rewrite keeps an expiry
+	replaced clerk.Value   // the stored row
 }
 
 func (t *Table[R]) writeRows(ctx context.Context, tx *clerk.Txn, kind writeKind, rows []R) error {
@@ -103,36 +105,58 @@ func (t *rowStore) write(ctx context.Context, tx *clerk.Txn, writes []rowWrite) 
 	if len(writes) == 0 {
 		return nil
 	}
-	b, err := t.readReplaced(ctx, tx, writes)
+	if !t.raised.Load() {
+		t.raiseBeforeRead(ctx, writes)
+	}
+	plan, err := t.planWrites(ctx, tx, writes)
 	if err != nil {
 		return err
+	}
+	if plan.schema.RowVersion < t.versionMin { // rule: RaisedFirst
+		if err := t.raiseAfterRead(ctx, tx, *plan.schema); err != nil {
+			return err
+		}
+	}
+	return t.applyWrites(tx, plan)
+}
+
+// writePlan is a write that has passed all checks against a schema.
+type writePlan struct {
+	schema  *schema
+	rows    []rowWrite
+	entries []entryWrite
+}
+
+// planWrites makes the reads and checks of a write.
+func (t *rowStore) planWrites(ctx context.Context, tx *clerk.Txn, writes []rowWrite) (writePlan, error) {
+	b, err := t.readReplaced(ctx, tx, writes)
+	if err != nil {
+		return writePlan{}, err
 	}
 	for _, w := range writes {
 		if err := t.checkWrite(b.indexes, w); err != nil {
-			return err
+			return writePlan{}, err
 		}
 	}
 	entries, err := t.planEntries(ctx, tx, b.indexes, writes)
-	if err != nil {
-		return err
-	}
-	if raised := *b.schema; t.versionMin > raised.RowVersion {
-		raised.requireVersion(t.versionMin)
-		if err := t.writeSchema(tx, &raised); err != nil {
-			return err
-		}
-	}
-	for _, w := range writes {
-		if w.kind != deleteRow {
+	return writePlan{schema: b.schema, rows: writes, entries: entries}, err
+}
+
+func (t *rowStore) applyWrites(tx *clerk.Txn, plan writePlan) (err error) {
+	for _, w := range plan.rows {
+		switch {
+		case w.expires != 0:
+			err = tx.PutUntil(w.key, w.encoded, w.expires)
+		case w.kind != deleteRow:
 			err = tx.Put(w.key, w.encoded)
-		} else if w.replaced.Present {
+		case w.replaced.Present:
 			err = tx.Delete(w.key)
 		}
 		if err != nil {
 			return fmt.Errorf("table: write %s: %w", t.describe(w.key), err)
 		}
 	}
-	return t.writeEntries(tx, entries)
+	return t.writeEntries(tx, plan.entries)
 }
 
 // readReplaced reads the stored rows of writes, and a schema that lets the program write.

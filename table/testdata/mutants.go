@@ -24,6 +24,7 @@ const (
 	RuleSearchReadsCursor = ruleSearchReadsCursor
 	RuleRowVersion        = ruleRowVersion
 	RuleFieldsKept        = ruleFieldsKept
+	RuleRaisedFirst       = ruleRaisedFirst
 )
 
 func (t *rowStore) SetOmitted(rules omit.Set) { t.omitted = rules }
