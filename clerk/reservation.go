@@ -105,7 +105,7 @@ func (r *reservations) annotateLocked(request *pb.Request) *pb.Request {
 	request.Priority, request.ReserveAll = uint64(r.priority), r.run.isRetry
 	extension := 2 * (r.roundTrip + max(r.history.longestRun, r.history.usual.run))
 	request.LeaseMillis = uint32(min(extension, timeouts.ReservationMax).Milliseconds())
-	if r.isRenewal && r.clerk.env.Now().Sub(r.began) >= renewal.PriorityDelay {
+	if r.isRenewal && r.clerk.env.Now().Sub(r.priorityTime()) >= renewal.PriorityDelay {
 		request.Priority = uint64(renewal.Priority)
 	}
 	isRead := request.GetRead() != nil || request.GetScan() != nil

@@ -20,6 +20,7 @@ import (
 // A Txn must be used by one goroutine at a time. A concurrent call returns ErrConcurrentUse, and so does Commit
 // afterwards, because the transaction lacks the rejected call.
 type Txn struct {
+	runKind
 	clerk         *Clerk
 	call          *updateCall // nil for a transaction from Begin
 	local         localValues
@@ -57,6 +58,9 @@ type Txn struct {
 	firstReads  [2]keyedItem[readValue]
 	firstWrites [2]keyedItem[txn.WriteEntry]
 }
+
+// runKind tells the other packages of this module whether Update runs the transaction.
+type runKind = concurrency.Run
 
 type readValue struct {
 	entry   txn.ReadEntry

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/txn"
@@ -126,7 +127,7 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 func (u *updateCall) begin(local localValues, isRetry bool) *Txn {
 	u.newest = nil
 	t := u.clerk.Begin()
-	t.call, t.local, t.admitted = u, local, isRetry
+	t.call, t.local, t.admitted, t.runKind = u, local, isRetry, concurrency.RunOfUpdate()
 	return t
 }
 

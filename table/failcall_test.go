@@ -139,8 +139,12 @@ func TestRewriteWithFailedCalls(t *testing.T) {
 
 func TestRaiseWithFailedCalls(t *testing.T) {
 	runWithFailedCalls(t, func(f *fixture, in *failcall.Injector) {
-		older, newer, tx := openVersion[user](f, 1), openVersion[user](f, 2), f.clerk.Begin()
-		err := in.Do(f.T, func(ctx context.Context) error { return newer.Put(ctx, tx, user{ID: 1}) })
+		older, newer := openVersion[user](f, 1), openVersion[user](f, 2)
+		var err error
+		_ = f.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
+			err = in.Do(f.T, func(ctx context.Context) error { return newer.Put(ctx, tx, user{ID: 1}) })
+			return clerk.ErrClosed // it ends the call without a commit or a retry
+		})
 		require.NotErrorIs(f, err, clerk.ErrOutcomeUnknown, "the caller has not committed")
 		if err == nil {
 			require.ErrorIs(f, put(f, older, user{ID: 2}), ErrMismatch)

@@ -31,9 +31,9 @@ type Definition struct {
 	// RequiredIndexes names the indexes that the program relies on. Unless they are ready, Open and all writes fail
 	// with ErrIndexNotReady. Without it, a unique index that has not been built or was dropped enforces nothing.
 	RequiredIndexes []string
-	// Version is the version of the row type; 0 means none. The program's first write raises the table to it, in a
-	// separate transaction, so even if the caller's transaction then fails. From then on, the writes of programs with a
-	// lower version fail with ErrMismatch, so they cannot erase new fields.
+	// Version is the version of the row type; 0 means none. The program's first write raises the table to it. Within
+	// Update that is a separate transaction, which takes effect even if the caller's then fails. From then on, the
+	// writes of programs with a lower version fail with ErrMismatch, so they cannot erase new fields.
 	//
 	// With a version and the default codec, Put also refuses to replace a row that has a field which the row type
 	// lacks. Give new fields the option omitzero.

@@ -13,7 +13,8 @@ import (
 )
 
 // A program's first write raises the table's version, in a short transaction of its own. If the caller's transaction
-// wrote the schema, all writers of the table would take turns on it for the length of their functions.
+// wrote the schema, all writers of the table would take turns on it for the length of their functions. Only a transaction
+// from Begin does that, because nothing would retry it after a conflict with its own raise.
 //
 // Invariant: a row commits only if the table has versionMin by then. raiseAfterRead alone ensures that.
 
@@ -31,13 +32,19 @@ func (t *rowStore) raiseBeforeRead(ctx context.Context, writes []rowWrite) {
 // raiseAfterRead is for a transaction that has read a schema below versionMin. The raise makes that read stale, so the
 // transaction cannot commit, and its retry finds the new version.
 func (t *rowStore) raiseAfterRead(ctx context.Context, tx *clerk.Txn, read schema) error {
+	raiseWithin := func() error {
+		read.requireVersion(t.versionMin)
+		return t.writeSchema(tx, &read)
+	}
+	if !concurrency.IsRetried(tx) {
+		return raiseWithin()
+	}
 	err := t.raiseVersion(ctx)
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, clerk.ErrDenied), errors.Is(err, clerk.ErrClosed): // tx may belong to another clerk
-		read.requireVersion(t.versionMin)
-		return t.writeSchema(tx, &read)
+		return raiseWithin()
 	case errors.Is(err, clerk.ErrOutcomeUnknown): // the caller would take it for the outcome of tx
 		err = unavailable(ctx)
 	}

@@ -158,14 +158,17 @@ func TestTheCallersOfAProgramShareARaise(t *testing.T) {
 func TestARaiseDoesNotConflictWithItsCaller(t *testing.T) {
 	runBackends(t, func(f *fixture) {
 		require.NoError(f, putMulti(f, f.release(f.clerk, 1, false), someUsers(40)...))
-		users, tx := f.release(f.clerk, 2, false), f.clerk.Begin()
-		rows, _, err := users.GetMultiForUpdate(f.ctx, tx, someUsers(40)...)
-		require.NoError(f, err)
-		require.Equal(f, 1, f.storedVersion(), "only a write raises it")
-		require.NoError(f, users.PutMulti(f.ctx, tx, rows...))
-		require.Equal(f, 2, f.storedVersion())
-		_, err = tx.Commit(f.ctx)
-		require.NoError(f, err)
+		users, runs := f.release(f.clerk, 2, false), 0
+		require.NoError(f, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
+			runs++
+			rows, _, err := users.GetMultiForUpdate(f.ctx, tx, someUsers(40)...)
+			require.NoError(f, err)
+			require.Equal(f, 1, f.storedVersion(), "only a write raises it")
+			require.NoError(f, users.PutMulti(f.ctx, tx, rows...))
+			require.Equal(f, 2, f.storedVersion())
+			return nil
+		}))
+		require.Equal(f, 1, runs)
 	})
 }
 
@@ -187,18 +190,17 @@ func TestARaiseDoesNotWaitForItsCaller(t *testing.T) {
 	})
 }
 
-// A transaction from Begin is not retried, and must not commit on the schema that it has read.
-func TestARaiseAfterAQueryConflictsOnce(t *testing.T) {
+// A separate raise would make the schema stale that the query has read.
+func TestATransactionFromBeginRaisesTheVersionItself(t *testing.T) {
 	runBackends(t, func(f *fixture) {
 		f.release(f.clerk, 1, false)
-		users := f.release(f.clerk, 2, false)
-		for _, want := range []error{clerk.ErrAborted, nil} {
-			tx := f.clerk.Begin()
-			_, err := users.List(f.ctx, tx, Query{Index: "age"})
-			require.NoError(f, errors.Join(err, users.Put(f.ctx, tx, user{ID: 1})))
-			_, err = tx.Commit(f.ctx)
-			require.ErrorIs(f, err, want)
-		}
+		users, tx := f.release(f.clerk, 2, false), f.clerk.Begin()
+		_, err := users.List(f.ctx, tx, Query{Index: "age"})
+		require.NoError(f, errors.Join(err, users.Put(f.ctx, tx, user{ID: 1})))
+		require.Equal(f, 1, f.storedVersion())
+		_, err = tx.Commit(f.ctx)
+		require.NoError(f, err)
+		require.Equal(f, 2, f.storedVersion())
 	})
 }
 
@@ -206,7 +208,9 @@ func TestARefusedWriteDoesNotRaise(t *testing.T) {
 	run(t, func(f *fixture) {
 		require.NoError(f, put(f, f.release(f.clerk, 1, false), user{ID: 1}))
 		users := f.release(f.clerk, 2, false)
-		require.ErrorIs(f, users.Insert(f.ctx, f.clerk.Begin(), user{ID: 1}), ErrDuplicate)
+		require.ErrorIs(f, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
+			return users.Insert(f.ctx, tx, user{ID: 1})
+		}), ErrDuplicate)
 		require.ErrorIs(f, put(f, openVersion[user](f, 2), user{}), ErrMismatch, "it lacks the index")
 		require.Equal(f, 1, f.storedVersion())
 	})

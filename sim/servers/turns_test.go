@@ -27,6 +27,7 @@ func TestStalledRunLosesItsTurn(t *testing.T) {
 			return runs
 		}
 		increment(0)
+		increment(0) // a single call sets no estimate
 		var stalled sync.WaitGroup
 		stalled.Go(func() { assert.Equal(t, 2, increment(150*time.Millisecond)) })
 		time.Sleep(2 * time.Millisecond)

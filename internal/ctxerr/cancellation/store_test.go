@@ -79,7 +79,7 @@ func (s *store) begin() *clerk.Txn {
 func inSteps(name string) bool {
 	return strings.HasPrefix(name, "recipes/lease") || slices.Contains([]string{
 		"recipes/election.Election.Campaign", "clerk.Clerk.DeleteRange", "table.Open", "table.Table.BuildIndex",
-		"table.Table.DropIndex", "tree.Tree.RemoveAll", "tree.Session.KeepAlive", "tree.Session.Close",
+		"table.Table.DropIndex", "table.Table.Rewrite", "tree.Tree.RemoveAll", "tree.Session.KeepAlive", "tree.Session.Close",
 	}, name)
 }
 
