@@ -148,16 +148,19 @@ func (r *request) noteLoad() {
 	}
 }
 
-// measure passes the latency of a response to the gate, unless it has other causes than load: a failover, a large
-// request, or other transactions.
+// measure passes the latency of a response to the gate, if that shows the group's load.
 func (r *request) measure(response *pb.Response, now int64) {
-	refusal := response.GetError()
-	if r.load == 0 || r.last != nil || r.size > sampleBytesMax || response.GetAwaitedDecision() ||
-		refusal != nil && refusal.GetCode() != pb.Code_CODE_DEADLINE {
-		return
+	switch refusal := response.GetError(); {
+	case r.load == 0: // see noteLoad
+	case r.last != nil: // rule: SkipRetried
+	case r.heldFor > 0: // rule: SkipHeld
+	case r.size > sampleBytesMax: // rule: SkipLarge
+	case response.GetAwaitedDecision(): // rule: SkipAwaitedDecision
+	case refusal != nil && refusal.GetCode() != pb.Code_CODE_DEADLINE: // rule: SkipErrors, MeasureExpired
+	default:
+		queued := int64(response.GetQueuedMicros()) * int64(time.Microsecond) // rule: SubtractTurnWait
+		r.group.gate.observe(r.isCommit, now-r.enqueued-queued, r.load, now)
 	}
-	latency := now - r.enqueued - r.heldFor - int64(response.GetQueuedMicros())*int64(time.Microsecond)
-	r.group.gate.observe(r.isCommit, latency, r.load, now)
 }
 
 // CountRefusal notes that the caller has refused a call because a group is overloaded. The next request reports it.

@@ -5,20 +5,44 @@ import (
 	"time"
 )
 
+// rules.go gives the reason for each special case of the gate. A constant that ends in Share is a divisor.
 const (
-	// loadMin is the number of pending requests below which every call is admitted. Their latencies are the base.
+	// loadMin is the number of pending requests up to which the load is light. Their latencies are the base.
 	loadMin = 4
-	// A call is admitted if the queues would delay it by at most this percentage of its remaining time. Normally it is
+	// baseSamples is the number of samples over which a base rises. The delay per request is an average over as many
+	// samples as requests are pending, within the other two limits. That should span a wave of responses, whose last
+	// ones have waited least.
+	baseSamples, delaySamplesMin, delaySamplesMax = 4, 2, 64
+	// A call is admitted if the queues would delay it by at most this percentage of its spare time. Normally it is
 	// high, because a slower disk or link looks like a queue. It still leaves room for the calls that start before a
-	// sudden overload has been measured. In an overload, a short delay keeps the group just as busy, and leaves a
-	// margin for errors of the estimate and for pauses.
+	// sudden overload has been measured.
 	delayPercent, overloadDelayPercent = 33, 8
-	// sampleAgeMax is how long a measurement counts as recent.
-	sampleAgeMax = int64(100 * time.Millisecond)
+	// At its capacity, a group delays a request by up to this many times its base latency: it waits for the batch
+	// before its own, and both are larger than under a light load.
+	batchFactor = 2
+	// In an overload, the load may be at most this many times that of the last sample.
+	growthFactor = 2
+	// At least 1/spareShare of a call's remaining time counts as spare.
+	spareShare = 4
+	// A measurement is recent for 1/sampleAgeShare of a call's timeout, and at most for sampleAgeMax.
+	sampleAgeShare, sampleAgeMax = 4, int64(100 * time.Millisecond)
+
+	// Timeouts are similar if they differ by at most this factor.
+	similarFactor = 2
+	// An overload ends when the queue has been unused for 1/calmShare of the refused calls' timeout.
+	calmShare = 4
+	// A queue is short if it has at most 1/shortQueueShare as many calls as requests are pending.
+	shortQueueShare = 2
+	// The pace of a queue is measured over at least 1/paceShare of a call's timeout.
+	paceShare = 4
+	// In an overload, a call waits for at most 1/overloadWaitShare of its timeout.
+	overloadWaitShare = 2
+	// A commit is late in the last 1/lateShare of the timeout, if less than lateFactor times its latency remains.
+	lateShare, lateFactor = 5, 2
 )
 
 // gate admits new calls to one group, in their order of arrival. It does no I/O and has no clock.
-// docs/internals/OVERLOAD.md explains its rules.
+// docs/internals/OVERLOAD.md gives an overview.
 //
 // It measures how much each pending request adds to the latency of the next one, wherever the queue is: in this process,
 // in the network or at the server. A call waits while its requests would be delayed too much. Its time is better spent
@@ -30,6 +54,7 @@ type gate struct {
 	reads, commit     delayModel
 	// measured is the time of the last sample, and probed that of the last call that was admitted to get one.
 	measured, probed int64
+	measuredLoad     int // the load that the last sample met
 
 	waiting  []*ticket
 	admitted int   // the calls that have waited and then started
@@ -74,39 +99,41 @@ func (m *delayModel) observe(latency int64, load int, light bool) {
 	switch {
 	case m.base == 0 || latency < m.base:
 		m.base = max(latency, 1)
-	case light:
-		m.base += (latency - m.base) / 4
+	case light: // rule: BaseRises
+		m.base += (latency - m.base) / baseSamples
 	}
-	sample := (latency - m.base) / int64(max(load, loadMin))
-	m.perRequest += (sample - m.perRequest) / int64(min(max(load, 2), 16)) // it adapts within a round trip
+	sample := (latency - m.base) / int64(max(load, loadMin))    // rule: LightSampleIsDamped
+	samples := min(max(load, delaySamplesMin), delaySamplesMax) // rule: AdaptsInARoundTrip
+	m.perRequest += (sample - m.perRequest) / int64(samples)
 }
 
-// observe adds the latency of a read or a commit. In an overload, responses arrive in waves, and the first request after
-// one only seems to meet a light load.
+// observe adds the latency of a read or a commit.
 func (g *gate) observe(isCommit bool, latency int64, load int, now int64) {
-	g.measured = now
-	light := load <= loadMin && (g.pending <= loadMin || !g.isOverloaded(now))
+	g.measured, g.measuredLoad = now, load
+	light := load <= loadMin && (g.pending <= loadMin || !g.isOverloaded(now)) // rule: Waves, WavesOnlyInOverload
 	if isCommit {
 		g.commit.observe(latency, load, light)
 		return
 	}
 	g.reads.observe(latency, load, light)
-	g.commit.base = max(g.commit.base, g.reads.base)
+	if g.commit.base > 0 { // rule: FirstCommitSetsBase (true)
+		g.commit.base = max(g.commit.base, g.reads.base) // rule: CommitBaseFollowsReads
+	}
 }
 
 func (g *gate) isOverloaded(now int64) bool { return now-g.refusedAt < g.refusedTimeout }
 
 // isOverloadedFor reports whether a call with about as much time was refused recently.
 func (g *gate) isOverloadedFor(timeout, now int64) bool {
-	return g.isOverloaded(now) && timeout/2 <= g.refusedTimeout
+	return g.isOverloaded(now) && timeout/similarFactor <= g.refusedTimeout // rule: SimilarTimeouts
 }
 
 // recordRefusal notes an overload. Calls with much less time than the others say nothing about those.
 func (g *gate) recordRefusal(t *ticket, now int64) {
-	if !g.isOverloaded(now) || t.timeout() > g.refusedTimeout {
+	if !g.isOverloaded(now) || t.timeout() > g.refusedTimeout { // rule: LongestTimeout (true)
 		g.refusedTimeout = t.timeout()
 	}
-	if t.timeout() >= g.refusedTimeout/2 {
+	if t.timeout() >= g.refusedTimeout/similarFactor { // rule: ShortCallsDoNotProlong (true)
 		g.refusedAt = now
 	}
 	g.queuedAt = now
@@ -115,36 +142,45 @@ func (g *gate) recordRefusal(t *ticket, now int64) {
 
 // isStale reports whether an event is too long ago to matter for a call with this timeout.
 func (g *gate) isStale(event, timeout, now int64) bool {
-	return now-event > min(sampleAgeMax, timeout/4)+g.commit.base
+	ageMax := min(sampleAgeMax, timeout/sampleAgeShare)        // rule: AgeFollowsTimeout
+	return now-event > ageMax+max(g.reads.base, g.commit.base) // rule: AgeAllowsLatency
 }
 
 // mayRefuse reports whether a recent measurement shows that the group is busy, and not out of service.
 func (g *gate) mayRefuse(timeout int64, state groupState, now int64) bool {
-	return !state.down && !g.isStale(g.measured, timeout, now)
+	return !state.down && !g.isStale(g.measured, timeout, now) // rule: DownIsNotBusy, SilentIsNotBusy
 }
 
 // hasRoom reports whether a call could start now, and finish with time to spare.
 func (g *gate) hasRoom(t *ticket, now int64) bool {
-	load, remaining := int64(g.pending+g.starting), t.deadline-now
-	spare := max(remaining-t.reads*g.reads.base-t.commits*g.commit.base, remaining/4)
-	percent := int64(delayPercent)
-	if g.isOverloadedFor(t.timeout(), now) {
-		percent = overloadDelayPercent
+	load := int64(g.pending + g.starting) // rule: StartingCallsCount
+	if load < loadMin {                   // rule: LightLoadStarts
+		return true
 	}
-	return load < loadMin || load*(t.reads*g.reads.perRequest+t.commits*g.commit.perRequest) <= spare/100*percent
+	overloaded := g.isOverloadedFor(t.timeout(), now)
+	if overloaded && load > int64(growthFactor*max(g.measuredLoad, loadMin)) { // rule: LoadGrowsGradually
+		return false
+	}
+	remaining, base := t.deadline-now, t.reads*g.reads.base+t.commits*g.commit.base
+	spare := max(remaining-base, remaining/spareShare) // rule: SpareExcludesBase, SomeTimeIsSpare
+	allowed := spare / 100 * delayPercent
+	if overloaded { // rule: ShortDelayInOverload
+		allowed = min(allowed, max(spare/100*overloadDelayPercent, batchFactor*base)) // rule: DelayFillsBatches
+	}
+	return load*(t.reads*g.reads.perRequest+t.commits*g.commit.perRequest) <= allowed
 }
 
 // tryAdmit reports whether a call may start, apart from the calls that are ahead of it. Without a recent measurement,
 // one call starts to get one.
 func (g *gate) tryAdmit(t *ticket, state groupState, now int64) bool {
 	switch {
-	case state.down:
+	case state.down: // rule: DownAdmitsAll
 		return true
-	case state.room <= g.starting:
+	case state.room <= g.starting: // rule: RouterHasRoom
 		return false
 	case g.hasRoom(t, now):
 		return true
-	case g.isStale(max(g.measured, g.probed), t.timeout(), now):
+	case g.isStale(max(g.measured, g.probed), t.timeout(), now): // rule: Probe
 		g.probed = now
 		return true
 	default:
@@ -163,7 +199,7 @@ const (
 
 // arrive decides about a new call. An overload is over once the queue has been unused for a while.
 func (g *gate) arrive(t *ticket, state groupState, now int64) arrival {
-	if len(g.waiting) == 0 && now-g.queuedAt > g.refusedTimeout/4 {
+	if len(g.waiting) == 0 && now-g.queuedAt > g.refusedTimeout/calmShare { // rule: OverloadEnds
 		g.refusedTimeout = 0
 	}
 	switch {
@@ -180,15 +216,15 @@ func (g *gate) arrive(t *ticket, state groupState, now int64) arrival {
 // isFullFor reports whether the queue is too long for a new call. In an overload, it only has to keep the group busy.
 // Otherwise it is full if, at the pace at which it has been moving, the call would wait beyond its deadline.
 func (g *gate) isFullFor(t *ticket, now int64) bool {
-	if len(g.waiting) <= max(g.pending/2, loadMin) {
+	if len(g.waiting) <= max(g.pending/shortQueueShare, loadMin) { // rule: ShortQueueIsNotFull
 		return false
 	}
-	if g.isOverloadedFor(t.timeout(), now) {
+	if g.isOverloadedFor(t.timeout(), now) { // rule: RefuseAtOnce
 		return true
 	}
 	waited, moved := now-g.waiting[0].began, g.admitted-g.waiting[0].admittedBefore
-	paceIsKnown := waited > t.timeout()/4 && moved > g.pending
-	return paceIsKnown && waited/int64(moved)*int64(len(g.waiting)) > t.timeout()
+	paceIsKnown := waited > t.timeout()/paceShare && moved > g.pending            // rule: PaceNeedsTime, PaceNeedsCalls
+	return paceIsKnown && waited/int64(moved)*int64(len(g.waiting)) > t.timeout() // rule: RefuseByPace
 }
 
 func (g *gate) enqueue(t *ticket) {
@@ -224,12 +260,19 @@ func (g *gate) cancel(t *ticket) {
 	}
 }
 
-// expire refuses the waiting calls whose time has run out. In an overload, that is half of it, because calls with more
-// time left can take their place.
+// isOverdue reports whether a call has waited for as long as it may.
+func (g *gate) isOverdue(t *ticket, now int64) bool {
+	if now >= t.startBy { // rule: StartBy
+		return true
+	}
+	waitMax := t.timeout() / overloadWaitShare
+	return g.isOverloadedFor(t.timeout(), now) && now-t.began >= waitMax // rule: ShortWaitInOverload
+}
+
+// expire refuses the waiting calls that are overdue.
 func (g *gate) expire(state groupState, now int64) {
 	g.waiting = slices.DeleteFunc(g.waiting, func(t *ticket) bool {
-		overdue := now >= t.startBy || g.isOverloadedFor(t.timeout(), now) && now-t.began >= t.timeout()/2
-		refused := !t.canceled && overdue && g.mayRefuse(t.timeout(), state, now)
+		refused := !t.canceled && g.isOverdue(t, now) && g.mayRefuse(t.timeout(), state, now)
 		if refused {
 			g.recordRefusal(t, now)
 			t.admitted <- false
@@ -239,11 +282,12 @@ func (g *gate) expire(state groupState, now int64) {
 }
 
 // isTooLate reports whether a commit should not be sent, because the queues would probably delay it beyond its deadline,
-// and so make its outcome unknown. A burst may use four fifths of its time in any case.
+// and so make its outcome unknown.
 func (g *gate) isTooLate(timeout, remaining int64, state groupState, now int64) bool {
-	latency := g.commit.base + int64(g.pending)*g.commit.perRequest
-	if g.isOverloadedFor(timeout, now) {
-		return !state.down && remaining < 3*latency
+	if len(g.waiting) == 0 { // rule: LateOnlyIfCallsWait
+		return false
 	}
-	return len(g.waiting) > 0 && remaining < min(timeout/5, 2*latency) && g.mayRefuse(timeout, state, now)
+	latency := g.commit.base + int64(g.pending)*g.commit.perRequest
+	needed := min(timeout/lateShare, lateFactor*latency)          // rule: LateOnlyNearDeadline
+	return remaining < needed && g.mayRefuse(timeout, state, now) // rule: LateCommit
 }

@@ -94,7 +94,17 @@ func TestGateStopsALateCommitOnlyUnderLoad(t *testing.T) {
 	g.enqueue(readTicket(gateTimeout))
 	require.True(t, g.isTooLate(gateTimeout, remaining, serving(), gateNow))
 	require.False(t, g.isTooLate(gateTimeout/2, remaining, serving(), gateNow), "a burst may use four fifths of its time")
-	g.recordRefusal(readTicket(gateTimeout), gateNow)
-	require.True(t, g.isTooLate(gateTimeout/2, remaining, serving(), gateNow))
 	require.False(t, g.isTooLate(gateTimeout, remaining, groupState{down: true}, gateNow))
+}
+
+// A held read is enqueued again when it stops waiting for its turn. Its time there must not be subtracted from the
+// latency of the attempt, which would make the base zero.
+func TestGateKeepsItsBaseAfterAHeldRead(t *testing.T) {
+	const latency = int64(10 * time.Millisecond)
+	g := &group{}
+	g.gate.observe(false, latency, 1, gateNow)
+	q := request{group: g, load: 100, enqueued: gateNow, heldFor: gateTimeout}
+	q.measure(nil, gateNow+latency)
+	require.Equal(t, latency, g.gate.reads.base)
+	require.Zero(t, g.gate.reads.perRequest)
 }

@@ -1,0 +1,381 @@
+package route
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// gateScenario shows what some rules are for. play returns the harm to the callers, as a percentage. Its average over
+// drawn workloads is below limit with all rules, and above it without any one of these.
+type gateScenario struct {
+	name      string
+	play      func(*trial) float64
+	workloads workloadRange
+	limit     float64
+	rules     []omit.Rule
+}
+
+func rules(list ...omit.Rule) []omit.Rule { return list }
+
+func playScenarios(t *testing.T, scenarios []gateScenario) {
+	drawn := map[workloadRange][]gateWorkload{}
+	for _, s := range scenarios {
+		t.Run(s.name, func(t *testing.T) {
+			count := testutil.Size(8, 32)
+			if s.workloads.callsMin > 1000 {
+				count /= 4
+			}
+			for seed := len(drawn[s.workloads]); seed < count; seed++ {
+				drawn[s.workloads] = append(drawn[s.workloads], drawGateWorkload(uint64(seed), s.workloads))
+			}
+			harm := func(omitted omit.Set) (average float64) {
+				for _, w := range drawn[s.workloads] {
+					average += s.play(newTrial(w, omitted)) / float64(count)
+				}
+				t.Logf("%.1f %%", average)
+				return average
+			}
+			assert.Less(t, harm(0), s.limit)
+			if omit.Enabled {
+				for i, rule := range s.rules {
+					assert.Greater(t, harm(omit.Of(rule)), s.limit, "without the scenario's rule at index %d", i)
+				}
+			}
+		})
+	}
+}
+
+// usualLoads have a timeout of at least 20 times their latency.
+func usualLoads() workloadRange { return workloadRange{ratioMin: 20} }
+
+// heavyLoads have one clerk, which needs many calls in progress to keep the shard busy.
+func heavyLoads() workloadRange { return workloadRange{ratioMin: 20, callsMin: 200, clerksMax: 1} }
+
+func TestGateMeasuresOnlyLoad(t *testing.T) {
+	retried := func(q *request, _ *pb.Response) { q.last = ErrDeadline }
+	rejected := func(_ *request, r *pb.Response) {
+		r.Body = &pb.Response_Error{Error: &pb.Error{Code: pb.Code_CODE_WRONG_SHARD}}
+	}
+	held := func(q *request, _ *pb.Response, wait int64) { q.heldFor = wait }
+	large := func(q *request, _ *pb.Response, _ int64) { q.size = 16 * sampleBytesMax }
+	awaited := func(_ *request, r *pb.Response, _ int64) { r.AwaitedDecision = true }
+	queued := func(_ *request, r *pb.Response, wait int64) { r.QueuedMicros = uint32(wait / 1000) }
+	playScenarios(t, []gateScenario{
+		{"retried commits", lostBesideQuickResponses(retried), heavyLoads(), 5, rules(RuleSkipRetried)},
+		{"rejected commits", lostBesideQuickResponses(rejected), heavyLoads(), 5, rules(RuleSkipErrors)},
+		{"held reads", lostBesideSlowRequests(held), heavyLoads(), 5, rules(RuleSkipHeld)},
+		{"large requests", lostBesideSlowRequests(large), heavyLoads(), 5, rules(RuleSkipLarge)},
+		{"undecided writer", lostBesideSlowRequests(awaited), heavyLoads(), 5, rules(RuleSkipAwaitedDecision)},
+		{"hot key", lostBesideSlowRequests(queued), heavyLoads(), 5, rules(RuleSubtractTurnWait)},
+		{"backlog of others", timeoutsBehindABacklog, heavyLoads(), 50, rules(RuleMeasureExpired)},
+	})
+}
+
+func TestGateTakesNoOtherDelayForOverload(t *testing.T) {
+	near := workloadRange{ratioMin: 100, clerksMax: 1}
+	playScenarios(t, []gateScenario{
+		{"slower link", lostToASlowerLink, near, 9.5, rules(RuleWavesOnlyInOverload, RuleLightSampleIsDamped)},
+		{"much slower link", lostLongAfterASlowerLink, near, 30, rules(
+			RuleBaseRises, RuleCommitBaseFollowsReads)},
+		{"overestimated rounds", lostByOverestimatedRounds, heavyLoads(), 5, rules(RuleSomeTimeIsSpare)},
+		{"slow function", lostNearTheDeadline, usualLoads(), 5, rules(RuleLateOnlyIfCallsWait)},
+		{"few blocked reads", lostAfterAStall(1, 3), heavyLoads(), 3, rules(RuleLightLoadStarts)},
+		{"more blocked reads", lostAfterAStall(4, 8), heavyLoads(), 30, rules(RuleProbe, RuleAdaptsInARoundTrip)},
+		{"pause", lostToAPause, usualLoads(), 2, rules(RuleLateOnlyNearDeadline)},
+	})
+}
+
+func TestGateKeepsAnOverloadedShardBusy(t *testing.T) {
+	tight := workloadRange{ratioMin: 5, ratioMax: 10, callsMin: 150, clerksMax: 1}
+	playScenarios(t, []gateScenario{
+		{"tight deadline", unusedCapacity, tight, 20, rules(RuleDelayFillsBatches)},
+		{"slow disk", unusedCapacityOfASlowDisk, heavyLoads(), 50, rules(RuleFirstCommitSetsBase)},
+		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 37, rules(RuleShortQueueIsNotFull)},
+	})
+}
+
+func TestGateEndsTheCallsOfAnOverloadInTime(t *testing.T) {
+	many := workloadRange{ratioMin: 10, clerksMin: 8}
+	playScenarios(t, []gateScenario{
+		{"onset", timeoutsInOverload, heavyLoads(), 4, rules(RuleStartingCallsCount)},
+		{"many clerks", timeoutsInWaves, many, 9, rules(RuleLoadGrowsGradually, RuleWaves)},
+		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 30, rules(RuleSpareExcludesBase)},
+		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 33, rules(RuleShortDelayInOverload)},
+		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 15, rules(RuleShortWaitInOverload)},
+		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 1, rules(RuleLateCommit)},
+	})
+}
+
+func TestGateRefusesEarlyInAnOverload(t *testing.T) {
+	patient := workloadRange{ratioMin: 20, timeoutMin: 2 * second, clerksMax: 1}
+	playScenarios(t, []gateScenario{
+		{"one timeout", waitForRefusal, usualLoads(), 17, rules(RuleRefuseAtOnce, RuleRefuseByPace)},
+		{"beside short calls", waitForRefusalBesideShortCalls, usualLoads(), 17, rules(RuleLongestTimeout)},
+		{"slow disk", waitForRefusalAtASlowDisk, patient, 17, rules(RuleAgeAllowsLatency)},
+	})
+}
+
+func TestGateAbsorbsBursts(t *testing.T) {
+	large := workloadRange{ratioMin: 40, callsMin: 2500, callsMax: 4000, clerksMax: 1}
+	huge := workloadRange{ratioMin: 100, callsMin: 8000, callsMax: 12_000, clerksMax: 1}
+	playScenarios(t, []gateScenario{
+		{"spike", lostInASpike, heavyLoads(), 3, rules(RulePaceNeedsCalls)},
+		{"pause", lostInAPausedBurst, huge, 5, rules(RulePaceNeedsTime)},
+		{"excessive", timeoutsInAnExcessiveBurst, large, 5, rules(RuleStartBy)},
+		{"renewals", renewalsLostInABurst, large, 5, rules(RuleRouterHasRoom)},
+		{"after an overload", lostInASpikeAfterOverload, usualLoads(), 12, rules(RuleOverloadEnds)},
+		{"beside short calls", lostInABurstBesideShortCalls, workloadRange{ratioMin: 40}, 30, rules(
+			RuleSimilarTimeouts, RuleShortCallsDoNotProlong)},
+	})
+}
+
+func TestGateTakesNoFailoverForOverload(t *testing.T) {
+	long := workloadRange{ratioMin: 20, callsMin: 200, timeoutMin: 200 * millisecond, clerksMax: 1}
+	short := workloadRange{ratioMin: 10, timeoutMax: 80 * millisecond}
+	playScenarios(t, []gateScenario{
+		{"crash", refusalsInACrash, long, 5, rules(RuleDownIsNotBusy, RuleDownAdmitsAll)},
+		{"hang", refusalsInAHang, short, 5, rules(RuleSilentIsNotBusy, RuleAgeFollowsTimeout)},
+	})
+}
+
+// A shard with distant backups has capacity to spare. It answers a few commits without them.
+func lostBesideQuickResponses(explain func(*request, *pb.Response)) func(*trial) float64 {
+	return func(t *trial) float64 {
+		t.kind.reads, t.kind.commits, t.kind.delay = 0, 1, t.timeouts(t.draw(0.4, 0.5))
+		t.loadOf(callKind{commits: 1, explain: explain}, 1, 5, 0.02)
+		return t.lost(t.load(0, 5, 0.2))
+	}
+}
+
+// The shard has capacity to spare. Some reads take long, for a reason that does not affect the other calls.
+func lostBesideSlowRequests(explain func(q *request, r *pb.Response, wait int64)) func(*trial) float64 {
+	return func(t *trial) float64 {
+		wait := t.timeouts(t.draw(2, 4))
+		slow := callKind{reads: 1, delay: wait, explain: func(q *request, r *pb.Response) { explain(q, r, wait) }}
+		t.loadOf(slow, 0, 7, 0.08)
+		t.load(0, 4, 0.2)
+		return t.lost(t.load(4, 7, 0.2))
+	}
+}
+
+// Another client keeps so many requests at the shard that all of this one's expire there. Its calls should be refused.
+func timeoutsBehindABacklog(t *trial) float64 {
+	t.warmUp()
+	backlog := t.timeouts(t.draw(1.2, 2))
+	t.at(1, func() { t.foreignBacklog = backlog })
+	t.load(0.5, 4, 0.2)
+	late := t.load(4, 7, 0.2)
+	t.run()
+	return percent(late.late+late.unknown, late.calls)
+}
+
+// slowDown makes the round trips of a call take a share of its timeout, from the time 1. It returns a load that the
+// shard can still serve.
+func (t *trial) slowDown(share float64) float64 {
+	roundTrip := t.timeouts(share) / int64(t.kind.reads+t.kind.commits)
+	t.warmUp()
+	t.at(1, func() { t.roundTrip = roundTrip })
+	return min(0.33, 40*float64(t.clerks)/float64(t.calls(share)))
+}
+
+func lostToASlowerLink(t *trial) float64 {
+	return t.lost(t.load(0.5, 6, t.slowDown(t.draw(0.25, 0.35))))
+}
+
+// This link looks like an overload at first, but the gate must learn its latency.
+func lostLongAfterASlowerLink(t *trial) float64 {
+	t.kind.reads, t.kind.commits = max(t.kind.reads, 1), 1
+	load := t.slowDown(t.draw(0.35, 0.45))
+	t.load(0.5, 8, load)
+	return t.lost(t.load(8, 11, load))
+}
+
+// Calls with one round of reads follow others with many, on a distant shard with capacity to spare.
+func lostByOverestimatedRounds(t *trial) float64 {
+	t.kind.reads, t.kind.commits, t.averageReads = 1, 1, 16
+	t.roundTrip = t.timeouts(t.draw(0.08, 0.15))
+	return t.lost(t.offer(t.kind, 0, t.timeouts(4), 8*t.cost))
+}
+
+// On an idle shard, a function leaves just enough time for its commit.
+func lostNearTheDeadline(t *trial) float64 {
+	t.kind.reads, t.kind.commits = 1, 1
+	t.roundTrip, t.sync, t.cost = t.timeouts(t.draw(0.05, 0.1)), 0, t.timeouts(0.001)
+	t.kind.think = t.kind.timeout - t.roundTrip*5/2
+	return t.lost(t.offer(t.kind, 0, t.timeouts(3), t.timeouts(0.05)))
+}
+
+// A long stall leaves a high estimate. Reads that are blocked at some key keep the load from falling to zero. The more
+// they are, the more time the gate gets to recover.
+func lostAfterAStall(blockedMin, blockedMax float64) func(*trial) float64 {
+	return func(t *trial) float64 {
+		t.warmUp()
+		t.burst(callKind{reads: 1, delay: t.timeouts(30)}, t.timeouts(0.5), int(t.draw(blockedMin, blockedMax+1)))
+		stall := t.timeouts(t.draw(3, 6))
+		t.at(1, func() { t.pause(stall) })
+		t.burst(t.kind, t.timeouts(1), 10)
+		t.load(8, 8+2*blockedMin, 0.2)
+		return t.lost(t.load(8+2*blockedMin, 10+2*blockedMin, 0.2))
+	}
+}
+
+// At half of its capacity, a shard pauses. It can still serve all calls in time.
+func lostToAPause(t *trial) float64 {
+	t.kind.reads, t.kind.commits = max(t.kind.reads, 1), 1
+	t.warmUp()
+	pause := t.timeouts(t.draw(0.45, 0.6))
+	t.at(1, func() { t.pause(pause) })
+	return t.lost(t.offer(t.kind, t.timeouts(0.5), t.timeouts(2.5), 2*max(t.interval, int64(t.kind.reads+1)*t.cost)))
+}
+
+// overload offers 1.2 to 4 times the capacity after a warm-up.
+func (t *trial) overload(until float64) *outcomes {
+	t.warmUp()
+	return t.load(0.5, until, t.draw(1.2, 4))
+}
+
+func timeoutsInOverload(t *trial) float64 { return t.timedOut(t.overload(4.5)) }
+
+// Each clerk has few reads pending, and the responses arrive in waves that take an eighth of a timeout.
+func timeoutsInWaves(t *trial) float64 {
+	t.kind.reads, t.kind.commits, t.cost = 1, 0, t.timeouts(1/t.draw(120, 240))
+	t.interval, t.batch = t.cost, int(t.timeouts(0.125)/t.cost)
+	t.overload(2.5)
+	return t.timedOut(t.load(2.5, 7, t.draw(2, 4)))
+}
+
+func waitForRefusal(t *trial) float64 { return t.refusalWait(t.overload(5)) }
+
+func waitForRefusalBesideShortCalls(t *trial) float64 {
+	short := t.kind
+	short.timeout = t.timeouts(t.draw(0.1, 0.25))
+	t.loadOf(short, 0.5, 5, t.draw(0.25, 1))
+	return waitForRefusal(t)
+}
+
+// The shard is silent for long periods, while it syncs.
+func waitForRefusalAtASlowDisk(t *trial) float64 {
+	t.kind.reads, t.kind.commits, t.sync = 0, 1, t.timeouts(t.draw(0.15, 0.2))
+	return waitForRefusal(t)
+}
+
+func unusedCapacity(t *trial) float64 {
+	t.overload(5)
+	return 100 - t.goodput(2.5, 5)
+}
+
+// The first commits of a clerk arrive together, at a shard whose sync takes most of their time.
+func unusedCapacityOfASlowDisk(t *trial) float64 {
+	t.kind.reads, t.kind.commits, t.kind.think = 1, 1, 0
+	t.sync = t.timeouts(t.draw(0.1, 0.15))
+	t.interval = intervalAtCapacity(t.shardSetting, t.kind)
+	t.load(0, 5, t.draw(1.2, 4))
+	return 100 - t.goodput(2.5, 5)
+}
+
+// The calls of an overload arrive in clumps, as from a ticker.
+func unusedCapacityBetweenClumps(t *trial) float64 {
+	t.warmUp()
+	period, load := t.draw(0.1, 0.25), t.draw(1.2, 4)
+	for when := 0.5; when < 5; when += period {
+		t.burst(t.kind, t.timeouts(when), t.calls(period*load))
+	}
+	return 100 - t.goodput(2.5, 5)
+}
+
+// The round trips of a call take about half of its time.
+func timeoutsInDistantOverload(t *trial) float64 {
+	t.roundTrip = t.timeouts(t.draw(0.45, 0.65)) / int64(t.kind.reads+t.kind.commits)
+	t.load(0, 1.5, 0.25)
+	return t.timedOut(t.load(1.5, 6, t.draw(1.1, 1.5)))
+}
+
+func timeoutsAfterAPauseInOverload(t *trial) float64 {
+	t.overload(3)
+	pause := t.timeouts(t.draw(0.55, 0.7))
+	t.at(3.5, func() { t.pause(pause) })
+	return t.timedOut(t.load(3, 3.5, 2))
+}
+
+// overloadWithSlowFunctions offers calls whose functions take any time up to most of the timeout.
+func (t *trial) overloadWithSlowFunctions() *outcomes {
+	t.kind.reads, t.kind.commits, t.kind.spread = max(t.kind.reads, 1), 1, t.timeouts(t.draw(0.5, 0.8))
+	t.interval = int64(t.kind.reads+1) * t.cost
+	return t.overload(4)
+}
+
+func timeoutsOfSlowFunctions(t *trial) float64 { return t.timedOut(t.overloadWithSlowFunctions()) }
+
+func unknownOutcomesOfSlowFunctions(t *trial) float64 {
+	return t.unknown(t.overloadWithSlowFunctions())
+}
+
+// The load exceeds the capacity for a moment. The shard can serve the excess in about half of a timeout.
+func lostInASpike(t *trial) float64 {
+	t.warmUp()
+	load := t.draw(2, 8)
+	end := 0.5 + 0.6/(load-1)
+	spike, rest := t.load(0.5, end, load), t.load(end, end+1, 0.5)
+	t.run()
+	return percent(spike.calls+rest.calls-spike.committed-rest.committed, spike.calls+rest.calls)
+}
+
+// A burst needs about two thirds of its time, and the shard pauses just after it begins.
+func lostInAPausedBurst(t *trial) float64 {
+	t.warmUp()
+	t.load(0.5, 1.5, 0.05)
+	pause := t.timeouts(t.draw(0.08, 0.12))
+	t.at(1.01, func() { t.pause(pause) })
+	return t.lost(t.burst(t.kind, t.timeouts(1), t.calls(t.draw(0.6, 0.7))))
+}
+
+func timeoutsInAnExcessiveBurst(t *trial) float64 {
+	t.warmUp()
+	return t.timedOut(t.burst(t.kind, t.timeouts(1), t.calls(t.draw(1.5, 2.5))))
+}
+
+// A lease is renewed during a large burst of calls without deadlines.
+func renewalsLostInABurst(t *trial) float64 {
+	patient := t.kind
+	patient.timeout = 0
+	t.burst(patient, 0, t.calls(t.draw(1.5, 2)))
+	renewal := callKind{timeout: t.timeouts(0.3), commits: 1, renewal: true}
+	return t.lost(t.offer(renewal, 0, t.timeouts(1), t.timeouts(0.05)))
+}
+
+// The spike needs about half of a timeout.
+func lostInASpikeAfterOverload(t *trial) float64 {
+	t.overload(3)
+	return t.lost(t.load(3.6, 3.8, t.draw(2.5, 3)))
+}
+
+// Calls with a short timeout overload the shard all the time. Those with a long one did so too, but that is over.
+func lostInABurstBesideShortCalls(t *trial) float64 {
+	short := t.kind
+	short.timeout = t.timeouts(t.draw(0.12, 0.25))
+	t.warmUp()
+	t.load(0.5, 2, 3)
+	t.loadOf(short, 0.5, 5, 1.5)
+	return t.lost(t.burst(t.kind, t.timeouts(4), t.calls(0.4)))
+}
+
+// An overloaded primary crashes, and the load ends with a burst. The next primary can serve that in time.
+func refusalsInACrash(t *trial) float64 {
+	t.overload(3)
+	elected := t.timeouts(t.draw(0.5, 0.6))
+	t.at(3, func() { t.failOver(0, elected) })
+	return t.refused(t.burst(t.kind, t.timeouts(3)+1, t.calls(0.15)))
+}
+
+// An overloaded primary hangs. A refusal would blame the load for that.
+func refusalsInAHang(t *trial) float64 {
+	t.overload(3)
+	t.at(3, func() { t.failOver(int64(suspectAfter), second) })
+	t.load(3, 3.5, 1)
+	return t.refused(t.load(3.5, 4.5, 1))
+}
