@@ -174,14 +174,32 @@ func (c *call) commit() error {
 	if len(request.Seen) > txn.RangesMax {
 		return errorf(codeLimit, "seen has %d strings; the limit is %d", len(request.Seen), txn.RangesMax)
 	}
-	c.takeCommitTurn(&request)
-	steps, err := request.compile()
+	if c.client != nil && c.r.Header[idempotencyHeader] == nil { // the client may have to repeat the request
+		return refusef("a commit with %s needs an %s", callHeader, idempotencyHeader)
+	}
+	at, err := c.await(body, func(ctx context.Context, c *call) (any, error) { return c.runCommit(ctx, &request, body) })
 	if err != nil {
 		return err
 	}
-	at, err := c.execute([]string{"commit"}, body, func(ctx context.Context, tx *clerk.Txn) error {
-		if err := c.validateReads(ctx, tx, &request); err != nil {
-			return err
+	return c.sendJSON(http.StatusOK, commitResponse{At: at.(timestamp)})
+}
+
+func (c *call) runCommit(ctx context.Context, request *commitRequest, body []byte) (timestamp, error) {
+	c.takeCommitTurn(request)
+	steps, err := request.compile()
+	if err != nil {
+		return 0, err
+	}
+	identity := []string{"commit"}
+	validated, err := c.openCommitTurn(ctx, request)
+	if err != nil {
+		return c.rejectBesideTurn(ctx, identity, body, err)
+	}
+	return c.execute(ctx, identity, body, func(ctx context.Context, tx *clerk.Txn) error {
+		if tx != validated {
+			if err := c.validateReads(ctx, tx, request); err != nil {
+				return err
+			}
 		}
 		for _, s := range steps {
 			if err := s(ctx, tx); err != nil {
@@ -190,10 +208,6 @@ func (c *call) commit() error {
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	return c.sendJSON(http.StatusOK, commitResponse{At: at})
 }
 
 // validateReads repeats the reads of a commit. It must precede the writes, which the reads would otherwise see.
@@ -259,6 +273,9 @@ func (c *call) prefetch(ctx context.Context, tx *clerk.Txn, keys []string) error
 // update runs a transaction and returns its timestamp.
 func (c *call) update(ctx context.Context, run step) (timestamp, error) {
 	if c.turn.isOpen() {
+		if !c.turn.hasToken { // a conflict needs a record, whose key the turn may have reserved by now
+			defer c.endTurn()
+		}
 		return c.turn.commit(ctx, run)
 	}
 	var last *clerk.Txn

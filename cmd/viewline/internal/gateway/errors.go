@@ -17,6 +17,7 @@ import (
 type code string
 
 const (
+	codePending         code = "pending"
 	codeInvalid         code = "invalid"
 	codeUnauthenticated code = "unauthenticated"
 	codeDenied          code = "denied"
@@ -51,6 +52,7 @@ type errorClass struct {
 // errorClasses returns all classes. An error belongs to the first one that matches, and otherwise to the last.
 func errorClasses() []errorClass {
 	return []errorClass{
+		{codePending, http.StatusAccepted, nil},
 		{codeOutcomeUnknown, http.StatusGatewayTimeout, []error{clerk.ErrOutcomeUnknown, clerk.ErrOutcomeForgotten}},
 		{codeUnauthenticated, http.StatusUnauthorized, []error{clerk.ErrUnauthenticated}},
 		{codeDenied, http.StatusForbidden, []error{clerk.ErrDenied}},
@@ -84,6 +86,8 @@ type apiError struct {
 	Message string `json:"message"`
 	// Outcome is "not_applied" or "unknown".
 	Outcome string `json:"outcome,omitempty"`
+	// Final is set if the cluster has refused a clientCall because it cannot finish in time.
+	Final bool `json:"final,omitzero"`
 	// Turn is the token for the next run, after a conflict in a turn.
 	Turn *readSet `json:"turn,omitempty"`
 	// Key and Value describe a failed condition or operation. If Truncated is set, Value is only the value's start.
@@ -189,6 +193,7 @@ func (c *call) describe(err error) (apiError, int) {
 	if c.mayCommit(err, body.Code) {
 		body.Outcome = "unknown"
 	}
+	body.Final = c.client != nil && body.Code == codeOverloaded && errors.Is(err, context.DeadlineExceeded)
 	if body.Code == codeInternal {
 		c.options.Logger.Error("HTTP request failed", "method", c.r.Method, "error", err)
 	}

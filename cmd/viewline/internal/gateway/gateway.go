@@ -5,7 +5,8 @@
 // read set (readset.go). A commit is one clerk.Update that repeats those reads, compares the fingerprints and writes
 // (commit.go). An idempotency record is written by the same Update (idempotency.go), or by a client that gives up
 // (cancel.go). On request, the Update begins at the first read and outlasts conflicts, so that the transaction waits
-// for its turn at hot keys (turn.go).
+// for its turn at hot keys (turn.go). A client that describes its call (clientcall.go) keeps its place in a queue for
+// longer than a request may wait (job.go).
 //
 // A gateway has no credentials of its own. It connects one clerk for each caller's token (pool.go), and the nodes
 // enforce the grants.
@@ -79,6 +80,7 @@ type Gateway struct {
 	routes  []route
 	clerks  *pool
 	turns   turnTable
+	jobs    jobTable
 	// nodes has the connections for readiness checks, and readyDial returns their options.
 	nodes     operator.Pool
 	readyDial func() ([]grpc.DialOption, error)
@@ -112,6 +114,7 @@ func New(options Options) *Gateway {
 	}
 	g := &Gateway{options: options, clerks: newPool(options.Clerk, options.Timeout)}
 	g.turns = turnTable{clerks: g.clerks, parked: map[turnID]*turn{}}
+	g.jobs.parked = map[jobKey]*job{}
 	g.readyDial = sync.OnceValues(g.newReadyDial)
 	g.stopping, g.endWatches = context.WithCancel(context.Background())
 	g.routes = []route{
@@ -133,9 +136,10 @@ func New(options Options) *Gateway {
 	return g
 }
 
-// stop ends what would outlast the requests in flight: the watches and the turns.
+// stop ends what would outlast the requests in flight: the watches, the jobs and the turns.
 func (g *Gateway) stop() {
 	g.endWatches()
+	g.jobs.close()
 	g.turns.close()
 }
 
@@ -150,12 +154,14 @@ func (g *Gateway) Close() {
 type call struct {
 	*Gateway
 	w          http.ResponseWriter
+	header     http.Header // of the response
 	r          *http.Request
 	query      url.Values
 	user       string // empty if the cluster has no TLS
 	entry      *poolEntry
 	clerk      *clerk.Clerk
 	timeout    time.Duration // from timeoutHeader, or 0
+	client     *clientCall   // from callHeader, or nil
 	turn       *turn         // owned by this call, or nil
 	reserved   int64         // this call's share of Gateway.buffered
 	prefetched int           // the part of reserved that is for the values of a commit's reads
@@ -165,14 +171,19 @@ type call struct {
 // ServeHTTP implements http.Handler. It does not use http.ServeMux, which redirects paths with "//" or "..", and would
 // so change keys.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{Gateway: g, w: w, r: r}
-	defer func() { g.buffered.Add(-c.reserved) }()
-	defer c.endTurn()
+	c := &call{Gateway: g, w: w, header: w.Header(), r: r}
+	defer c.finish()
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
 	if err := c.serve(); err != nil && !c.sendErrorEvent(err) {
 		c.sendError(err)
 	}
+}
+
+// finish releases what the call still holds.
+func (c *call) finish() {
+	c.endTurn()
+	c.buffered.Add(-c.reserved)
 }
 
 func (c *call) serve() error {
@@ -198,6 +209,9 @@ func (c *call) serve() error {
 		return route.handle(c)
 	}
 	if c.timeout, err = c.durationHeader(timeoutHeader); err != nil {
+		return err
+	}
+	if c.client, err = c.parseClientCall(); err != nil {
 		return err
 	}
 	token, err := c.authenticate()
@@ -296,7 +310,8 @@ func (c *call) durationHeader(name string) (time.Duration, error) {
 
 // withTimeout returns the context for the call's requests to the cluster.
 func (c *call) withTimeout() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(c.r.Context(), min(cmp.Or(c.timeout, c.options.Timeout), c.options.Timeout))
+	ctx := c.client.withAge(c.r.Context())
+	return context.WithTimeout(ctx, min(cmp.Or(c.timeout, c.options.Timeout), c.options.Timeout))
 }
 
 // reserve accounts for buffered bytes until the call ends.

@@ -62,9 +62,7 @@ func (c *call) recordPrefix() string {
 
 // execute commits a transaction, at most once if the request has an idempotency key. identity and body together
 // distinguish the request from all others.
-func (c *call) execute(identity []string, body []byte, run step) (timestamp, error) {
-	ctx, cancel := c.withTimeout()
-	defer cancel()
+func (c *call) execute(ctx context.Context, identity []string, body []byte, run step) (timestamp, error) {
 	if c.r.Header[idempotencyHeader] == nil {
 		return c.update(ctx, run)
 	}
@@ -72,43 +70,60 @@ func (c *call) execute(identity []string, body []byte, run step) (timestamp, err
 	if err != nil {
 		return 0, err
 	}
+	own := newRecord(identity, body)
+	earlier, at, err := c.once(ctx, slot, own, run)
+	switch {
+	case earlier != nil:
+		return c.replay(ctx, slot.key, own, earlier, at)
+	// A conflict that leaves a turn open needs no record. It has used up the token, without which no copy can commit.
+	case err == nil, c.turn.isOpen():
+		return at, err
+	default:
+		return c.reject(ctx, slot, own, err)
+	}
+}
+
+func newRecord(identity []string, body []byte) record {
 	f := newFingerprint()
 	f.addItem(fmt.Sprintf("%q", identity), body, true)
 	sum := f.sum()
-	own := record{Request: hex.EncodeToString(sum[:])}
-	earlier, at, result := c.once(ctx, slot, own, run)
-	// A conflict that leaves a turn open needs no record. It has used up the token, without which no copy can commit.
-	if result != nil && !c.turn.isOpen() {
-		rejection, _ := classify(result)
-		if !rejection.Code.rejects() {
-			return 0, result
-		}
-		// An earlier copy may have caused the rejection. Its record then takes precedence.
-		rejection.truncateValue()
-		own.Error = &rejection
-		if earlier, at, err = c.once(ctx, slot, own, doNothing); err != nil {
-			return 0, copyError{err}
-		}
+	return record{Request: hex.EncodeToString(sum[:])}
+}
+
+// reject returns a failure, after recording it if it is a rejection. An earlier copy of the request may have caused the
+// rejection. Its record then takes precedence.
+func (c *call) reject(ctx context.Context, slot recordSlot, own record, failure error) (timestamp, error) {
+	rejection, _ := classify(failure)
+	if !rejection.Code.rejects() {
+		return 0, failure
 	}
+	rejection.truncateValue()
+	own.Error = &rejection
+	earlier, at, err := c.once(ctx, slot, own, doNothing)
 	switch {
-	case earlier == nil:
-		return at, result
+	case err != nil:
+		return 0, copyError{err}
+	case earlier != nil:
+		return c.replay(ctx, slot.key, own, earlier, at)
+	default:
+		return 0, failure
+	}
+}
+
+func doNothing(context.Context, *clerk.Txn) error { return nil }
+
+// replay returns the result in an earlier record, which was read at a timestamp, if it is that of the same request.
+func (c *call) replay(ctx context.Context, key string, own record, earlier *record, at timestamp) (timestamp, error) {
+	switch {
 	case earlier.Request == cancelledRequest:
 		return 0, errorf(codeKeyReused, "this %s was cancelled; use a new one", idempotencyHeader)
 	case earlier.Request != own.Request:
 		return 0, errorf(codeKeyReused, "this %s was used for a different request; "+
 			"use a new one for each request, and the same bytes for each retry", idempotencyHeader)
 	}
-	return c.replay(ctx, slot.key, earlier, at)
-}
-
-func doNothing(context.Context, *clerk.Txn) error { return nil }
-
-// replay returns the result in a record that was read at a timestamp.
-func (c *call) replay(ctx context.Context, key string, r *record, at timestamp) (timestamp, error) {
-	c.w.Header().Set("Idempotent-Replayed", "true")
-	if r.Error != nil {
-		return 0, r.Error
+	c.header.Set("Idempotent-Replayed", "true")
+	if earlier.Error != nil {
+		return 0, earlier.Error
 	}
 	err := c.clerk.ViewAt(ctx, txn.Timestamp(at), func(s *clerk.Snapshot) error {
 		objects, err := s.Objects(ctx, key)

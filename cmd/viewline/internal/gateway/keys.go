@@ -90,7 +90,9 @@ func (c *call) writeKey(value []byte, ttl duration, write func(tx *clerk.Txn, ke
 	}
 	conditions := c.preconditions()
 	identity := []string{c.r.Method, key, time.Duration(ttl).String(), conditions.match, conditions.noneMatch}
-	return c.execute(identity, value, func(ctx context.Context, tx *clerk.Txn) error {
+	ctx, cancel := c.withTimeout()
+	defer cancel()
+	return c.execute(ctx, identity, value, func(ctx context.Context, tx *clerk.Txn) error {
 		if conditions != (preconditions{}) {
 			if err := conditions.check(ctx, tx, key); err != nil {
 				return err

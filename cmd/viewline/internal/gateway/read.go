@@ -131,16 +131,16 @@ func (c *call) read() error {
 	if err := request.validate(); err != nil {
 		return err
 	}
-	ctx, cancel := c.withTimeout()
-	defer cancel()
-	read := c.readSnapshot
-	if c.r.Header.Get(turnHeader) != "" {
-		read = c.readWithTurn
-	}
-	r, err := read(ctx, &request)
+	result, err := c.await(body, func(ctx context.Context, c *call) (any, error) {
+		if c.r.Header.Get(turnHeader) != "" {
+			return c.readWithTurn(ctx, &request)
+		}
+		return c.readSnapshot(ctx, &request)
+	})
 	if err != nil {
 		return err
 	}
+	r := result.(*reader)
 	if err := c.reserve(r.encodedBytes); err != nil {
 		return err
 	}

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
@@ -17,6 +19,7 @@ import (
 const (
 	// turnIdleTimeout is how long a turn waits for its client's next request. No shard keeps a reservation for longer.
 	turnIdleTimeout = 10 * time.Second
+	// turnLifetimeMax limits the turns of clients that do not describe their call.
 	turnLifetimeMax = time.Minute
 	// The limits of all turns of a gateway. Beyond them, transactions run without a turn.
 	turnsMax, turnBytesMax = 2048, 64 << 20
@@ -32,6 +35,9 @@ type turn struct {
 	entry  *poolEntry
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	// deadline is when the client gives up, as of its latest request.
+	deadline atomic.Pointer[time.Time]
+	hasToken bool // it has been parked
 
 	next func() (*clerk.Txn, bool)
 	stop func()
@@ -58,6 +64,12 @@ func (s *readSet) isToken() bool {
 
 // renewID invalidates the turn's token.
 func (t *turn) renewID() { _, _ = rand.Read(t.id[:]) } // it never fails
+
+// setTimeout sets the deadline by which the clerk decides how long the turn may wait.
+func (t *turn) setTimeout(timeout time.Duration) {
+	deadline := time.Now().Add(timeout)
+	t.deadline.Store(&deadline)
+}
 
 // begin starts a call of Update, and returns at its first run.
 func (t *turn) begin() {
@@ -111,16 +123,24 @@ type turnTable struct {
 	closed       bool
 }
 
-// open returns a new turn that the caller must park or end, or nil if there is no room.
-func (table *turnTable) open(entry *poolEntry, lifetime time.Duration) *turn {
+// open returns a new turn that the caller must park or end, or nil if there is no room. The timeout is its lifetime,
+// unless it excludes the client's function.
+func (table *turnTable) open(entry *poolEntry, timeout time.Duration, client clientCall) *turn {
 	if !table.admit() {
 		return nil
 	}
 	table.clerks.retain(entry)
-	limited, release := context.WithTimeout(context.Background(), lifetime)
 	t := &turn{entry: entry}
-	t.ctx, t.cancel = context.WithCancelCause(limited)
-	context.AfterFunc(t.ctx, release)
+	t.setTimeout(timeout)
+	t.ctx, t.cancel = context.WithCancelCause(concurrency.WithSchedule(context.Background(), concurrency.Schedule{
+		Began: client.began, ExcludesFunction: client.excludesFunction,
+		Deadline: func() time.Time { return *t.deadline.Load() },
+	}))
+	if !client.excludesFunction {
+		var release context.CancelFunc
+		t.ctx, release = context.WithTimeout(t.ctx, timeout)
+		context.AfterFunc(t.ctx, release)
+	}
 	t.renewID()
 	t.begin()
 	return t
@@ -146,9 +166,12 @@ func (table *turnTable) park(t *turn, bytes int) *readSet {
 	}
 	table.bytes += bytes
 	t.bytes += bytes
-	id := t.id
-	deadline, _ := t.ctx.Deadline()
-	t.idle = time.AfterFunc(min(turnIdleTimeout, time.Until(deadline)), func() { table.end(table.take(id, t.entry)) })
+	t.hasToken = true
+	id, idle := t.id, turnIdleTimeout
+	if deadline, limited := t.ctx.Deadline(); limited {
+		idle = min(idle, time.Until(deadline))
+	}
+	t.idle = time.AfterFunc(idle, func() { table.end(table.take(id, t.entry)) })
 	table.parked[id] = t
 	return &readSet{sum: id}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"net/http"
 	"slices"
+
+	"github.com/viewline/viewline/clerk"
 )
 
 // This file has what requests do with a turn.
@@ -16,7 +18,27 @@ const turnHeader, newTurn = "Viewline-Turn", "new"
 func (c *call) takeTurn() {
 	var token readSet
 	if token.UnmarshalText([]byte(c.r.Header.Get(turnHeader))) == nil {
-		c.turn = c.turns.take(token.sum, c.entry)
+		c.resumeTurn(token.sum)
+	}
+}
+
+// resumeTurn gives the call a parked turn, if that exists.
+func (c *call) resumeTurn(id turnID) {
+	c.turn = c.turns.take(id, c.entry)
+	if c.turn == nil || c.client == nil {
+		return
+	}
+	if _, hard := c.turn.ctx.Deadline(); !hard {
+		c.turn.setTimeout(c.timeout)
+	}
+}
+
+// openTurn gives the call a new turn, if there is room.
+func (c *call) openTurn() {
+	if c.client == nil {
+		c.turn = c.turns.open(c.entry, min(cmp.Or(c.timeout, turnLifetimeMax), turnLifetimeMax), clientCall{})
+	} else {
+		c.turn = c.turns.open(c.entry, c.timeout, *c.client)
 	}
 }
 
@@ -55,7 +77,7 @@ func (c *call) readWithTurn(ctx context.Context, request *readRequest) (*reader,
 		return nil, errorf(codeInvalid, "a read with %s cannot have an age", turnHeader)
 	}
 	if c.r.Header.Get(turnHeader) == newTurn {
-		c.turn = c.turns.open(c.entry, min(cmp.Or(c.timeout, turnLifetimeMax), turnLifetimeMax))
+		c.openTurn()
 	} else {
 		c.takeTurn()
 	}
@@ -131,8 +153,39 @@ func (c *call) takeCommitTurn(request *commitRequest) {
 	if i < 0 {
 		return
 	}
-	c.turn = c.turns.take(request.Seen[i].sum, c.entry)
+	c.resumeTurn(request.Seen[i].sum)
 	if c.turn != nil {
 		request.Seen = slices.Delete(request.Seen, i, i+1)
 	}
+}
+
+// openCommitTurn opens the turn that a commit asks for, and returns its Txn, in which it has validated the reads. The
+// validation waits in the queues. If it finds a conflict, the turn keeps the place that it has reached for the next
+// run. It returns nil without such a turn.
+func (c *call) openCommitTurn(ctx context.Context, request *commitRequest) (*clerk.Txn, error) {
+	if c.client == nil || c.r.Header.Get(turnHeader) != newTurn || c.turn != nil ||
+		slices.ContainsFunc(request.Seen, (*readSet).isToken) {
+		return nil, nil
+	}
+	c.openTurn()
+	if !c.turn.isOpen() {
+		return nil, nil
+	}
+	return c.turn.tx, c.validateReads(ctx, c.turn.tx, request)
+}
+
+// rejectBesideTurn returns the failure of openCommitTurn. The commit has no token, so a delayed copy could succeed if
+// the values return. Its conflict therefore needs a record, which a transaction other than the turn's must write.
+func (c *call) rejectBesideTurn(ctx context.Context, identity []string, body []byte, failure error) (timestamp, error) {
+	if !isConflict(failure) {
+		c.endTurn()
+	}
+	slot, err := c.recordSlot()
+	if err != nil {
+		return 0, err
+	}
+	held := c.turn
+	c.turn = nil
+	defer func() { c.turn = held }()
+	return c.reject(ctx, slot, newRecord(identity, body), failure)
 }
