@@ -105,7 +105,6 @@ class TLSTest(StoreTest):
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
             for db in (*secure, self.db):
                 db.put("account/pool", "1")
-                db._contended.add(connect.__code__)
                 for reader in (db, db.snapshot()):
                     self.assertEqual(pool.submit(reader.get, "account/pool").result(PATIENCE), b"1")
         self.db.delete("account/pool")

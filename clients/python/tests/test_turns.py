@@ -48,21 +48,26 @@ class TurnTest(StoreTest):
         self.db.add(self.key, 1)
         self.write(tx)
 
-    def test_a_function_takes_turns_from_its_first_conflict_until_it_only_reads(self):
-        self.assertEqual(self.requests(self.write), "read, commit")
-        self.assertEqual(self.requests(self.conflict, self.write), "read, commit, read new, commit held")
-        self.assertEqual(self.requests(self.conflict, self.write), "read new, commit held, read held, commit held")
-        self.assertEqual(self.requests(lambda _: None), "read new, release held")
-        self.assertEqual(self.requests(lambda _: None), "read")
-        self.assertEqual(self.db.get(self.key), b"5")
+    def test_a_commit_keeps_its_place_as_the_turn_of_the_next_run(self):
+        self.assertEqual(self.requests(self.write), "read, commit new")
+        self.assertEqual(self.requests(self.conflict, self.write), "read, commit new, read held, commit held")
+        self.assertEqual(
+            self.requests(self.conflict, self.conflict, self.write), "read, commit new" + ", read held, commit held" * 2
+        )
+        self.assertEqual(self.db.get(self.key), b"6")
 
-    def test_turn_is_released_after_an_exception_or_the_timeout(self):
+    def test_a_call_that_only_reads_asks_for_no_turn(self):
         self.requests(self.conflict, self.write)
-        self.assertRaises(ZeroDivisionError, self.requests, lambda _: 1 / 0)
-        self.assertEqual(self.log, ["read new", "release held"])
+        self.assertEqual(self.requests(lambda _: None), "read")
+
+    def test_turn_is_released_without_a_commit(self):
+        released = "read, commit new, read held, release held"
+        self.assertEqual(self.requests(self.conflict, lambda _: None), released)
+        self.assertRaises(ZeroDivisionError, self.requests, self.conflict, lambda _: 1 / 0)
+        self.assertEqual(", ".join(self.log), released)
         with mock.patch("viewline._client.attempts", return_value=[None]):
             self.assertRaises(viewline.ConflictError, self.requests, self.conflict)
-        self.assertEqual(self.log, ["read new", "commit held", "release held"])
+        self.assertEqual(self.log, ["read", "commit new", "release held"])
 
     def test_lost_turn_costs_no_run(self):
         def change_gateway(tx):
@@ -70,9 +75,22 @@ class TurnTest(StoreTest):
             self.write(tx)
 
         other = self.cluster.start_gateway("--timeout", "60s")
-        self.requests(self.conflict, self.write)
-        self.assertEqual(self.requests(change_gateway), "read new, commit held, commit")
-        self.assertEqual(self.db.get(self.key), b"3")
+        self.assertEqual(
+            self.requests(self.conflict, change_gateway), "read, commit new, read held, commit held, commit new"
+        )
+        self.assertEqual(self.db.get(self.key), b"2")
+
+    def test_call_that_keeps_losing_turns_asks_for_no_more(self):
+        def lose_turn(exchange):
+            if exchange.path == "/v1/read" and "Viewline-Turn" in exchange.headers:
+                exchange.headers.replace_header("Viewline-Turn", "lost")
+            self.record(exchange)
+
+        self.recorder.fault = lose_turn
+        self.assertEqual(
+            self.requests(self.conflict, self.conflict, self.conflict, self.write),
+            "read, commit new, read held, commit new, read held, commit, read, commit",
+        )
 
     def test_gateway_without_turns(self):
         def ignore_header(exchange):
@@ -82,13 +100,20 @@ class TurnTest(StoreTest):
         self.recorder.fault = ignore_header
         self.assertEqual(self.requests(self.conflict, self.conflict, self.write), ", ".join(["read, commit"] * 3))
 
+    def test_gateway_that_ignores_the_call(self):
+        def ignore_header(exchange):
+            del exchange.headers["Viewline-Call"]
+            self.record(exchange)
+
+        self.recorder.fault = ignore_header
+        self.assertEqual(self.requests(self.conflict, self.write), "read, commit new, read new, commit held")
+
     def test_turn_keeps_its_connection(self):
         def use_another(tx):
             self.recorded.get(self.key)
             self.write(tx)
 
-        self.requests(self.conflict, self.write)
-        self.assertEqual(self.requests(use_another), "read new, read, commit held")
+        self.assertEqual(self.requests(self.conflict, use_another), "read, commit new, read held, read, commit held")
         first, between, last = self.connections[-3:]
         self.assertIs(first, last)
         self.assertIsNot(first, between)

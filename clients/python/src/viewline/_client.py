@@ -1,17 +1,17 @@
 """The client, and its loop that retries transactions."""
 
+import copy
 import functools
 import inspect
 import math
 import operator
 import re
 import ssl
-import time
-import weakref
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 from typing import Concatenate, ParamSpec, TypeVar, cast
 
+from ._call import Call, reserve_of
 from ._commit import Commit
 from ._connection import Endpoint
 from ._encoding import JSON, to_bytes, to_keys
@@ -33,22 +33,26 @@ from ._watch import Watch
 P = ParamSpec("P")
 T = TypeVar("T")
 
-
-def _code_of(function: object) -> object:
-    """Return what all closures, bound methods and partial applications of a function have in common."""
-    while isinstance(function, functools.partial):
-        function = function.func
-    return getattr(function, "__code__", type(function))
+# After this many runs, the function's time counts toward the timeout. Turns let a slow function commit in fewer, and
+# one that can never commit must not run for ever.
+_RUNS_MIN = 8
 
 
 def _run(
-    tx: Transaction, function: Callable[Concatenate[Transaction, P], T], /, *args: P.args, **kwargs: P.kwargs
+    call: Call,
+    tx: Transaction,
+    function: Callable[Concatenate[Transaction, P], T],
+    /,
+    *args: P.args,
+    **kwargs: P.kwargs,
 ) -> tuple[T, JSON | None]:
     """Run a transaction's function once, and return its result and the request that commits it."""
+    call.enter_function()
     try:
         result = function(tx, *args, **kwargs)
     finally:
         request = tx._end()
+        call.leave_function()
     if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
         raise TypeError("a transaction function must not return a coroutine or generator")
     return result, request
@@ -65,7 +69,7 @@ class Client(Reader):
         token: A token from `viewline user token`.
         ssl_context: The TLS settings for https URLs. By default, the system's authorities are trusted. To pickle the
             client, pass a function that returns the context.
-        timeout: Seconds for each request, including its retries, and for retrying a transaction's conflicts.
+        timeout: Seconds that a call may wait in total, without the time of its function. See also within.
         socket_timeout: Seconds of silence after which a request is retried at the next gateway. The default is 12, but
             at most half of timeout if there are several gateways.
         idempotency_ttl: Seconds for which the cluster must remember a commit's result. Retries stop after half of it.
@@ -101,35 +105,44 @@ class Client(Reader):
             raise ValueError("a token needs https URLs, loopback addresses, or allow_plaintext_token=True")
         self._transport = Transport(endpoints, token, ssl_context, timeout, socket_timeout)
         self._idempotency_ttl = idempotency_ttl
-        # The code of the functions that ask for a turn in their first run, because they have met contention. The others
-        # read without one, so those that only read never wait.
-        self._contended: weakref.WeakSet[object] = weakref.WeakSet()
+        self._hard_timeout: float | None = None
+
+    def within(self, seconds: float) -> "Client":
+        """Return a client on which each call has this hard deadline instead of timeout, including its function's time.
+
+        A function is not interrupted, but nothing is read or committed after the deadline. The two clients share their
+        connections, so closing one closes both.
+        """
+        if not 0 < seconds < math.inf:
+            raise ValueError("seconds must be positive and finite")
+        limited = copy.copy(self)
+        limited._hard_timeout = seconds
+        return limited
 
     def transact(self, function: Callable[Concatenate[Transaction, P], T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call function(tx, *args, **kwargs), commit its reads and writes atomically, and return its result.
 
         The function runs again after a conflict, so it must have no side effects. An exception aborts the transaction.
         """
-        code = _code_of(function)
-        turn = Turn(self._transport, wanted=code in self._contended)
+        call = self._begin_call()
+        turn = Turn(self._transport, call)
+        # A run that begins later would probably be cut off during its commit, and leave the outcome unknown.
+        run_seconds_min = reserve_of(call.timeout) / 2
         failure: Error
         try:
-            for _ in attempts(time.monotonic() + self._transport.timeout, turn.is_held):
+            for runs, _ in enumerate(attempts(lambda: call.time_left() - run_seconds_min, turn.is_held), 1):
                 tx = Transaction(turn.read)
                 try:
-                    result, request = _run(tx, function, *args, **kwargs)
+                    result, request = _run(call, tx, function, *args, **kwargs)
                     if request:
                         tx._timestamp = turn.commit(request, self._idempotency_ttl)
+                    return result
                 except (ConflictError, SnapshotTooOldError) as error:
                     reraise_from_handler(error)
                     failure = error
-                    turn.prepare_retry()
-                    continue
-                if request and turn.wanted:
-                    self._contended.add(code)
-                else:
-                    self._contended.discard(code)
-                return result
+                if runs >= _RUNS_MIN and call.age() >= call.timeout:
+                    break
+                turn.prepare_retry()
         finally:
             turn.release()
         raise failure
@@ -141,7 +154,7 @@ class Client(Reader):
         again while the cluster is unreachable, and always once half of idempotency_ttl has passed since the commit.
         """
         try:
-            cast(Commit, error._commit).send(self._transport)
+            cast(Commit, error._commit).send(self._transport, self._begin_call())
         except OutcomeUnknownError:
             raise
         except Error as failure:
@@ -187,7 +200,7 @@ class Client(Reader):
 
     def snapshot(self, *, at: int | None = None) -> Snapshot:
         """Return the store as it is now, or as it was at the timestamp of an earlier snapshot or event."""
-        return Snapshot(self._transport, int(self._transport.read({})["at"]) if at is None else operator.index(at))
+        return Snapshot(self._read, int(self._read({})["at"]) if at is None else operator.index(at))
 
     def watch(
         self,
@@ -204,7 +217,8 @@ class Client(Reader):
         selectors = [("key", to_bytes(key)) for key in keys] + [("prefix", each) for each in prefixes]
         if not selectors:
             raise from_code("invalid", 'give at least one key or prefix; for all keys, use prefix=""')
-        return Watch(self._transport, selectors, None if after is None else operator.index(after), progress)
+        after = None if after is None else operator.index(after)
+        return Watch(self._transport, self._begin_call(), selectors, after, progress)
 
     def close(self) -> None:
         """Close the connections. Watches that are being read end within a few seconds."""
@@ -216,17 +230,14 @@ class Client(Reader):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def __getstate__(self) -> dict[str, object]:
-        return {**vars(self), "_contended": None}  # neither code nor a WeakSet can be pickled
-
-    def __setstate__(self, state: dict[str, object]) -> None:
-        vars(self).update(state, _contended=weakref.WeakSet())
-
     def __repr__(self) -> str:
         return f"viewline.Client({[endpoint.url for endpoint in self._transport.endpoints]})"
 
+    def _begin_call(self) -> Call:
+        return Call(self._hard_timeout or self._transport.timeout, is_hard=self._hard_timeout is not None)
+
     def _read(self, request: JSON) -> JSON:
-        return self._transport.read(request)
+        return self._transport.read(self._begin_call(), request)
 
     def _get(self, keys: list[bytes]) -> list[bytes | None]:
         return read_keys(self._read, keys)
@@ -235,7 +246,7 @@ class Client(Reader):
         snapshot: JSON = {}
 
         def read(request: JSON) -> JSON:
-            response = self._transport.read({**request, **snapshot})
+            response = self._read({**request, **snapshot})
             snapshot["at"] = response["at"]
             return response
 

@@ -9,17 +9,18 @@ import re
 import secrets
 import time
 
+from ._call import Call, reserve_of
 from ._connection import Endpoint, WrongProtocolError
 from ._encoding import JSON
 from ._errors import DeniedError, Error, LimitExceededError, OutcomeUnknownError, UnavailableError
 from ._signals import reraise_from_handler
-from ._transport import Pinned, Transport, encode_request
+from ._transport import Transport, encode_request
 
 _KEY_REUSED = "idempotency_key_reused"
 # Every release of the gateway ensures that these results hold for all copies of a request. _KEY_REUSED does not: a
 # proxy may have changed the bytes of a copy that has committed.
 _REJECTIONS = {"conflict", "condition_failed", "operation_failed", "out_of_bounds", "limit_exceeded"}
-# How long a cancellation may outlast the client's timeout.
+# How long a cancellation waits for its response if the call has less time left, unless the deadline is hard.
 _CANCEL_SECONDS = 2
 # A commit that does nothing. Its seen is that of a read of no keys.
 _EMPTY_COMMIT = b'{"seen":["AeOwxEKY_BwUmvv0yJlvuSQnrkHkZJuTTKSVmRt4UrhV"]}'
@@ -33,24 +34,24 @@ def _new_key(idempotency_ttl: float) -> dict[str, str]:
     return {"Idempotency-Key": secrets.token_hex(16), "Idempotency-TTL": f"{idempotency_ttl:.9f}s"}
 
 
-def _cancel(transport: Transport, headers: dict[str, str], endpoint: Endpoint, deadline: float) -> None:
+def _cancel(transport: Transport, call: Call, headers: dict[str, str], endpoint: Endpoint, deadline: float) -> None:
     """Ensure that no request with an idempotency key has committed, and that none will."""
     try:
-        transport.post(transport.connect(endpoint, deadline), "/v1/cancel", b"", headers)
+        transport.post(call, transport.connect(endpoint, deadline, call), "/v1/cancel", b"", headers)
     except Error as error:
         reraise_from_handler(error)
         if (error._status or 0) < 400 or error.code not in ("unknown_path", None):
             raise
         # A gateway before 1.2.0, or a proxy in front of it, lacks that path.
-        _use_up_key(transport, headers, endpoint, deadline)
+        _use_up_key(transport, call, headers, endpoint, deadline)
 
 
-def _use_up_key(transport: Transport, headers: dict[str, str], endpoint: Endpoint, deadline: float) -> None:
+def _use_up_key(transport: Transport, call: Call, headers: dict[str, str], endpoint: Endpoint, deadline: float) -> None:
     """Cancel a key with a commit that does nothing, which every gateway accepts."""
-    transport.post(transport.connect(endpoint, deadline), "/v1/commit", _EMPTY_COMMIT, headers)
+    transport.post(call, transport.connect(endpoint, deadline, call), "/v1/commit", _EMPTY_COMMIT, headers)
 
 
-def check_access(transport: Transport, idempotency_ttl: float) -> None:
+def check_access(transport: Transport, call: Call, idempotency_ttl: float) -> None:
     """Raise the error of a client that may not write idempotency records, unless it is known that it may.
 
     Such a client cannot cancel a key. If it sent a commit, the refusal would leave the outcome unknown.
@@ -58,7 +59,7 @@ def check_access(transport: Transport, idempotency_ttl: float) -> None:
     if transport.has_access:
         return
     try:
-        transport.retry(functools.partial(_cancel, transport, _new_key(idempotency_ttl)))
+        transport.retry(call, functools.partial(_cancel, transport, call, _new_key(idempotency_ttl)))
     except LimitExceededError as error:  # a shard is full, but the commit may need only others
         reraise_from_handler(error)
     transport.has_access = True
@@ -75,12 +76,12 @@ class Commit:
         self._wall_limit = time.time() + idempotency_ttl / 2
         self._idempotency_ttl = idempotency_ttl
 
-    def send(self, transport: Transport, pinned: Pinned = None) -> int:
+    def send(self, transport: Transport, call: Call, headers: dict[str, str] | None = None) -> int:
         """Return the commit's timestamp. Raise OutcomeUnknownError, or an error that proves that it had no effect."""
-        deadline = time.monotonic() + transport.timeout
         refusals: dict[Endpoint, Error] = {}  # the latest is last
+        send_copy = functools.partial(self._send_copy, transport, call, headers or {}, refusals)
         try:
-            return transport.retry(functools.partial(self._send_copy, transport, pinned, refusals), pinned=pinned)
+            return transport.retry(call, send_copy, reserve_of(call.time_left()))
         except Error as error:
             reraise_from_handler(error)
             if error.code == "invalid" and re.search('unknown field "(lower|upper)"', str(error)):
@@ -91,15 +92,17 @@ class Commit:
                 raise self._unknown(error) from error
             endpoint, refusal = refusals.popitem()
             failure = error if error.code == refusal.code else refusal
-        timestamp = self._settle(transport, endpoint, max(deadline, time.monotonic() + _CANCEL_SECONDS), failure)
+        timestamp = self._settle(transport, call, endpoint, failure)
         if timestamp is None:
             raise failure
         return timestamp
 
-    def _settle(self, transport: Transport, first: Endpoint, deadline: float, failure: Error) -> int | None:
+    def _settle(self, transport: Transport, call: Call, first: Endpoint, failure: Error) -> int | None:
         """Cancel the commit and return None. If a copy came first, return its timestamp or raise its rejection."""
+        overtime = reserve_of(call.timeout) if call.is_hard else _CANCEL_SECONDS
+        stop, deadline = call.deadline, max(call.deadline, time.monotonic() + overtime)
         try:
-            transport.retry_until(deadline, first, functools.partial(_cancel, transport, self._headers))
+            transport.retry_until(stop, deadline, first, functools.partial(_cancel, transport, call, self._headers))
         except Error as error:
             reraise_from_handler(error)
             if isinstance(error, DeniedError):
@@ -111,7 +114,9 @@ class Commit:
                 raise self._unknown(failure) from failure
             return None
         try:
-            return transport.retry_until(deadline, first, functools.partial(self._send_copy, transport, None, {}))
+            return transport.retry_until(
+                stop, deadline, first, functools.partial(self._send_copy, transport, call, {}, {})
+            )
         except Error as error:
             reraise_from_handler(error)
             if _is_rejection(error):
@@ -119,7 +124,7 @@ class Commit:
             if error.code != _KEY_REUSED:
                 raise self._unknown(failure) from error
         try:  # the record is that of a changed copy, or of an earlier cancellation at an older gateway
-            transport.retry_until(deadline, first, functools.partial(_use_up_key, transport, self._headers))
+            transport.retry_until(stop, deadline, first, functools.partial(_use_up_key, transport, call, self._headers))
         except Error as error:
             reraise_from_handler(error)
             raise self._unknown(failure) from error
@@ -136,15 +141,21 @@ class Commit:
         return min(self._monotonic_limit - time.monotonic(), self._wall_limit - time.time())
 
     def _send_copy(
-        self, transport: Transport, pinned: Pinned, refusals: dict[Endpoint, Error], endpoint: Endpoint, deadline: float
+        self,
+        transport: Transport,
+        call: Call,
+        headers: dict[str, str],
+        refusals: dict[Endpoint, Error],
+        endpoint: Endpoint,
+        deadline: float,
     ) -> int:
         remaining = self._seconds_left()
         if remaining <= 0:
             raise Error("half of idempotency_ttl has passed, so the commit cannot safely be sent again")
-        connection = transport.connect(endpoint, min(deadline, time.monotonic() + remaining), pinned)
+        connection = transport.connect(endpoint, min(deadline, time.monotonic() + remaining), call)
         self._copies_in_doubt += 1
         try:
-            return int(transport.post(connection, "/v1/commit", self._body, self._headers, pinned)["at"])
+            return int(transport.post(call, connection, "/v1/commit", self._body, {**self._headers, **headers})["at"])
         except WrongProtocolError:
             self._copies_in_doubt -= 1
             raise

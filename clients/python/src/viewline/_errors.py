@@ -8,13 +8,14 @@ class Error(Exception):
     """
 
     code: str | None = None
+    _final: bool = False
     _outcome: str | None = None
     _status: int | None = None
     _turn: str | None = None
 
 
 class UnavailableError(Error):
-    """No gateway completed the request in time."""
+    """No gateway completed the request in time. If the cluster or a key has too much work, `code` is "overloaded"."""
 
 
 class OutcomeUnknownError(Error):
@@ -95,6 +96,7 @@ _CLASSES: dict[str, type[Error]] = {
     "internal": UnavailableError,
     "outcome_unknown": UnavailableError,
     "overloaded": UnavailableError,
+    "pending": UnavailableError,
     "unavailable": UnavailableError,
 }
 

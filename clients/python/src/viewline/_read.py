@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from typing import Generic, NamedTuple, TypeVar
 
 from ._encoding import JSON, Range, decode, decode_optional, encode, to_bytes, to_keys
-from ._transport import Transport
 
 T = TypeVar("T")
 
@@ -154,8 +153,8 @@ class Reader(abc.ABC):
 class Snapshot(Reader):
     """The store at one timestamp, from Client.snapshot. It holds no resources, and threads may share it."""
 
-    def __init__(self, transport: Transport, timestamp: int) -> None:
-        self._transport = transport
+    def __init__(self, read: Callable[[JSON], JSON], timestamp: int) -> None:
+        self._send_read = read
         self._timestamp = timestamp
 
     @property
@@ -170,7 +169,7 @@ class Snapshot(Reader):
         return functools.partial(read_range, self._read)
 
     def _read(self, request: JSON) -> JSON:
-        return self._transport.read({**request, "at": str(self._timestamp)})
+        return self._send_read({**request, "at": str(self._timestamp)})
 
 
 def read_keys(read: Callable[[JSON], JSON], keys: list[bytes]) -> list[bytes | None]:

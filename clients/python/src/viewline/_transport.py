@@ -13,6 +13,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
+from ._call import Call
 from ._connection import TRANSIENT_ERRORS, Connection, Endpoint, WrongProtocolError
 from ._encoding import JSON, decode, decode_optional
 from ._errors import DataError, Error, LimitExceededError, UnavailableError, from_code
@@ -20,27 +21,25 @@ from ._signals import HandlerInterrupt, reraise_from_handler
 
 T = TypeVar("T")
 
-# Holds the connection that a turn keeps to itself between its requests.
-Pinned = deque[Connection] | None
 # A function can be pickled, but a context cannot.
 ContextSource = ssl.SSLContext | Callable[[], ssl.SSLContext]
 
 _REQUEST_BYTES_MAX = 24 << 20
 # Longer than a gateway waits for the cluster by default.
 _SOCKET_TIMEOUT_DEFAULT = 12
-# The part of the remaining time that a gateway may use. The rest is for its response to arrive.
-_GATEWAY_TIME_SHARE = 0.9
+# The code of a request that is still in a queue, where the next copy finds it.
+_PENDING = "pending"
 
 
-def attempts(deadline: float, is_urgent: Callable[[], bool] = lambda: False) -> Iterator[None]:
-    """Yield at once, and then until the deadline, with exponential backoff unless the next attempt is urgent."""
+def attempts(time_left: Callable[[], float], is_urgent: Callable[[], bool] = lambda: False) -> Iterator[None]:
+    """Yield at once, and then while time is left, with exponential backoff unless the next attempt is urgent."""
     ceiling = 0.005
     while True:
         yield
         if not is_urgent():
             # SystemRandom differs among processes that have seeded the random module alike.
-            time.sleep(max(0, min(random.SystemRandom().uniform(0, ceiling), deadline - time.monotonic())))
-        if time.monotonic() >= deadline:
+            time.sleep(max(0, min(random.SystemRandom().uniform(0, ceiling), time_left())))
+        if time_left() <= 0:
             return
         ceiling = min(2 * ceiling, 0.5)
 
@@ -110,25 +109,31 @@ class Transport:
         settings = (self.endpoints, self._token, self._context_source, self.timeout, self._socket_timeout)
         return Transport, settings, {"closed": self.closed, "has_access": self.has_access}
 
-    def first_endpoint(self, pinned: Pinned) -> Endpoint:
-        return pinned[0].endpoint if pinned else self.endpoints[self._preferred]
+    def first_endpoint(self, call: Call) -> Endpoint:
+        return call.pinned[0].endpoint if call.pinned else self.endpoints[self._preferred]
 
-    def retry(self, attempt: Callable[[Endpoint, float], T], timeout_min: float = 0, pinned: Pinned = None) -> T:
-        """Call attempt with a gateway and the deadline. After a transient failure, continue with the next gateway."""
-        return self.retry_until(time.monotonic() + max(self.timeout, timeout_min), self.first_endpoint(pinned), attempt)
+    def retry(self, call: Call, attempt: Callable[[Endpoint, float], T], reserve: float = 0) -> T:
+        """Call attempt with a gateway and the deadline. After a transient failure, continue with the next gateway.
 
-    def retry_until(self, deadline: float, first: Endpoint, attempt: Callable[[Endpoint, float], T]) -> T:
+        No retry begins in the call's last `reserve` seconds.
+        """
+        if call.time_left() <= 0:
+            raise UnavailableError(f"the call's timeout of {call.timeout:g} s has passed")
+        return self.retry_until(call.deadline - reserve, call.deadline, self.first_endpoint(call), attempt)
+
+    def retry_until(self, stop: float, deadline: float, first: Endpoint, attempt: Callable[[Endpoint, float], T]) -> T:
+        """Make at least one attempt. None begins after stop, and none lasts beyond the deadline."""
         index = self.endpoints.index(first)
         failures: dict[str, str] = {}
         unusable: Counter[Endpoint] = Counter()  # failures that a retry at the same address would repeat
         code = None
         self._close_expired()
-        for _ in attempts(deadline):
+        for _ in attempts(lambda: stop - time.monotonic()):
             if self.closed:
                 raise Error("the client is closed")
             endpoint = self.endpoints[index]
             try:
-                return attempt(endpoint, deadline)
+                return self._poll(attempt, endpoint, deadline)
             except HandlerInterrupt as interrupt:
                 raise interrupt.error from interrupt.error.__cause__
             except TRANSIENT_ERRORS as error:
@@ -137,6 +142,8 @@ class Transport:
                 if endpoint.url not in failures or time.monotonic() < deadline:
                     failures[endpoint.url] = self._redact(str(error))
                     code = error.code if isinstance(error, Error) else None
+                if isinstance(error, Error) and error._final:  # a retry would take a turn that it has no time to use
+                    break
                 if isinstance(error, ssl.SSLCertVerificationError | WrongProtocolError):
                     unusable[endpoint] += 1
             if all(0 < len(each.addresses()) <= unusable[each] for each in self.endpoints):
@@ -147,29 +154,39 @@ class Transport:
         unavailable.code = code
         raise unavailable
 
-    def connect(self, endpoint: Endpoint, deadline: float, pinned: Pinned = None) -> Connection:
+    def _poll(self, attempt: Callable[[Endpoint, float], T], endpoint: Endpoint, deadline: float) -> T:
+        """Repeat an attempt for as long as its gateway keeps it in a queue."""
+        while True:
+            try:
+                return attempt(endpoint, deadline)
+            except UnavailableError as error:
+                reraise_from_handler(error)
+                if error.code != _PENDING or self.closed:
+                    raise
+
+    def connect(self, endpoint: Endpoint, deadline: float, call: Call | None = None) -> Connection:
         """Return the pinned connection, an idle one, or a new one. The caller closes it, or passes it to post."""
-        while connection := pinned.pop() if pinned else self._take_idle(endpoint):
+        timeout = call.timeout if call else self.timeout
+        while connection := call.pinned.pop() if call and call.pinned else self._take_idle(endpoint):
             if connection.endpoint is endpoint and connection.is_reusable():
-                connection.deadline = deadline
+                connection.timeout, connection.deadline = self._socket_timeout_at(endpoint, timeout), deadline
                 return connection
             connection.close()
         endpoint.resolve()
-        return Connection(endpoint, self._context, self._socket_timeout_at(endpoint), deadline)
+        return Connection(endpoint, self._context, self._socket_timeout_at(endpoint, timeout), deadline)
 
-    def _socket_timeout_at(self, endpoint: Endpoint) -> float:
+    def _socket_timeout_at(self, endpoint: Endpoint, timeout: float) -> float:
         if self._socket_timeout is not None:
             return self._socket_timeout
         if len(self.endpoints) == 1 and len(endpoint.addresses()) == 1:
             return _SOCKET_TIMEOUT_DEFAULT  # with nowhere else to go, an early retry would only restart a slow request
-        return min(_SOCKET_TIMEOUT_DEFAULT, self.timeout / 2)
+        return min(_SOCKET_TIMEOUT_DEFAULT, timeout / 2)
 
     def exchange(
-        self, connection: Connection, path: str, body: bytes, headers: dict[str, str], pinned: Pinned = None
+        self, call: Call, connection: Connection, path: str, body: bytes, headers: dict[str, str]
     ) -> tuple[int, JSON]:
         """Send a request once, release or pin the connection, and return the response's status and body."""
-        seconds = max(_GATEWAY_TIME_SHARE * (connection.deadline - time.monotonic()), 0.001)
-        common = {"Content-Type": "application/json", "Viewline-Timeout": f"{min(seconds, 86400):.3f}s"}
+        common = {"Content-Type": "application/json", **call.headers(connection)}
         try:
             with connection.request("POST", path, {**common, **self.headers, **headers}, body) as response:
                 result = read_object(response)
@@ -178,10 +195,10 @@ class Transport:
             raise
         if response.will_close:
             connection.close()
-        elif pinned is None:
-            self.recycle(connection)
+        elif result.get("turn") or result.get("code") == _PENDING:
+            call.pinned.append(connection)
         else:
-            pinned.append(connection)
+            self.recycle(connection)
         return response.status, result
 
     def recycle(self, connection: Connection) -> None:
@@ -189,30 +206,29 @@ class Transport:
         if self.closed:
             self._close_idle(connection.endpoint)
 
-    def post(
-        self, connection: Connection, path: str, body: bytes, headers: dict[str, str], pinned: Pinned = None
-    ) -> JSON:
+    def post(self, call: Call, connection: Connection, path: str, body: bytes, headers: dict[str, str]) -> JSON:
         """Exchange a read, a commit or a cancellation, and raise its error."""
-        status, result = self.exchange(connection, path, body, headers, pinned)
+        status, result = self.exchange(call, connection, path, body, headers)
         if status != 200 or "at" not in result:
             error = self.error(status, result)
             error._status = status
-            connection.record_failure(error)
+            if error.code != _PENDING and not error._final:
+                connection.record_failure(error)
             raise error
         return result
 
-    def read(self, request: JSON, headers: dict[str, str] | None = None, pinned: Pinned = None) -> JSON:
+    def read(self, call: Call, request: JSON, headers: dict[str, str] | None = None) -> JSON:
         def attempt(endpoint: Endpoint, deadline: float) -> JSON:
-            return self.post(self.connect(endpoint, deadline, pinned), "/v1/read", body, headers or {}, pinned)
+            return self.post(call, self.connect(endpoint, deadline, call), "/v1/read", body, headers or {})
 
         body = encode_request(request)
-        return self.retry(attempt, pinned=pinned)
+        return self.retry(call, attempt)
 
     def error(self, status: int, body: JSON) -> Error:
         """Return the exception for an unsuccessful response, which may come from a reverse proxy."""
         if body.keys() >= {"code", "message", "outcome"}:
             error = from_code(str(body["code"]), self._redact(str(body["message"])))
-            error._turn, error._outcome = body.get("turn"), body["outcome"]
+            error._turn, error._outcome, error._final = body.get("turn"), body["outcome"], bool(body.get("final"))
             if isinstance(error, DataError) and "key" in body:
                 error.key, error.value = decode(body["key"]), decode_optional(body["value"])
                 error.truncated = body.get("truncated", False)

@@ -8,6 +8,7 @@ import threading
 import urllib.parse
 from dataclasses import dataclass
 
+from ._call import Call
 from ._connection import Connection, Endpoint
 from ._encoding import decode, decode_optional
 from ._errors import Error
@@ -65,7 +66,7 @@ class Watch:
     """
 
     def __init__(
-        self, transport: Transport, selectors: list[tuple[str, bytes]], after: int | None, progress: bool
+        self, transport: Transport, call: Call, selectors: list[tuple[str, bytes]], after: int | None, progress: bool
     ) -> None:
         self._transport = transport
         self._path = "/v1/watch?" + urllib.parse.urlencode(selectors)
@@ -77,7 +78,7 @@ class Watch:
         self._pending: _PendingRead | None = None
         self._stream: tuple[Connection, http.client.HTTPResponse] | None = None
         self._overread = False  # the stream may be past an event that was not returned
-        transport.retry(self._start)
+        transport.retry(call, self._start)
 
     @property
     def timestamp(self) -> int:
@@ -200,7 +201,7 @@ class Watch:
         if self._overread:
             self._disconnect()
         self._overread = True
-        while event := self._transport.retry(self._advance, _TIMEOUT_MIN):
+        while event := self._transport.retry(Call(max(self._transport.timeout, _TIMEOUT_MIN)), self._advance):
             if event.changes or self._progress:
                 break
             self._after = event.timestamp

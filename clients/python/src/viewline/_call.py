@@ -1,0 +1,50 @@
+"""The deadline and the age that all requests of one call share."""
+
+import secrets
+import time
+from collections import deque
+
+from ._connection import Connection
+
+# A gateway may use all of a call's time but this share, or these seconds. The rest is for its response to arrive, and
+# for cancelling a commit that it has refused.
+_RESERVE_SHARE, _RESERVE_SECONDS_MAX = 0.1, 2
+
+
+def reserve_of(seconds: float) -> float:
+    return min(_RESERVE_SHARE * seconds, _RESERVE_SECONDS_MAX)
+
+
+class Call:
+    """One call of a Client's method. Unless its deadline is hard, the time in its function postpones the deadline."""
+
+    def __init__(self, timeout: float, is_hard: bool = False) -> None:
+        self.timeout = timeout
+        self.is_hard = is_hard
+        # The connection to a gateway that has state of the call. A load balancer may send another one elsewhere.
+        self.pinned: deque[Connection] = deque()
+        self._id = secrets.token_hex(8)
+        self._began = self._function_began = time.monotonic()
+        self.deadline = self._began + timeout
+
+    def age(self) -> float:
+        return time.monotonic() - self._began
+
+    def time_left(self) -> float:
+        return self.deadline - time.monotonic()
+
+    def enter_function(self) -> None:
+        self._function_began = time.monotonic()
+
+    def leave_function(self) -> None:
+        if not self.is_hard:
+            self.deadline += time.monotonic() - self._function_began
+
+    def headers(self, connection: Connection) -> dict[str, str]:
+        """Describe the call to a gateway. One before 1.2.0 uses only Viewline-Timeout."""
+        left, silence = min(connection.deadline - time.monotonic(), 86400), min(connection.timeout, 86400)
+        fields = f"id={self._id}, age={self.age():.6f}s, poll={silence - reserve_of(silence):.3f}s"
+        return {
+            "Viewline-Timeout": f"{max(left - reserve_of(left), 0.001):.3f}s",
+            "Viewline-Call": fields if self.is_hard else f"{fields}, excludes-function",
+        }
