@@ -6,7 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -107,6 +110,7 @@ func activities() []activity {
 		{name: "crash", run: (*blockableCluster).crashVictim},
 		{name: "new-shard", run: (*blockableCluster).addAndRemoveShard},
 		{name: "spill", run: (*blockableCluster).spill},
+		{name: "peer-replay", run: (*blockableCluster).leavePeerInArchive, spilled: true},
 		{name: "peer-catch-up", run: (*blockableCluster).leavePeerBehind, spilled: true},
 		{name: "restart", run: (*blockableCluster).restartVictim, spilled: true},
 	}
@@ -196,6 +200,44 @@ func (c *blockableCluster) restartPeer(ctx context.Context) error {
 		time.Sleep(peerDowntime) // also after a call is blocked, because what the victim does next may wait for that
 		return nil
 	})
+}
+
+// leavePeerInArchive writes while a peer is down, until the victim has truncated the segment that the peer needs next.
+// A large truncation also drops that segment from the archive, so it tries again from another position in the log.
+func (c *blockableCluster) leavePeerInArchive(ctx context.Context) (err error) {
+	files := func(pattern string) []string {
+		shard := fmt.Sprintf("shard-%d-*", measuredShard)
+		found, _ := filepath.Glob(filepath.Join(c.victim.Directory, shard, "data", pattern)) // the pattern is valid
+		return found
+	}
+	batches, next := slices.Collect(slices.Chunk(c.keysOf(measuredShard, filledKeys), ballastBatch)), 0
+	write := func() error {
+		next++
+		return c.access(ctx, batches[next%len(batches)], true)
+	}
+	for archived := false; !archived && err == nil; {
+		err = c.restart(ctx, peerIndex, c.List()[peerIndex].Kill, func() (err error) {
+			needed := slices.Max(files("segment-*"))
+			file, err := os.Open(needed) // so that no other file gets its inode
+			if err != nil {
+				return err
+			}
+			defer file.Close()
+			for err == nil && slices.Contains(files("segment-*"), needed) {
+				err = write()
+			}
+			before, _ := file.Stat()
+			archived = slices.ContainsFunc(files("archive-*"), func(path string) bool {
+				after, err := os.Stat(path)
+				return err == nil && os.SameFile(before, after)
+			})
+			return err
+		})
+		for range 1 + rand.N(len(batches)/2) {
+			err = errors.Join(err, write())
+		}
+	}
+	return err
 }
 
 // leavePeerBehind writes so much while a peer is down that it needs the victim's checkpoint.
