@@ -13,7 +13,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(go run ./internal/testutil/sized mutants || echo ./...)
 
-.PHONY: small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations sick-nodes fault-pairs blocked-calls call-sites mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
+.PHONY: small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations sick-nodes fault-pairs blocked-calls call-sites mixed programs sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
 
 define HELP
 Build
@@ -184,6 +184,11 @@ sick-nodes: ## hung, slow and failing disks and broken links on real nodes in vi
 
 fault-pairs: ## search for lost progress under pairs of faults in virtual time, for $(MINUTES) minutes on each backend; resumable
 	scripts/seeds.sh fault-pairs TestFaultPairs $(MINUTES)
+
+programs: ## search drawn programs for lost goodput in virtual time: half an hour, resumable; takes PROGRAMS and SEED
+	go test -vet=off ./cmd/viewline/internal/programs -run '^TestSearch$$' -v -count 1 -timeout 0 \
+		-programs $(or $(PROGRAMS),300) -seed $(or $(SEED),1) \
+		-results $(RESULTS)/programs/$(shell { git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin)
 
 mixed: ## all features in one checked workload, with faults, spills, moves and backups, for $(MINUTES) minutes on each backend; resumable
 	scripts/seeds.sh mixed TestMixedWorkload $(MINUTES)

@@ -99,7 +99,7 @@ func (r *reservations) recordCall(ctx context.Context, err error) {
 		return
 	}
 	call := work{total: r.clerk.env.Now().Sub(r.began) - c.longestWait}
-	if c.lastRun <= timeouts.ReservationMax {
+	if err == nil && c.lastRun <= timeouts.ReservationMax { // a function that waits for its own turn never commits
 		call.run = c.lastRun
 	}
 	if ranOutOfTime(ctx, err) {

@@ -69,10 +69,9 @@ func (r *Router) AdmitCommit(group uint32, began, deadline time.Time) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	g, now := r.groups[group], r.now()
-	if g == nil || !g.gate.isTooLate(int64(deadline.Sub(began)), r.sinceStart(deadline)-now, r.stateOf(g, now), now) {
+	if g == nil || g.gate.admitCommit(int64(deadline.Sub(began)), r.sinceStart(deadline)-now, r.stateOf(g, now), now) {
 		return nil
 	}
-	g.gate.unreported++
 	return &BusyError{group, g.gate.pending}
 }
 

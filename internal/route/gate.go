@@ -7,7 +7,7 @@ import (
 
 // rules.go gives the reason for each special case of the gate. A constant that ends in Share is a divisor.
 const (
-	// loadMin is the number of pending requests up to which the load is light. Their latencies are the base.
+	// loadMin is the number of pending requests up to which the load is normally light. Their latencies are the base.
 	loadMin = 4
 	// baseSamples is the number of samples over which a base rises. The delay per request is an average over as many
 	// samples as requests are pending, within the other two limits. That should span a wave of responses, whose last
@@ -94,15 +94,15 @@ type groupState struct {
 type delayModel struct{ base, perRequest int64 }
 
 // observe adds the latency of a request that was sent with this number pending, itself included. If that load was
-// light, it is not the cause of a high latency.
-func (m *delayModel) observe(latency int64, load int, light bool) {
+// light, it is not the cause of a high latency. lightLoad is the limit of a light load.
+func (m *delayModel) observe(latency int64, load, lightLoad int, light bool) {
 	switch {
 	case m.base == 0 || latency < m.base:
 		m.base = max(latency, 1)
 	case light: // rule: BaseRises
 		m.base += (latency - m.base) / baseSamples
 	}
-	sample := (latency - m.base) / int64(max(load, loadMin))    // rule: LightSampleIsDamped
+	sample := (latency - m.base) / int64(max(load, lightLoad))  // rule: LightSampleIsDamped
 	samples := min(max(load, delaySamplesMin), delaySamplesMax) // rule: AdaptsInARoundTrip
 	m.perRequest += (sample - m.perRequest) / int64(samples)
 }
@@ -110,15 +110,24 @@ func (m *delayModel) observe(latency int64, load int, light bool) {
 // observe adds the latency of a read or a commit.
 func (g *gate) observe(isCommit bool, latency int64, load int, now int64) {
 	g.measured, g.measuredLoad = now, load
-	light := load <= loadMin && (g.pending <= loadMin || !g.isOverloaded(now)) // rule: Waves, WavesOnlyInOverload
+	limit := g.lightLoad(now)
+	light := load <= limit && (g.pending <= limit || !g.isOverloaded(now)) // rule: Waves, WavesOnlyInOverload
 	if isCommit {
-		g.commit.observe(latency, load, light)
+		g.commit.observe(latency, load, limit, light)
 		return
 	}
-	g.reads.observe(latency, load, light)
+	g.reads.observe(latency, load, limit, light)
 	if g.commit.base > 0 { // rule: FirstCommitSetsBase (true)
 		g.commit.base = max(g.commit.base, g.reads.base) // rule: CommitBaseFollowsReads
 	}
+}
+
+// lightLoad returns the number of pending requests up to which the load is light.
+func (g *gate) lightLoad(now int64) int {
+	if g.isOverloaded(now) { // rule: OneRequestIsLight
+		return 1
+	}
+	return loadMin
 }
 
 func (g *gate) isOverloaded(now int64) bool { return now-g.refusedAt < g.refusedTimeout }
@@ -151,17 +160,20 @@ func (g *gate) mayRefuse(timeout int64, state groupState, now int64) bool {
 	return !state.down && !g.isStale(g.measured, timeout, now) // rule: DownIsNotBusy, SilentIsNotBusy
 }
 
+// baseOf returns the time of a call's requests under a light load.
+func (g *gate) baseOf(t *ticket) int64 { return t.reads*g.reads.base + t.commits*g.commit.base }
+
 // hasRoom reports whether a call could start now, and finish with time to spare.
 func (g *gate) hasRoom(t *ticket, now int64) bool {
 	load := int64(g.pending + g.starting) // rule: StartingCallsCount
-	if load < loadMin {                   // rule: LightLoadStarts
+	if load < int64(g.lightLoad(now)) {   // rule: LightLoadStarts
 		return true
 	}
 	overloaded := g.isOverloadedFor(t.timeout(), now)
-	if overloaded && load > int64(growthFactor*max(g.measuredLoad, loadMin)) { // rule: LoadGrowsGradually
+	if overloaded && load > int64(growthFactor*max(g.measuredLoad, g.lightLoad(now))) { // rule: LoadGrowsGradually
 		return false
 	}
-	remaining, base := t.deadline-now, t.reads*g.reads.base+t.commits*g.commit.base
+	remaining, base := t.deadline-now, g.baseOf(t)
 	spare := max(remaining-base, remaining/spareShare) // rule: SpareExcludesBase, SomeTimeIsSpare
 	allowed := spare / 100 * delayPercent
 	if overloaded { // rule: ShortDelayInOverload
@@ -262,7 +274,8 @@ func (g *gate) cancel(t *ticket) {
 
 // isOverdue reports whether a call has waited for as long as it may.
 func (g *gate) isOverdue(t *ticket, now int64) bool {
-	if now >= t.startBy { // rule: StartBy
+	needed := min(g.baseOf(t), t.timeout()/overloadWaitShare) // rule: StartByAllowsLatency
+	if now >= t.startBy-needed {                              // rule: StartBy
 		return true
 	}
 	waitMax := t.timeout() / overloadWaitShare
@@ -284,10 +297,23 @@ func (g *gate) expire(state groupState, now int64) {
 // isTooLate reports whether a commit should not be sent, because the queues would probably delay it beyond its deadline,
 // and so make its outcome unknown.
 func (g *gate) isTooLate(timeout, remaining int64, state groupState, now int64) bool {
-	if len(g.waiting) == 0 { // rule: LateOnlyIfCallsWait
+	needed := lateFactor * (g.commit.base + int64(g.pending)*g.commit.perRequest)
+	if g.isOverloadedFor(timeout, now) { // rule: LateInOverload
+		return !state.down && remaining < needed
+	}
+	if len(g.waiting) == 0 && now-g.queuedAt >= timeout { // rule: LateOnlyIfCallsWait
 		return false
 	}
-	latency := g.commit.base + int64(g.pending)*g.commit.perRequest
-	needed := min(timeout/lateShare, lateFactor*latency)          // rule: LateOnlyNearDeadline
+	needed = min(timeout/lateShare, needed)                       // rule: LateOnlyNearDeadline
 	return remaining < needed && g.mayRefuse(timeout, state, now) // rule: LateCommit
+}
+
+// admitCommit reports whether a commit may be sent. A late one is a refusal: calls that start with little time left
+// would otherwise use the group's capacity without any sign of an overload.
+func (g *gate) admitCommit(timeout, remaining int64, state groupState, now int64) bool {
+	if !g.isTooLate(timeout, remaining, state, now) {
+		return true
+	}
+	g.recordRefusal(&ticket{deadline: timeout}, now) // rule: LateCommitBeginsOverload
+	return false
 }

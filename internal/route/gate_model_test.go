@@ -310,7 +310,7 @@ func (m *gateModel) commit(call *modelCall) {
 	c, limited := call.clerk, call.timeout > 0 && !call.renewal
 	switch {
 	case call.ended:
-	case limited && c.group.gate.isTooLate(call.timeout, call.deadline-m.now, m.state(c), m.now):
+	case limited && !c.group.gate.admitCommit(call.timeout, call.deadline-m.now, m.state(c), m.now):
 		m.refuse(call)
 	default:
 		m.send(call, true)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -375,7 +376,7 @@ func refusalsInACrash(t *trial) float64 {
 // An overloaded primary hangs. A refusal would blame the load for that.
 func refusalsInAHang(t *trial) float64 {
 	t.overload(3)
-	t.at(3, func() { t.failOver(int64(suspectAfter), second) })
+	t.at(3, func() { t.failOver(int64(timeouts.Suspect), second) })
 	t.load(3, 3.5, 1)
 	return t.refused(t.load(3.5, 4.5, 1))
 }

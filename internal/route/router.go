@@ -282,6 +282,9 @@ func (s Sent) Cancel() {
 	s.router.mu.Lock()
 	defer s.router.mu.Unlock()
 	s.router.expire(s.request)
+	if s.request.slot >= 0 && !s.router.closed {
+		s.router.timer.Reset(0) // the caller's deadline may have passed, so it does not wait for the next tick
+	}
 }
 
 // Held returns how long a completed read was held back behind other reads of its keys.

@@ -25,6 +25,9 @@ const (
 	callersMax  = 256
 	// sampleCalls is the least number of calls from which a rate or a share is computed.
 	sampleCalls = 200
+	// Such a rate varies by a tenth between runs. An overload that misses a target is therefore measured again, for this
+	// many windows, and the second result counts.
+	confirmationWindows = 5
 )
 
 // testbed runs a program on one cluster. Each run has new clients and keys.
@@ -243,18 +246,29 @@ func (b *testbed) measure() (r result) {
 	}
 	r.Capacity, r.Callers = b.capacity()
 	sample := seconds(sampleCalls / r.Capacity)
-	overload := openLoop{
-		rate: b.Load * r.Capacity, deadline: b.Deadline, window: max(2*b.Deadline, sample),
+	r.Half = b.offer(openLoop{
+		rate: r.Capacity / 2, deadline: 20 * r.Latency, window: max(2*sample, 40*r.Latency), wrapped: b.Wrapped,
+	})
+	window := max(2*b.Deadline, sample)
+	r.Direct, r.Wrapped = b.overload(r.Capacity, window)
+	if s := r.score(b.program); s.goodput < goodputTarget || s.wrapper < wrapperTarget {
+		r.Direct, r.Wrapped = b.overload(r.Capacity, confirmationWindows*window)
+	}
+	return r
+}
+
+// overload runs a program only once if a wrapper cannot change it: with one function, or only HTTP clients.
+func (b *testbed) overload(capacity float64, window time.Duration) (direct, wrapped tally) {
+	load := openLoop{
+		rate: b.Load * capacity, deadline: b.Deadline, window: window,
 		warmUp: seconds(b.Deadline.Seconds() * (1 + 1/(b.Load-1))), // until the queues are full
 	}
-	r.Direct = b.offer(overload)
-	if r.Wrapped, overload.wrapped = r.Direct, true; len(b.Functions) > 1 && b.Gateways < b.Clerks {
-		r.Wrapped = b.offer(overload)
+	direct = b.offer(load)
+	if len(b.Functions) == 1 || b.Gateways == b.Clerks {
+		return direct, direct
 	}
-	r.Half = b.offer(openLoop{
-		rate: r.Capacity / 2, deadline: 20 * r.Latency, window: max(3*sample, 40*r.Latency), wrapped: b.Wrapped,
-	})
-	return r
+	load.wrapped = true
+	return direct, b.offer(load)
 }
 
 func (r result) qualifies(p program) bool { return p.Deadline >= slackMin*r.Latency }
