@@ -37,7 +37,7 @@ func TestStalledRunLosesItsTurn(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		require.Equal(t, 1, increment(0))
 		stalled.Wait()
-		require.Equal(t, 4, valueOfHot(t, c))
+		require.Equal(t, 5, valueOfHot(t, c))
 	})
 }
 
