@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/protofield"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
@@ -69,7 +70,7 @@ type fileSnapshot struct {
 func (s *fileSnapshot) WriteFiles(head io.Writer, files replication.FileWriter) error {
 	disk, writing := &s.server.disk, make(chan struct{})
 	defer close(writing)
-	writer := fileWriter{files: files, store: s.store, written: &disk.space.written}
+	writer := fileWriter{files: files, store: s.store, written: &disk.space.written, shortage: s.server.loop.Shortage()}
 	s.server.loop.Step(func() { disk.writing, writer.room = writing, disk.space.room })
 	_, err := writeRecords(head, func(fn func(history.Record) error) error {
 		return s.state.WriteFiles(writer, fn)
@@ -81,6 +82,7 @@ func (s *fileSnapshot) WriteFiles(head io.Writer, files replication.FileWriter) 
 			disk.checkpointed(s.state)
 			disk.log.checkpointed(s.logPosition, s.server.loop.Now())
 			disk.space.checkpoints++
+			writer.shortage.Ease()
 		}
 	})
 	return err
@@ -92,7 +94,8 @@ type fileWriter struct {
 	store rowfiles.Store
 	room  rows.Room
 	// written counts the bytes of the new files.
-	written *atomic.Int64
+	written  *atomic.Int64
+	shortage *diskwatch.Shortage
 }
 
 func (w fileWriter) Room() rows.Room { return w.room }
@@ -100,15 +103,17 @@ func (w fileWriter) Room() rows.Room { return w.room }
 func (w fileWriter) SaveRows() ([32]byte, error) { return w.store.Save(w.files) }
 
 func (w fileWriter) Create(write func(io.Writer) error) ([32]byte, error) {
-	return w.files.Create(func(to io.Writer) error { return write(countingWriter{to, w.written}) })
+	return w.files.Create(func(to io.Writer) error { return write(countingWriter{to, w.written, w.shortage}) })
 }
 
 type countingWriter struct {
-	to    io.Writer
-	bytes *atomic.Int64
+	to       io.Writer
+	bytes    *atomic.Int64
+	shortage *diskwatch.Shortage
 }
 
 func (w countingWriter) Write(data []byte) (int, error) {
+	defer w.shortage.Ease()
 	w.bytes.Add(int64(len(data)))
 	return w.to.Write(data)
 }

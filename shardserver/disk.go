@@ -67,6 +67,9 @@ func (d *diskDriver) poll() {
 		d.fail(d.stats.Damage)
 	}
 	d.measure()
+	if !d.isWorking() || !d.lacksMemory() {
+		s.loop.Shortage().Ease()
+	}
 	if d.foldWouldFreeSpace() {
 		d.freeze()
 	}
@@ -133,7 +136,20 @@ func (d *diskDriver) isIdle() bool {
 func (d *diskDriver) slowed() {
 	d.writesSlowed++
 	d.slowedAt = d.server.loop.Now()
-	d.proceed()
+	if d.proceed(); d.isWorking() {
+		d.server.loop.Shortage().Begin()
+	}
+}
+
+// isWorking reports whether the driver waits for the disk, or for its next attempt after a failure.
+func (d *diskDriver) isWorking() bool {
+	return d.busy || d.writing != nil || d.server.loop.Now().Before(d.retryAt)
+}
+
+// lacksMemory reports whether writers would have to wait, also on a backup.
+func (d *diskDriver) lacksMemory() bool {
+	status := d.server.primary.SpillStatus()
+	return status.Saturated || status.SpillDue || d.store != nil && !status.Spilled || d.isLogFull()
 }
 
 func (d *diskDriver) freeze() {
@@ -363,6 +379,7 @@ func (d *diskDriver) describe(into map[string]uint64) {
 	into["folds"] = d.folds
 	into["row_cache_hits"] = d.stats.CacheHits
 	into["row_cache_misses"] = d.stats.CacheMisses
+	into["lacks_memory"] = counterOf(d.lacksMemory())
 	into["writes_slowed"] = d.writesSlowed
 	into["writes_slowed_last_minute"] = counterOf(d.server.loop.Now().Sub(d.slowedAt) < time.Minute)
 }

@@ -23,6 +23,16 @@ func (s progressStore) Iterate(from, to string, reverse bool) rows.Cursor {
 	return progressCursor{s.Store.Iterate(from, to, reverse), s.loop}
 }
 
+// Ingest implements rows.Store. Each row shows that the fold advances.
+func (s progressStore) Ingest(batch rows.Batch) error {
+	return s.Store.Ingest(func(add func(key string, value []byte) error) error {
+		return batch(func(key string, value []byte) error {
+			defer s.loop.Shortage().Ease()
+			return add(key, value)
+		})
+	})
+}
+
 type progressCursor struct {
 	rows.Cursor
 	loop *service.Runner

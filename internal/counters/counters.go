@@ -44,6 +44,8 @@ type Shard struct {
 	DiskBytes, CacheHits, CacheMisses     uint64
 	WritesSlowed                          uint64
 	SlowedInLastMinute                    bool
+	// LacksMemory is set if writers would have to wait until data have moved to disk.
+	LacksMemory bool
 
 	// DiskSpareBytes may be used before the replica's disk has no room for growth, and DiskWritableBytes before it has
 	// room only for deletes. They are unlimited if the replica does not report them.
@@ -97,6 +99,7 @@ func OfShard(values map[string]uint64) Shard {
 		DiskFull: values["disk_full"] > 0, DiskBytes: values["disk_bytes"],
 		CacheHits: values["row_cache_hits"], CacheMisses: values["row_cache_misses"],
 		WritesSlowed: values["writes_slowed"], SlowedInLastMinute: values["writes_slowed_last_minute"] > 0,
+		LacksMemory: values["lacks_memory"] > 0,
 
 		DiskSpareBytes: spare, DiskWritableBytes: writable,
 

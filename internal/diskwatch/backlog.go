@@ -12,6 +12,8 @@ type Backlog struct {
 	// Steps are those of the server's event loop, and wait only for this node. Requests are its proposals and read
 	// barriers, which also wait for the other members.
 	Steps, Requests Queue
+	// Memory shows whether writers wait for a checkpoint that does not advance.
+	Memory Shortage
 	// progressed is set if Progress was called since the last Sample.
 	progressed atomic.Bool
 }
@@ -32,6 +34,32 @@ func (b *Backlog) Sample(interval time.Duration) (step, request health.Millis) {
 		return 0, 0
 	}
 	return step, request
+}
+
+// Shortage is a lack of memory that only the disk can end. The zero value is ready.
+type Shortage struct {
+	lasting, eased atomic.Bool
+	stalled        time.Duration // only Sample uses it
+}
+
+// Begin reports that a writer was turned away.
+func (s *Shortage) Begin() { s.lasting.Store(true) }
+
+// Ease reports that the work which frees memory has advanced, or that none is needed. The next writer that is turned
+// away begins a new shortage.
+func (s *Shortage) Ease() {
+	if s.lasting.Load() { // cheaper than a store
+		s.lasting.Store(false)
+		s.eased.Store(true)
+	}
+}
+
+// Sample returns for how long the shortage has not eased. It is called like Queue.Sample.
+func (s *Shortage) Sample(interval time.Duration) health.Millis {
+	if s.stalled += interval; s.eased.Swap(false) || !s.lasting.Load() {
+		s.stalled = 0
+	}
+	return Millis(s.stalled)
 }
 
 // Queue counts unfinished work. It is on the path of every request, so it reads no clock: work belongs to one of two

@@ -55,3 +55,18 @@ func TestLargeWorkGetsMoreTime(t *testing.T) {
 	require.Zero(t, q.sample(4))
 	require.Equal(t, health.Millis(1000), q.sample(1))
 }
+
+func TestAShortageLastsUntilItEases(t *testing.T) {
+	var s Shortage
+	require.Zero(t, s.Sample(time.Second))
+	s.Begin()
+	require.EqualValues(t, 1000, s.Sample(time.Second))
+	s.Begin()
+	require.EqualValues(t, 2000, s.Sample(time.Second))
+	s.Ease()
+	s.Begin()
+	require.Zero(t, s.Sample(time.Second), "it has eased between two samples")
+	require.EqualValues(t, 1000, s.Sample(time.Second))
+	s.Ease()
+	require.Zero(t, s.Sample(time.Second))
+}

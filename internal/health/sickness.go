@@ -26,7 +26,7 @@ type Peer struct {
 	// applied what was committed, so that this replica was not waiting for it.
 	Able, Current bool
 	Witness       bool
-	// HasRoom is set if its disk lets its data grow.
+	// HasRoom is set if its disk and its memory let its data grow.
 	HasRoom              bool
 	DiskDelay, ReadDelay Millis
 	// Silence is the time since the coordinator's primary last responded to it. Contact is how long that primary had been

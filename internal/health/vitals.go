@@ -58,7 +58,8 @@ type Vitals struct {
 
 	// Waited is the age of the replica's oldest unfinished commit or read, which may be the fault of other members.
 	Waited Millis
-	// Full is set if the disk has no room for the replica's data to grow.
+	// Full is set if the replica's data cannot grow: the disk has no room, or the checkpoint that must free memory has
+	// stalled.
 	Full bool
 }
 

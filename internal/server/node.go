@@ -21,6 +21,7 @@ import (
 	"github.com/viewline/viewline/internal/openfiles"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
+	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -72,6 +73,8 @@ type NodeOptions struct {
 	diskSpace replication.DiskMeter
 	// diskFaults, if set, delays or fails its operations.
 	diskFaults diskwatch.Faults
+	// wrapEngine, if set, replaces the engine of each shard in tests.
+	wrapEngine func(rowfiles.Engine) rowfiles.Engine
 	// withoutDiskTimings hides the disk's operations from a test's node, as if they were calls that nothing times.
 	withoutDiskTimings bool
 	// withoutSpilling makes a test's shards refuse writes at their memory limit, as in older formats.

@@ -158,7 +158,8 @@ func (r *watchedReplica) parseReport(
 		writable := int64(min(shard.DiskWritableBytes-min(shard.DiskWritableBytes, lacking), math.MaxInt64))
 		report.disk = memberDisk{state: diskStateOf(spare > 0, writable), writableBytes: writable}
 	}
-	if report.HasRoom = report.disk.state == rows.DiskAvailable; !report.HasRoom && !report.Witness {
+	report.HasRoom = report.disk.state == rows.DiskAvailable && !shard.LacksMemory
+	if report.disk.state != rows.DiskAvailable && !report.Witness {
 		return report, sicknessTick
 	}
 	return report, max(time.Duration(min(spare/(fillRate/1000), math.MaxInt32))*time.Millisecond, pollIntervalMin)

@@ -87,6 +87,7 @@ type watchedReplica struct {
 	*localReplica
 	assessor   health.Assessor
 	waited     health.Millis
+	shortage   health.Millis // for how long writers have waited for memory, while nothing has freed any
 	suspicious bool
 	logged     health.Condition
 	handover   *handoverAttempt
@@ -155,6 +156,7 @@ func (w *sicknessWatch) tick() {
 		if r.waited = request; r.waited > 0 {
 			r.refreshStatus() // so that it is current when the wait becomes a stall
 		}
+		r.shortage = r.backlog.Memory.Sample(sicknessTick)
 		stalledStep = max(stalledStep, step, r.refreshes.Sample(sicknessTick))
 		w.vitals.StallAfter = max(w.vitals.StallAfter, diskwatch.Millis(r.options.Tuning.ViewChangeTimeoutMax))
 		w.replicas[local], open = r, append(open, r)
@@ -192,7 +194,8 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 	for _, r := range replicas {
 		own := w.vitals
 		room, _ := w.node.disks.stateOf(r.config.Group)
-		own.Waited, own.Full = r.waited, room >= rows.DiskFull || isLogFull(r.status.Load())
+		own.Waited = r.waited
+		own.Full = room >= rows.DiskFull || isLogFull(r.status.Load()) || r.shortage >= own.StallAfter
 		r.suspicious = own.Suspicious()
 		if !r.suspicious && !r.handover.running.Load() {
 			r.handover.failed.Store(false)

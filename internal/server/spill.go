@@ -79,6 +79,9 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 		return nil
 	})
 	disk := &rowfiles.Disk{Engine: engine, Claim: r.openDiskAccount().claim, Failed: report}
+	if wrap := r.options.wrapEngine; wrap != nil {
+		disk.Engine = wrap(engine)
+	}
 	if r.config.Memory == config.MemoryAuto {
 		disk.MemoryShare, disk.LoadShare = r.node.equalMemoryShare, r.loadShare
 	}

@@ -133,6 +133,9 @@ func (r *Runner) runEffects(limit int) {
 	r.mu.Unlock()
 }
 
+// Shortage returns where a server reports that its writers wait for memory.
+func (r *Runner) Shortage() *diskwatch.Shortage { return &r.backlog.Memory }
+
 // Progress reports that a long step has not stalled. It may be called from any goroutine.
 func (r *Runner) Progress() { r.backlog.Progress() }
 

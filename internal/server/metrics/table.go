@@ -315,6 +315,7 @@ func spillMetrics() []metric {
 		counter("shard_folds_total", "folds", "Batches of changes written to the tables."),
 		counter("shard_row_cache_hits_total", "row_cache_hits", "Reads of spilled keys that the row cache served."),
 		counter("shard_row_cache_misses_total", "row_cache_misses", "Reads of spilled keys that went to the tables."),
+		gauge("shard_lacks_memory", "lacks_memory", "1 if writers would have to wait until data have moved to disk."),
 		counter("shard_writes_slowed_total", "writes_slowed",
 			"Commits that had to be retried until data had moved to disk."),
 	}
