@@ -31,13 +31,16 @@ const (
 	similarFactor = 2
 	// An overload ends when the queue has been unused for 1/calmShare of the refused calls' timeout.
 	calmShare = 4
+	// An overload lasts longer by this many times the base latency.
+	lingerFactor = 4
 	// A queue is short if it has at most 1/shortQueueShare as many calls as requests are pending.
 	shortQueueShare = 2
 	// The pace of a queue is measured over at least 1/paceShare of a call's timeout.
 	paceShare = 4
 	// In an overload, a call waits for at most 1/overloadWaitShare of its timeout.
 	overloadWaitShare = 2
-	// A commit is late in the last 1/lateShare of the timeout, if less than lateFactor times its latency remains.
+	// A commit is late if less than lateFactor times its latency remains: normally only in the last 1/lateShare of the
+	// timeout.
 	lateShare, lateFactor = 5, 2
 )
 
@@ -130,7 +133,14 @@ func (g *gate) lightLoad(now int64) int {
 	return loadMin
 }
 
-func (g *gate) isOverloaded(now int64) bool { return now-g.refusedAt < g.refusedTimeout }
+// linger returns how much longer an overload lasts than its timeout alone would make it.
+func (g *gate) linger() int64 {
+	return lingerFactor * max(g.reads.base, g.commit.base) // rule: OverloadLingers
+}
+
+func (g *gate) isOverloaded(now int64) bool {
+	return g.refusedTimeout > 0 && now-g.refusedAt-g.linger() < g.refusedTimeout
+}
 
 // isOverloadedFor reports whether a call with about as much time was refused recently.
 func (g *gate) isOverloadedFor(timeout, now int64) bool {
@@ -170,7 +180,7 @@ func (g *gate) hasRoom(t *ticket, now int64) bool {
 		return true
 	}
 	overloaded := g.isOverloadedFor(t.timeout(), now)
-	if overloaded && load > int64(growthFactor*max(g.measuredLoad, g.lightLoad(now))) { // rule: LoadGrowsGradually
+	if overloaded && load >= int64(growthFactor*max(g.measuredLoad, g.lightLoad(now))) { // rule: LoadGrowsGradually
 		return false
 	}
 	remaining, base := t.deadline-now, g.baseOf(t)
@@ -211,7 +221,7 @@ const (
 
 // arrive decides about a new call. An overload is over once the queue has been unused for a while.
 func (g *gate) arrive(t *ticket, state groupState, now int64) arrival {
-	if len(g.waiting) == 0 && now-g.queuedAt > g.refusedTimeout/calmShare { // rule: OverloadEnds
+	if len(g.waiting) == 0 && now-g.queuedAt > g.refusedTimeout/calmShare+g.linger() { // rule: OverloadEnds
 		g.refusedTimeout = 0
 	}
 	switch {
@@ -228,7 +238,7 @@ func (g *gate) arrive(t *ticket, state groupState, now int64) arrival {
 // isFullFor reports whether the queue is too long for a new call. In an overload, it only has to keep the group busy.
 // Otherwise it is full if, at the pace at which it has been moving, the call would wait beyond its deadline.
 func (g *gate) isFullFor(t *ticket, now int64) bool {
-	if len(g.waiting) <= max(g.pending/shortQueueShare, loadMin) { // rule: ShortQueueIsNotFull
+	if len(g.waiting) <= max(g.pending/shortQueueShare, g.lightLoad(now)) { // rule: ShortQueueIsNotFull
 		return false
 	}
 	if g.isOverloadedFor(t.timeout(), now) { // rule: RefuseAtOnce
@@ -244,11 +254,11 @@ func (g *gate) enqueue(t *ticket) {
 	g.waiting = append(g.waiting, t)
 }
 
-// advance admits calls from the head of the queue.
+// advance admits calls from the head of the queue. It refuses an overdue one, because the next tick may be too late.
 func (g *gate) advance(state groupState, now int64) {
 	for len(g.waiting) > 0 {
 		g.queuedAt = now
-		if t := g.waiting[0]; !t.canceled {
+		if t := g.waiting[0]; !g.dismiss(t, state, now) {
 			if !g.tryAdmit(t, state, now) {
 				return
 			}
@@ -282,38 +292,40 @@ func (g *gate) isOverdue(t *ticket, now int64) bool {
 	return g.isOverloadedFor(t.timeout(), now) && now-t.began >= waitMax // rule: ShortWaitInOverload
 }
 
-// expire refuses the waiting calls that are overdue.
-func (g *gate) expire(state groupState, now int64) {
-	g.waiting = slices.DeleteFunc(g.waiting, func(t *ticket) bool {
-		refused := !t.canceled && g.isOverdue(t, now) && g.mayRefuse(t.timeout(), state, now)
-		if refused {
-			g.recordRefusal(t, now)
-			t.admitted <- false
-		}
-		return refused || t.canceled
-	})
+// dismiss refuses a waiting call if it is overdue. It reports whether the call has ended, by that or by cancel.
+func (g *gate) dismiss(t *ticket, state groupState, now int64) bool {
+	refused := !t.canceled && g.isOverdue(t, now) && g.mayRefuse(t.timeout(), state, now)
+	if refused {
+		g.recordRefusal(t, now)
+		t.admitted <- false
+	}
+	return refused || t.canceled
 }
 
-// isTooLate reports whether a commit should not be sent, because the queues would probably delay it beyond its deadline,
-// and so make its outcome unknown.
+// expire refuses the waiting calls that are overdue.
+func (g *gate) expire(state groupState, now int64) {
+	g.waiting = slices.DeleteFunc(g.waiting, func(t *ticket) bool { return g.dismiss(t, state, now) })
+}
+
+// isTooLate reports whether a commit should not be sent, because the queues would probably delay it beyond its
+// deadline, and so make its outcome unknown.
 func (g *gate) isTooLate(timeout, remaining int64, state groupState, now int64) bool {
 	needed := lateFactor * (g.commit.base + int64(g.pending)*g.commit.perRequest)
-	if g.isOverloadedFor(timeout, now) { // rule: LateInOverload
-		return !state.down && remaining < needed
+	if !g.isOverloadedFor(timeout, now) { // rule: LateInOverload (true)
+		if len(g.waiting) == 0 { // rule: LateOnlyIfCallsWait
+			return false
+		}
+		needed = min(timeout/lateShare, needed) // rule: LateOnlyNearDeadline
 	}
-	if len(g.waiting) == 0 && now-g.queuedAt >= timeout { // rule: LateOnlyIfCallsWait
-		return false
-	}
-	needed = min(timeout/lateShare, needed)                       // rule: LateOnlyNearDeadline
 	return remaining < needed && g.mayRefuse(timeout, state, now) // rule: LateCommit
 }
 
-// admitCommit reports whether a commit may be sent. A late one is a refusal: calls that start with little time left
-// would otherwise use the group's capacity without any sign of an overload.
+// admitCommit reports whether a commit may be sent. A late one neither begins nor prolongs an overload, because a slow
+// function, a pause or a failover can be its cause.
 func (g *gate) admitCommit(timeout, remaining int64, state groupState, now int64) bool {
-	if !g.isTooLate(timeout, remaining, state, now) {
-		return true
+	late := g.isTooLate(timeout, remaining, state, now)
+	if late {
+		g.unreported++
 	}
-	g.recordRefusal(&ticket{deadline: timeout}, now) // rule: LateCommitBeginsOverload
-	return false
+	return !late
 }

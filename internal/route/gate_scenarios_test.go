@@ -91,6 +91,25 @@ func TestGateTakesNoOtherDelayForOverload(t *testing.T) {
 	})
 }
 
+func TestGateTakesNoLateCommitForOverload(t *testing.T) {
+	failOver := func(m *gateModel, length int64) { m.failOver(0, length) }
+	playScenarios(t, []gateScenario{
+		{"slow function in a burst", lostInABurstBesideASlowFunction, heavyLoads(), 2, nil},
+		{"slow functions after an overload", lostNearTheDeadlineAfterOverload, heavyLoads(), 1, nil},
+		{"pause", refusalsAfterAnOutage((*gateModel).pause), heavyLoads(), 5, nil},
+		{"failover", refusalsAfterAnOutage(failOver), heavyLoads(), 1, nil},
+	})
+}
+
+func TestGateSharesAShardWithManyClerks(t *testing.T) {
+	crowded := workloadRange{ratioMin: 5, ratioMax: 40, crowded: true}
+	playScenarios(t, []gateScenario{
+		{"goodput", unusedCapacityOfACrowd, crowded, 50, rules(RuleOneRequestIsLight, RuleStartByAllowsLatency)},
+		{"timeouts", timeoutsOfACrowd, crowded, 28, rules(RuleOverloadLingers)},
+		{"late commits", unknownOutcomesOfACrowd, crowded, 15, rules(RuleLateInOverload)},
+	})
+}
+
 func TestGateKeepsAnOverloadedShardBusy(t *testing.T) {
 	tight := workloadRange{ratioMin: 5, ratioMax: 10, callsMin: 150, clerksMax: 1}
 	playScenarios(t, []gateScenario{
@@ -104,8 +123,8 @@ func TestGateEndsTheCallsOfAnOverloadInTime(t *testing.T) {
 	many := workloadRange{ratioMin: 10, clerksMin: 8}
 	playScenarios(t, []gateScenario{
 		{"onset", timeoutsInOverload, heavyLoads(), 4, rules(RuleStartingCallsCount)},
-		{"many clerks", timeoutsInWaves, many, 9, rules(RuleLoadGrowsGradually, RuleWaves)},
-		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 30, rules(RuleSpareExcludesBase)},
+		{"many clerks", timeoutsInWaves, many, 3.2, rules(RuleLoadGrowsGradually, RuleWaves)},
+		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 6, rules(RuleSpareExcludesBase)},
 		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 33, rules(RuleShortDelayInOverload)},
 		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 15, rules(RuleShortWaitInOverload)},
 		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 1, rules(RuleLateCommit)},
@@ -203,11 +222,16 @@ func lostByOverestimatedRounds(t *trial) float64 {
 	return t.lost(t.offer(t.kind, 0, t.timeouts(4), 8*t.cost))
 }
 
-// On an idle shard, a function leaves just enough time for its commit.
-func lostNearTheDeadline(t *trial) float64 {
+// leaveJustEnoughTime makes the function end one and a half times the latency of its commit before its deadline.
+func (t *trial) leaveJustEnoughTime() {
 	t.kind.reads, t.kind.commits = 1, 1
 	t.roundTrip, t.sync, t.cost = t.timeouts(t.draw(0.05, 0.1)), 0, t.timeouts(0.001)
 	t.kind.think = t.kind.timeout - t.roundTrip*5/2
+}
+
+// On an idle shard, a function leaves just enough time for its commit.
+func lostNearTheDeadline(t *trial) float64 {
+	t.leaveJustEnoughTime()
 	return t.lost(t.offer(t.kind, 0, t.timeouts(3), t.timeouts(0.05)))
 }
 
@@ -242,12 +266,13 @@ func (t *trial) overload(until float64) *outcomes {
 
 func timeoutsInOverload(t *trial) float64 { return t.timedOut(t.overload(4.5)) }
 
-// Each clerk has few reads pending, and the responses arrive in waves that take an eighth of a timeout.
+// Each clerk has few reads pending, and the responses arrive in waves that take an eighth of a timeout. The overload
+// is long enough for a wrong base to build up.
 func timeoutsInWaves(t *trial) float64 {
-	t.kind.reads, t.kind.commits, t.cost = 1, 0, t.timeouts(1/t.draw(120, 240))
+	t.kind.reads, t.kind.commits, t.cost = 1, 0, t.timeouts(1/t.draw(50, 100))
 	t.interval, t.batch = t.cost, int(t.timeouts(0.125)/t.cost)
 	t.overload(2.5)
-	return t.timedOut(t.load(2.5, 7, t.draw(2, 4)))
+	return t.timedOut(t.load(2.5, 14, t.draw(2, 4)))
 }
 
 func waitForRefusal(t *trial) float64 { return t.refusalWait(t.overload(5)) }
@@ -379,4 +404,50 @@ func refusalsInAHang(t *trial) float64 {
 	t.at(3, func() { t.failOver(int64(timeouts.Suspect), second) })
 	t.load(3, 3.5, 1)
 	return t.refused(t.load(3.5, 4.5, 1))
+}
+
+// One function leaves too little time for its commit, while the shard serves a burst that needs most of its time.
+func lostInABurstBesideASlowFunction(t *trial) float64 {
+	t.warmUp()
+	slow := callKind{timeout: t.kind.timeout, reads: 1, commits: 1, think: t.timeouts(0.99) - t.roundTrip - 2*t.cost}
+	t.burst(slow, t.timeouts(t.draw(0.2, 0.4)), 1)
+	return t.lost(t.burst(t.kind, t.timeouts(1), t.calls(t.draw(0.7, 0.8))))
+}
+
+// The functions of lostNearTheDeadline run during a short overload, and long after it.
+func lostNearTheDeadlineAfterOverload(t *trial) float64 {
+	t.leaveJustEnoughTime()
+	t.offer(callKind{timeout: t.kind.timeout, commits: 1}, t.timeouts(1), t.timeouts(1), t.cost/3)
+	t.offer(t.kind, 0, t.timeouts(6), t.timeouts(0.05))
+	return t.lost(t.offer(t.kind, t.timeouts(6), t.timeouts(3), t.timeouts(0.05)))
+}
+
+// At half of its capacity, a shard is out of service for about a timeout. The calls after that need no refusal.
+func refusalsAfterAnOutage(begin func(m *gateModel, length int64)) func(*trial) float64 {
+	return func(t *trial) float64 {
+		t.kind.reads, t.kind.commits = max(t.kind.reads, 1), 1
+		interval, length := 2*max(t.interval, int64(t.kind.reads+1)*t.cost), t.timeouts(t.draw(0.7, 1.2))
+		t.at(1, func() { begin(t.gateModel, length) })
+		t.offer(t.kind, 0, t.timeouts(1)+length, interval)
+		return t.refused(t.offer(t.kind, t.timeouts(1)+length, t.timeouts(3), interval))
+	}
+}
+
+// lastingOverload returns the calls of an overload from the time 3, because a gate with few calls is slow to notice it.
+func (t *trial) lastingOverload() *outcomes {
+	t.overload(3)
+	return t.load(3, 10, t.draw(1.2, 4))
+}
+
+func unusedCapacityOfACrowd(t *trial) float64 {
+	t.lastingOverload()
+	return 100 - t.goodput(4, 10)
+}
+
+func timeoutsOfACrowd(t *trial) float64 { return t.timedOut(t.lastingOverload()) }
+
+func unknownOutcomesOfACrowd(t *trial) float64 {
+	t.kind.reads, t.kind.commits = max(t.kind.reads, 1), 1
+	t.interval = int64(t.kind.reads+1) * t.cost
+	return t.unknown(t.lastingOverload())
 }

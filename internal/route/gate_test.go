@@ -73,6 +73,17 @@ func TestGateRefusesOnlyOnARecentMeasurement(t *testing.T) {
 	require.EqualValues(t, 1, g.unreported)
 }
 
+func TestGateStartsNoOverdueCallBetweenTicks(t *testing.T) {
+	g, overdue, timely := busyGate(0), readTicket(gateTimeout), readTicket(gateTimeout)
+	overdue.startBy = gateNow
+	g.enqueue(overdue)
+	g.enqueue(timely)
+	g.advance(serving(), gateNow)
+	require.Empty(t, g.waiting)
+	require.False(t, <-overdue.admitted)
+	require.True(t, <-timely.admitted)
+}
+
 func TestGateForgetsCanceledCalls(t *testing.T) {
 	g, admitted, waiting := busyGate(0), readTicket(gateTimeout), readTicket(gateTimeout)
 	g.enqueue(admitted)
@@ -95,6 +106,9 @@ func TestGateStopsALateCommitOnlyUnderLoad(t *testing.T) {
 	require.True(t, g.isTooLate(gateTimeout, remaining, serving(), gateNow))
 	require.False(t, g.isTooLate(gateTimeout/2, remaining, serving(), gateNow), "a burst may use four fifths of its time")
 	require.False(t, g.isTooLate(gateTimeout, remaining, groupState{down: true}, gateNow))
+	g.recordRefusal(readTicket(gateTimeout), gateNow)
+	require.True(t, g.isTooLate(gateTimeout/2, remaining, serving(), gateNow), "but an overload may not")
+	require.False(t, g.isTooLate(gateTimeout, remaining, serving(), gateNow+gateTimeout/2), "the shard is silent")
 }
 
 // A held read is enqueued again when it stops waiting for its turn. Its time there must not be subtracted from the

@@ -30,6 +30,9 @@ type workloadRange struct {
 	callsMin, callsMax     float64
 	timeoutMin, timeoutMax int64
 	clerksMin, clerksMax   int
+	// crowded draws 8 to 24 clerks, and a shard that can serve only 2 to 10 calls of each within the timeout. Otherwise
+	// it can serve at least 10.
+	crowded bool
 }
 
 // logUniform draws a number whose logarithm is uniform.
@@ -40,7 +43,7 @@ func logUniform(random *rand.Rand, low, high float64) float64 {
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
 // drawGateWorkload draws timeouts from 20 ms to 30 s, and shards that serve at least 100 calls a second. It leaves out
-// two limits of the gate: more clerks than a shard can serve light loads of, and batches that take much of a timeout.
+// batches that take much of a timeout, which are a limit of the gate.
 func drawGateWorkload(seed uint64, limits workloadRange) gateWorkload {
 	shortest, longest := cmp.Or(limits.timeoutMin, 20*millisecond), cmp.Or(limits.timeoutMax, 30*second)
 	for random := rand.New(rand.NewPCG(seed, 0)); ; {
@@ -53,9 +56,13 @@ func drawGateWorkload(seed uint64, limits workloadRange) gateWorkload {
 		}
 		requests := float64(kind.reads + kind.commits)
 		shard := shardSetting{clerks: oneOf(random, 1, 1, 2, 4, 8), cost: int64(cost / requests)}
-		calls := timeout / cost
+		calls, callsMin, callsMax := timeout/cost, 10*float64(shard.clerks)*requests, cmp.Or(limits.callsMax, 500)
+		if limits.crowded {
+			shard.clerks = oneOf(random, 8, 16, 24)
+			callsMin, callsMax = 2*float64(shard.clerks), 10*float64(shard.clerks)
+		}
 		if latency > float64(400*millisecond) || cost > float64(10*millisecond) ||
-			calls < max(limits.callsMin, 10*float64(shard.clerks)*requests) || calls > cmp.Or(limits.callsMax, 500) ||
+			calls < max(limits.callsMin, callsMin) || calls > callsMax ||
 			shard.clerks < limits.clerksMin || shard.clerks > cmp.Or(limits.clerksMax, shard.clerks) {
 			continue
 		}

@@ -36,8 +36,8 @@ const (
 	// RuleFirstCommitSetsBase: reads do not set the base of commits before the first one, or its sync would count as a
 	// queue.
 	RuleFirstCommitSetsBase
-	// RuleLightSampleIsDamped: a delay is divided among at least loadMin requests, so that one slow response does not
-	// look like a small capacity.
+	// RuleLightSampleIsDamped: a delay is divided among at least the requests of a light load, so that one slow
+	// response does not look like a small capacity.
 	RuleLightSampleIsDamped
 	// RuleAdaptsInARoundTrip: a sample has more weight if fewer requests are pending, because samples are then rare.
 	RuleAdaptsInARoundTrip
@@ -51,6 +51,9 @@ const (
 
 	// RuleLightLoadStarts: a call starts under a light load, whatever the estimate is.
 	RuleLightLoadStarts
+	// RuleOneRequestIsLight: in an overload, only one request is a light load. With many clerks, loadMin requests of
+	// each can be more than the group serves within a timeout.
+	RuleOneRequestIsLight
 	// RuleStartingCallsCount: admitted calls count as load before they send a request.
 	RuleStartingCallsCount
 	// RuleLoadGrowsGradually: in an overload, the estimate holds only near the load that was measured. A gate with few
@@ -81,6 +84,9 @@ const (
 	RuleSilentIsNotBusy
 	// RuleStartBy: a waiting call is refused at NewCall.StartBy, instead of timing out.
 	RuleStartBy
+	// RuleStartByAllowsLatency: a waiting call is refused sooner by the base latency of its requests. It would
+	// otherwise start too late to finish, and no refusal would reveal the overload.
+	RuleStartByAllowsLatency
 	// RuleShortWaitInOverload: in an overload, a waiting call is refused sooner. Calls with more time left take its
 	// place.
 	RuleShortWaitInOverload
@@ -103,6 +109,9 @@ const (
 	// RuleLateOnlyNearDeadline: a commit is late only near its deadline, because the estimate is too high after a
 	// pause.
 	RuleLateOnlyNearDeadline
+	// RuleLateInOverload: an overload lifts the two limits above. The queue of many clerks can take much of a
+	// timeout, while no call waits at this gate.
+	RuleLateInOverload
 
 	// The extent of an overload.
 
@@ -115,4 +124,7 @@ const (
 	RuleShortCallsDoNotProlong
 	// RuleOverloadEnds: an overload ends when the queue has been unused for a while, so that the next burst may wait.
 	RuleOverloadEnds
+	// RuleOverloadLingers: an overload lasts longer if the base latency is high. One of many clerks has few calls, so
+	// its queue is often unused, but its base includes the queue of the others.
+	RuleOverloadLingers
 )
