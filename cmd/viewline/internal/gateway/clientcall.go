@@ -24,7 +24,8 @@ type clientCall struct {
 	excludesFunction bool
 }
 
-// parseClientCall returns the call that the request's header describes, or nil if there is no such header.
+// parseClientCall returns the call that the request's header describes, or nil if there is no such header. It ignores
+// unknown fields, so that later clients can add some.
 func (c *call) parseClientCall() (*clientCall, error) {
 	values := c.r.Header.Values(callHeader)
 	if len(values) == 0 {
@@ -33,18 +34,18 @@ func (c *call) parseClientCall() (*clientCall, error) {
 	parsed, age := &clientCall{}, time.Duration(0)
 	for field := range strings.SplitSeq(strings.Join(values, ","), ",") {
 		var err error
-		switch name, value, _ := strings.Cut(strings.TrimSpace(field), "="); {
-		case name == "id":
+		switch name, value, hasValue := strings.Cut(strings.TrimSpace(field), "="); name {
+		case "id":
 			parsed.id = value
-		case name == "age":
+		case "age":
 			age, err = time.ParseDuration(value)
-		case name == "poll":
+		case "poll":
 			parsed.poll, err = time.ParseDuration(value)
-		case name == "excludes-function" && value == "":
+		case "excludes-function":
+			if hasValue {
+				return nil, refusef("%s: excludes-function takes no value", callHeader)
+			}
 			parsed.excludesFunction = true
-		default:
-			return nil, refusef("%s has the unknown field %.50q; its fields are id, age, poll and excludes-function",
-				callHeader, field)
 		}
 		if err != nil || age < 0 || parsed.poll < 0 {
 			return nil, refusef("%s: %.50q needs a duration that is not negative, such as 500ms", callHeader, field)

@@ -174,10 +174,21 @@ func (c *call) commit() error {
 	if len(request.Seen) > txn.RangesMax {
 		return errorf(codeLimit, "seen has %d strings; the limit is %d", len(request.Seen), txn.RangesMax)
 	}
-	if c.client != nil && c.r.Header[idempotencyHeader] == nil { // the client may have to repeat the request
-		return refusef("a commit with %s needs an %s", callHeader, idempotencyHeader)
+	var needs footprint
+	if c.client != nil {
+		if c.r.Header[idempotencyHeader] == nil { // the client may have to repeat the request
+			return refusef("a commit with %s needs an %s", callHeader, idempotencyHeader)
+		}
+		slot, err := c.recordSlot()
+		if err != nil {
+			return err
+		}
+		// A job must end before the record of another copy or of a cancellation can expire.
+		c.timeout, needs = min(c.timeout, slot.ttl/2), request.footprint(slot)
 	}
-	at, err := c.await(body, func(ctx context.Context, c *call) (any, error) { return c.runCommit(ctx, &request, body) })
+	at, err := c.await(body, needs, func(ctx context.Context, c *call) (any, error) {
+		return c.runCommit(ctx, &request, body)
+	})
 	if err != nil {
 		return err
 	}

@@ -193,7 +193,8 @@ func (c *call) describe(err error) (apiError, int) {
 	if c.mayCommit(err, body.Code) {
 		body.Outcome = "unknown"
 	}
-	body.Final = c.client != nil && body.Code == codeOverloaded && errors.Is(err, context.DeadlineExceeded)
+	hasAllTime := c.client != nil && c.r.Method == http.MethodPost // /v1/keys waits only for Options.Timeout
+	body.Final = hasAllTime && body.Code == codeOverloaded && errors.Is(err, context.DeadlineExceeded)
 	if body.Code == codeInternal {
 		c.options.Logger.Error("HTTP request failed", "method", c.r.Method, "error", err)
 	}

@@ -4,14 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"sync"
 	"time"
-
-	"github.com/viewline/viewline/clerk"
 )
 
 // A queue may be longer than a request can wait, and a transaction keeps its place only while its Update is open. So
@@ -27,7 +24,8 @@ type work func(context.Context, *call) (result any, err error)
 
 // job is work in progress. One request at a time owns it; in between, the jobTable does.
 type job struct {
-	key jobKey
+	key   jobKey
+	needs footprint
 	// worker holds the job's resources. It, result and err belong to the job's goroutine until done ends.
 	worker *call
 	result any
@@ -44,7 +42,7 @@ type jobKey struct {
 }
 
 // await returns the result of the request's work, or codePending.
-func (c *call) await(body []byte, run work) (any, error) {
+func (c *call) await(body []byte, needs footprint, run work) (any, error) {
 	ctx, cancel := c.withTimeout()
 	defer cancel()
 	if c.client == nil {
@@ -52,19 +50,20 @@ func (c *call) await(body []byte, run work) (any, error) {
 	}
 	limit := min(c.timeout, c.options.Timeout, cmp.Or(c.client.poll, c.timeout))
 	f := newFingerprint()
-	f.addItem(fmt.Sprintf("%q %q %q", c.client.id, c.r.URL.Path, c.r.Header[idempotencyHeader]), body, true)
+	identity := []any{c.client.id, c.r.URL.Path, c.r.Header[idempotencyHeader], c.r.Header[turnHeader]}
+	f.addItem(fmt.Sprintf("%q", identity), body, true)
 	key := jobKey{c.entry, f.sum()}
 	j := c.jobs.take(key)
 	if j == nil && limit == c.timeout {
 		return run(ctx, c)
 	}
 	if j == nil {
-		j = c.startJob(key, run)
+		j = c.startJob(key, needs, run)
 	}
 	ctx, cancel = context.WithTimeout(ctx, limit)
 	defer cancel()
 	defer context.AfterFunc(j.done, cancel)()
-	if limit < c.timeout && sleep(ctx, limit/2) && c.reachesCluster(ctx) && c.jobs.park(j) {
+	if limit < c.timeout && sleep(ctx, limit/2) && c.reaches(ctx, j.needs) && c.jobs.park(j) {
 		return nil, errorf(codePending, "the request is still waiting; send it again to keep its place")
 	}
 	<-ctx.Done()
@@ -82,29 +81,15 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// reachesCluster reports whether all shards respond, by scanning a range that has no keys. It tells a wait in a queue
-// from one that another gateway might avoid.
-func (c *call) reachesCluster(ctx context.Context) bool {
-	err := c.clerk.View(ctx, func(s *clerk.Snapshot) error {
-		for _, err := range s.Scan(ctx, clerk.Prefix(c.recordPrefix()+"\x00"), clerk.ScanOptions{Limit: 1}) {
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	return err == nil || errors.Is(err, clerk.ErrDenied) || errors.Is(err, clerk.ErrUpgrade)
-}
-
 // startJob runs work for as long as the client's call may wait.
-func (c *call) startJob(key jobKey, run work) *job {
+func (c *call) startJob(key jobKey, needs footprint, run work) *job {
 	ctx, cancel := context.WithCancelCause(c.client.withAge(context.Background()))
 	worker := *c
 	worker.w, worker.header, worker.r = nil, http.Header{}, c.r.Clone(ctx)
 	c.reserved = 0 // the body is the worker's
 	c.clerks.retain(c.entry)
 	done, finish := context.WithCancel(context.Background())
-	j := &job{key: key, worker: &worker, done: done, cancel: cancel}
+	j := &job{key: key, needs: needs, worker: &worker, done: done, cancel: cancel}
 	go func() {
 		defer finish()
 		limited, release := context.WithTimeout(ctx, worker.timeout)

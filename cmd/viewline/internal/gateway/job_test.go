@@ -104,7 +104,9 @@ func (f *fixture) startQueue(callers int, hold time.Duration) (commits *atomic.I
 		return tx.Add("hot", 1)
 	}
 	f.put("hot", "0")
-	require.NoError(f.t, connected.Update(ctx, update)) // the clerk learns how long a turn must be
+	for range 2 { // the clerk learns how long a turn must be, but not from a single call
+		require.NoError(f.t, connected.Update(ctx, update))
+	}
 	commits = new(atomic.Int64)
 	var running sync.WaitGroup
 	for range callers {
@@ -179,7 +181,7 @@ func TestACallKeepsItsPlaceInALongQueue(t *testing.T) {
 				r := row.call(c)
 				require.Equal(t, http.StatusOK, r.status, r.body)
 				require.EqualValues(t, callers, commits.Load(), "exactly the older calls go first")
-				require.Equal(t, fmt.Sprint(callers+2), f.get("hot"))
+				require.Equal(t, fmt.Sprint(callers+3), f.get("hot"))
 				f.requireIdle()
 			})
 		})
@@ -232,6 +234,115 @@ func TestARequestIsNotPendingWhileAShardIsUnreachable(t *testing.T) {
 	})
 }
 
+// nameBeside returns a name that, after the prefix, is a key in the same shard as "hot", or in another one.
+func nameBeside(connected *clerk.Clerk, prefix string, sameShard bool) string {
+	for i := 0; ; i++ {
+		if name := fmt.Sprint(i); (connected.ShardOf(prefix+name) == connected.ShardOf("hot")) == sameShard {
+			return name
+		}
+	}
+}
+
+func TestOnlyTheShardsThatARequestNeedsMustRespond(t *testing.T) {
+	onBackends(t, 1, func(t *testing.T, f *fixture) {
+		connected := clustertest.Clerk(t, f.cluster)
+		const records = DefaultIdempotencyPrefix + "anonymous/"
+		far, nearRecord := nameBeside(connected, "", false), "Idempotency-Key: "+nameBeside(connected, records, true)
+		earlier := f.read(`{"keys": ["` + far + `"]}`)
+		primary, err := f.cluster.Primary(t.Context(), connected.ShardOf(far))
+		require.NoError(t, err)
+		require.NoError(t, f.cluster.Pause(connected.ShardOf(far), primary))
+
+		commits, stop := f.startQueue(2, 3*time.Second)
+		defer stop()
+		c := f.newCall(time.Hour)
+		c.poll = time.Second
+		require.Equal(t, http.StatusOK, c.post("/v1/commit", addToHot, nearRecord).status)
+		require.EqualValues(t, 2, commits.Load())
+		c.began = time.Now() // behind the callers again
+		require.Equal(t, http.StatusAccepted, c.once("/v1/read", `{"keys": ["hot"]}`, turnHeader+": new").status)
+
+		nearRecord = "Idempotency-Key: x" + nameBeside(connected, records+"x", true)
+		for _, row := range [][3]string{
+			{"/v1/read", `{"keys": ["hot", "` + far + `"]}`, turnHeader + ": new"},
+			{"/v1/read", `{"ranges": [{"prefix": ""}]}`, turnHeader + ": new"},
+			{"/v1/commit", addToHot, "Idempotency-Key: " + nameBeside(connected, records, false)},
+			{"/v1/commit", `{"seen": ["` + earlier.Seen + `"]}`, nearRecord},
+			{"/v1/commit", `{"expect": [{"key": "` + far + `", "value": null}]}`, nearRecord},
+			{"/v1/commit", `{"writes": [` + putNumber(far, 1) + `]}`, nearRecord},
+			{"/v1/commit", `{"writes": [{"op": "delete_range", "prefix": "x"}]}`, nearRecord},
+		} {
+			r := c.once(row[0], row[1], row[2])
+			require.Contains(t, []int{http.StatusServiceUnavailable, http.StatusGatewayTimeout}, r.status, row)
+		}
+		require.NoError(t, f.cluster.Resume(connected.ShardOf(far), primary))
+	})
+}
+
+func TestAReadNeedsTheShardsOfItsTurn(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		connected, c := clustertest.Clerk(t, f.cluster), f.newCall(time.Hour)
+		c.poll = time.Second
+		far := nameBeside(connected, "", false)
+		first := c.post("/v1/read", `{"keys": ["`+far+`"]}`, turnHeader+": new")
+		f.put("hot", "1") // the next read must move to a later snapshot, and repeat the first one there
+		primary, err := f.cluster.Primary(t.Context(), connected.ShardOf(far))
+		require.NoError(t, err)
+		require.NoError(t, f.cluster.Pause(connected.ShardOf(far), primary))
+		r := c.once("/v1/read", `{"keys": ["hot"], "at": "`+first.field("at")+`"}`, turnHeader+": "+first.field("turn"))
+		require.Equal(t, http.StatusServiceUnavailable, r.status, r.body)
+		require.NoError(t, f.cluster.Resume(connected.ShardOf(far), primary))
+	})
+}
+
+// The job waits for longer than the shorter record lasts.
+func TestAPendingCommitNeverFollowsItsCancellation(t *testing.T) {
+	onBackends(t, 1, func(t *testing.T, f *fixture) {
+		for _, ttl := range []time.Duration{3 * time.Second, time.Minute} {
+			options := f.options
+			options.IdempotencyTTL = ttl
+			g := serve(t, f.cluster, options)
+			_, stop := g.startQueue(1, 6*time.Second)
+			c := g.newCall(time.Hour)
+			c.poll = time.Second
+			body := `{"writes": [{"op": "add", "key": "hot", "number": 1}, ` + putNumber("done", 1) + `]}`
+			require.Equal(t, http.StatusAccepted, c.once("/v1/commit", body, "Idempotency-Key: "+c.id).status)
+			g.cancel(http.StatusOK, "Idempotency-Key: "+c.id)
+			time.Sleep(turnIdleTimeout)
+			stop()
+			g.do(http.StatusNotFound, "GET", "/v1/keys/done", "")
+			g.requireIdle()
+		}
+	})
+}
+
+func TestAJobHoldsItsResponseWithinTheLimitAndForItsOwnRequest(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		const size, read = 10_000, `{"keys": ["hot", "large"]}`
+		f.put("large", strings.Repeat("x", size))
+		_, stop := f.startQueue(1, 3*time.Second)
+		c := f.newCall(time.Hour)
+		c.poll = time.Second
+		require.Equal(t, http.StatusAccepted, c.once("/v1/read", read, turnHeader+": new").status)
+		stop()
+		time.Sleep(time.Second)
+		require.Greater(t, f.buffered.Load(), int64(size))
+		require.Empty(t, c.once("/v1/read", read).field("turn"))
+		f.do(http.StatusOK, "POST", "/v1/release", "",
+			turnHeader+": "+c.once("/v1/read", read, turnHeader+": new").field("turn"))
+		f.requireIdle()
+	})
+}
+
+func TestARefusalAtTheGatewaysTimeoutIsNotFinal(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		_, stop := f.startQueue(4, 5*time.Second)
+		defer stop()
+		r := f.do(http.StatusTooManyRequests, "PUT", "/v1/keys/hot", "0", callHeader+": id=1", timeoutHeader+": 1h")
+		require.NotContains(t, r.body, "final")
+	})
+}
+
 func TestAJobEndsWithoutItsClient(t *testing.T) {
 	onBackends(t, 1, func(t *testing.T, f *fixture) {
 		commits, stop := f.startQueue(3, 5*time.Second)
@@ -249,7 +360,7 @@ func TestAJobEndsWithoutItsClient(t *testing.T) {
 		time.Sleep(turnIdleTimeout)
 		f.requireIdle()
 		time.Sleep(6 * time.Second)
-		require.Equal(t, fmt.Sprint(commits.Load()+1), f.get("hot"))
+		require.Equal(t, fmt.Sprint(commits.Load()+2), f.get("hot"))
 
 		leave()
 		f.shutDown()
@@ -364,8 +475,7 @@ func TestBadCallHeaders(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		const timeout = timeoutHeader + ": 1s"
 		for fields, want := range map[string]string{
-			"id=1, color=red":                "unknown field",
-			"id=1, excludes-function=no":     "unknown field",
+			"id=1, excludes-function=no":     "takes no value",
 			"id=1, age=5":                    "needs a duration",
 			"id=1, age=-1s":                  "needs a duration",
 			"id=1, poll=-1s":                 "needs a duration",
@@ -374,6 +484,7 @@ func TestBadCallHeaders(t *testing.T) {
 		} {
 			require.Contains(t, f.do(400, "POST", "/v1/read", "{}", callHeader+": "+fields, timeout).body, want)
 		}
+		f.do(200, "POST", "/v1/read", "{}", callHeader+": id=1, color=red, round", timeout)
 		require.Contains(t, f.do(400, "POST", "/v1/read", "{}", callHeader+": id=1").body, timeoutHeader)
 		require.Contains(t, f.commit(400, addToHot, callHeader+": id=1", timeout).body, idempotencyHeader)
 	})

@@ -131,21 +131,28 @@ func (c *call) read() error {
 	if err := request.validate(); err != nil {
 		return err
 	}
-	result, err := c.await(body, func(ctx context.Context, c *call) (any, error) {
-		if c.r.Header.Get(turnHeader) != "" {
-			return c.readWithTurn(ctx, &request)
-		}
-		return c.readSnapshot(ctx, &request)
+	result, err := c.await(body, c.readFootprint(&request), func(ctx context.Context, c *call) (any, error) {
+		return c.runRead(ctx, &request)
 	})
 	if err != nil {
 		return err
 	}
 	r := result.(*reader)
-	if err := c.reserve(r.encodedBytes); err != nil {
-		return err
-	}
 	r.response.Turn = c.parkTurn()
 	return c.sendJSON(http.StatusOK, &r.response)
+}
+
+// runRead also reserves the response, which a job may hold until its next request.
+func (c *call) runRead(ctx context.Context, request *readRequest) (*reader, error) {
+	read := c.readSnapshot
+	if c.r.Header.Get(turnHeader) != "" {
+		read = c.readWithTurn
+	}
+	r, err := read(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	return r, c.reserve(r.encodedBytes)
 }
 
 func (c *call) readSnapshot(ctx context.Context, request *readRequest) (*reader, error) {

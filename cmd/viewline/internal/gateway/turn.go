@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"iter"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -188,6 +189,16 @@ func (table *turnTable) take(id turnID, entry *poolEntry) *turn {
 	delete(table.parked, id)
 	t.idle.Stop()
 	return t
+}
+
+// readsOf returns the reads of a parked turn's current run.
+func (table *turnTable) readsOf(id turnID, entry *poolEntry) []pastRead {
+	table.mu.Lock()
+	defer table.mu.Unlock()
+	if t := table.parked[id]; t != nil && t.entry == entry {
+		return slices.Clone(t.seen)
+	}
+	return nil
 }
 
 // end releases a turn, if it is not nil. Its context ends first, so that Update returns without validating the reads.

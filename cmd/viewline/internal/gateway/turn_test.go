@@ -515,14 +515,15 @@ func (f *fixture) incrementWithin(timeout, think time.Duration, key string) resp
 	}
 }
 
-// All turns share one profile in the clerk, so fast functions shorten the first turn of a slow one.
+// The clerk estimates a turn from the calls on its key. So only fast functions on that key can cost a slow one more
+// than the run that shows its length.
 func TestASlowTransactionCommitsWithinFourRuns(t *testing.T) {
 	rivals := map[string]func(*clerk.Txn) error{
 		"updates":      incrementInGo("hot"),
 		"blind writes": func(tx *clerk.Txn) error { return tx.Add("hot", 1) },
 	}
 	for name, rival := range rivals {
-		for _, fastKey := range []string{"hot", "other", ""}[:testutil.Size(1, 3)] {
+		for _, fastKey := range []string{"hot", "other", ""}[:testutil.Size(2, 3)] {
 			t.Run(name+", fast turns at "+cmp.Or(fastKey, "no key"), func(t *testing.T) {
 				onBackends(t, 1, func(t *testing.T, f *fixture) {
 					defer f.startWriters(2, rival)()
@@ -536,9 +537,13 @@ func TestASlowTransactionCommitsWithinFourRuns(t *testing.T) {
 							time.Sleep(20 * time.Millisecond)
 						}
 					})
+					runsMax := 2
+					if fastKey == "hot" {
+						runsMax = 4
+					}
 					for range testutil.Size(1, 10) {
 						time.Sleep(200 * time.Millisecond)
-						require.LessOrEqual(t, f.newTurn().increment(200*time.Millisecond, "hot"), 4)
+						require.LessOrEqual(t, f.newTurn().increment(200*time.Millisecond, "hot"), runsMax)
 					}
 				})
 			})
