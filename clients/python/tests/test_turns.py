@@ -12,7 +12,7 @@ from measure_turns import increment
 import viewline
 
 
-class TurnTest(StoreTest):
+class RecordingTest(StoreTest):
     def setUp(self):
         super().setUp()
         self.log = []
@@ -47,6 +47,12 @@ class TurnTest(StoreTest):
     def conflict(self, tx):
         self.db.add(self.key, 1)
         self.write(tx)
+
+
+class TurnTest(RecordingTest):
+    def setUp(self):
+        super().setUp()
+        self.stack.enter_context(mock.patch("viewline._hot_keys._HOT_SECONDS", 0))  # see test_hot_keys.py
 
     def test_a_commit_keeps_its_place_as_the_turn_of_the_next_run(self):
         self.assertEqual(self.requests(self.write), "read, commit new")

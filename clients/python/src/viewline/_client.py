@@ -23,6 +23,7 @@ from ._errors import (
     SnapshotTooOldError,
     from_code,
 )
+from ._hot_keys import HotKeys
 from ._read import Reader, Scan, Snapshot, Source, read_keys, read_range
 from ._signals import reraise_from_handler
 from ._transaction import Transaction
@@ -105,6 +106,7 @@ class Client(Reader):
             raise ValueError("a token needs https URLs, loopback addresses, or allow_plaintext_token=True")
         self._transport = Transport(endpoints, token, ssl_context, timeout, socket_timeout)
         self._idempotency_ttl = idempotency_ttl
+        self._hot_keys = HotKeys()
         self._hard_timeout: float | None = None
 
     def within(self, seconds: float) -> "Client":
@@ -125,7 +127,7 @@ class Client(Reader):
         The function runs again after a conflict, so it must have no side effects. An exception aborts the transaction.
         """
         call = self._begin_call()
-        turn = Turn(self._transport, call)
+        turn = Turn(self._transport, call, self._hot_keys)
         # A run that begins later would probably be cut off during its commit, and leave the outcome unknown.
         run_seconds_min = reserve_of(call.timeout) / 2
         failure: Error
@@ -144,7 +146,7 @@ class Client(Reader):
                     break
                 turn.prepare_retry()
         finally:
-            turn.release()
+            turn.end_call()
         raise failure
 
     def resolve(self, error: OutcomeUnknownError) -> bool:

@@ -6,7 +6,8 @@ import time
 from ._call import Call, reserve_of
 from ._commit import Commit, check_access
 from ._encoding import JSON
-from ._errors import ConflictError, UnavailableError, from_code
+from ._errors import ConflictError, LimitExceededError, UnavailableError, from_code
+from ._hot_keys import HotKeys
 from ._signals import HandlerInterrupt, reraise_from_handler
 from ._transport import Transport
 
@@ -15,21 +16,38 @@ _SEEN_MAX = 1000
 _RELEASE_SECONDS_MAX = 1
 # A lost turn blocks keys until it expires. A call that has lost this many asks for no more.
 _LOSSES_MAX = 2
+# A first run that has read more keys than this, or a range, begins no turn.
+_REREAD_KEYS_MAX = 64
+
+
+def _keys_of(request: JSON) -> list[str]:
+    return [key["base64"] for key in request.get("keys", ())]
+
+
+def _version_of(item: JSON) -> tuple[str | None, str | None]:
+    return item.get("version"), item.get("expires")
 
 
 class Turn:
     """Sends the reads and commits of one call of Client.transact.
 
-    The first run reads without a turn, so a call that only reads never waits. Its commit waits in the queues, and after
+    The first run asks for a turn only at a key that HotKeys names. Otherwise its commit waits in the queues, and after
     a conflict it keeps the place that it has reached as the turn of the next run.
     """
 
-    def __init__(self, transport: Transport, call: Call) -> None:
+    def __init__(self, transport: Transport, call: Call, hot_keys: HotKeys) -> None:
         self._transport = transport
         self._call = call
+        self._hot_keys = hot_keys
         self._token: str | None = None
         self._reads_wait = False
         self._losses = 0
+        # The keys that this run and the previous one have read, in base64.
+        self._versions: dict[str, object] = {}
+        self._previous_versions: dict[str, object] = {}
+        self._may_begin = True  # the first run can still begin a turn
+        self._only_reads = True  # no run has reached its commit
+        self._refusal: UnavailableError | None = None  # of a turn that the call needs only if it writes
 
     def is_held(self) -> bool:
         return self._token is not None
@@ -38,21 +56,62 @@ class Turn:
         """Send a read of the function."""
         self._call.leave_function()
         try:
-            if not self._reads_wait:
-                return self._transport.read(self._call, request)
-            response = self._transport.read(self._call, request, {_HEADER: self._token or "new"})
-            self._receive(response.get("turn"))
-            return response
+            response = self._try_read_in_turn(request) or self._transport.read(self._call, request)
+        finally:
+            self._call.enter_function()
+        self._versions.update(zip(_keys_of(request), map(_version_of, response["keys"]), strict=True))
+        if "ranges" in request or len(self._versions) > _REREAD_KEYS_MAX:
+            self._may_begin = False
+        return response
+
+    def _try_read_in_turn(self, request: JSON) -> JSON | None:
+        """Return None if the read must do without a turn."""
+        try:
+            if self._reads_wait:
+                return self._read_in_turn(request)
+            if self._may_begin and self._hot_keys.need_turn(_keys_of(request)):
+                return self._begin(request)
         except UnavailableError as error:
             reraise_from_handler(error)
             if not self._call.pinned:  # the gateway has ended the turn, or would not answer a release either
                 self._token = None
-            raise
-        finally:
-            self._call.enter_function()
+            if not self._only_reads or error.code != "overloaded" or self._call.time_left() <= 0:
+                raise
+            self._reads_wait, self._refusal = False, error
+        return None
+
+    def _read_in_turn(self, request: JSON) -> JSON:
+        response = self._transport.read(self._call, request, {_HEADER: self._token or "new"})
+        self._receive(response.get("turn"))
+        return response
+
+    def _begin(self, request: JSON) -> JSON | None:
+        """Begin a turn in the first run.
+
+        The hot key changes during the wait, so the run needs a later snapshot than that of its earlier reads. The
+        request repeats those, and the run moves to the new snapshot only if they have the same results there.
+        """
+        self._may_begin = False
+        earlier = [{"base64": key} for key in self._versions]
+        try:
+            response = self._read_in_turn({"keys": earlier + request["keys"]})
+        except LimitExceededError as error:
+            reraise_from_handler(error)
+            return None
+        if list(map(_version_of, response["keys"][: len(earlier)])) != list(self._versions.values()):
+            self.release()  # others must not wait for a run that will conflict
+            return None
+        self._reads_wait = self.is_held()
+        return {**response, "keys": response["keys"][len(earlier) :]}
 
     def commit(self, request: JSON, idempotency_ttl: float) -> int:
         """Return the commit's timestamp."""
+        self._only_reads = False
+        if self._refusal:
+            raise self._refusal
+        self._hot_keys.record_conflict(
+            key for key, version in self._previous_versions.items() if self._versions.get(key, version) != version
+        )
         reads = len(request["seen"])
         if reads > _SEEN_MAX:
             message = f"the transaction made {reads} read requests; the limit is {_SEEN_MAX}"
@@ -79,7 +138,13 @@ class Turn:
             raise
 
     def prepare_retry(self) -> None:
-        self._reads_wait = self._losses < _LOSSES_MAX
+        self._may_begin, self._reads_wait = False, self._losses < _LOSSES_MAX
+        self._previous_versions, self._versions = self._versions, {}
+
+    def end_call(self) -> None:
+        if self._only_reads:
+            self._hot_keys.record_reader(self._versions)
+        self.release()
 
     def release(self) -> None:
         """End the turn, and give up its connection. If the request fails, the turn expires."""
