@@ -55,6 +55,9 @@ type gate struct {
 	// about to send one.
 	pending, starting int
 	reads, commit     delayModel
+	// quietRead and quietCommit are the latencies under a load that stays light until the response. Unlike a base, they
+	// never include a burst of this clerk, but they are slow to follow a slower link.
+	quietRead, quietCommit int64
 	// measured is the time of the last sample, and probed that of the last call that was admitted to get one.
 	measured, probed int64
 	measuredLoad     int // the load that the last sample met
@@ -115,6 +118,15 @@ func (g *gate) observe(isCommit bool, latency int64, load int, now int64) {
 	g.measured, g.measuredLoad = now, load
 	limit := g.lightLoad(now)
 	light := load <= limit && (g.pending <= limit || !g.isOverloaded(now)) // rule: Waves, WavesOnlyInOverload
+	quiet := &g.quietRead
+	if isCommit {
+		quiet = &g.quietCommit
+	}
+	if latency < *quiet {
+		*quiet = latency
+	} else if max(load, g.pending) <= loadMin { // rule: QuietExcludesBursts
+		*quiet += (latency - *quiet) / baseSamples
+	}
 	if isCommit {
 		g.commit.observe(latency, load, limit, light)
 		return
@@ -282,10 +294,19 @@ func (g *gate) cancel(t *ticket) {
 	}
 }
 
+// leastTimeOf returns the time that a call's requests would take without this clerk's other calls. Only in an overload
+// is the base free of those.
+func (g *gate) leastTimeOf(t *ticket, now int64) int64 {
+	if g.isOverloadedFor(t.timeout(), now) {
+		return g.baseOf(t)
+	}
+	return t.reads*g.quietRead + t.commits*g.quietCommit
+}
+
 // isOverdue reports whether a call has waited for as long as it may.
 func (g *gate) isOverdue(t *ticket, now int64) bool {
-	needed := min(g.baseOf(t), t.timeout()/overloadWaitShare) // rule: StartByAllowsLatency
-	if now >= t.startBy-needed {                              // rule: StartBy
+	needed := min(g.leastTimeOf(t, now), t.timeout()/overloadWaitShare) // rule: StartByAllowsLatency
+	if now >= t.startBy-needed {                                        // rule: StartBy
 		return true
 	}
 	waitMax := t.timeout() / overloadWaitShare
@@ -315,6 +336,7 @@ func (g *gate) isTooLate(timeout, remaining int64, state groupState, now int64) 
 		if len(g.waiting) == 0 { // rule: LateOnlyIfCallsWait
 			return false
 		}
+		needed = lateFactor * (g.quietCommit + int64(g.pending)*g.commit.perRequest)
 		needed = min(timeout/lateShare, needed) // rule: LateOnlyNearDeadline
 	}
 	return remaining < needed && g.mayRefuse(timeout, state, now) // rule: LateCommit

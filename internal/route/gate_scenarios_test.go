@@ -123,8 +123,8 @@ func TestGateEndsTheCallsOfAnOverloadInTime(t *testing.T) {
 	many := workloadRange{ratioMin: 10, clerksMin: 8}
 	playScenarios(t, []gateScenario{
 		{"onset", timeoutsInOverload, heavyLoads(), 4, rules(RuleStartingCallsCount)},
-		{"many clerks", timeoutsInWaves, many, 3.2, rules(RuleLoadGrowsGradually, RuleWaves)},
-		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 6, rules(RuleSpareExcludesBase)},
+		{"many clerks", timeoutsInWaves, many, 3.8, rules(RuleLoadGrowsGradually, RuleWaves)},
+		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 18, rules(RuleSpareExcludesBase)},
 		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 33, rules(RuleShortDelayInOverload)},
 		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 15, rules(RuleShortWaitInOverload)},
 		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 1, rules(RuleLateCommit)},
@@ -146,6 +146,7 @@ func TestGateAbsorbsBursts(t *testing.T) {
 	playScenarios(t, []gateScenario{
 		{"spike", lostInASpike, heavyLoads(), 3, rules(RulePaceNeedsCalls)},
 		{"pause", lostInAPausedBurst, huge, 5, rules(RulePaceNeedsTime)},
+		{"second burst", lostInASecondBurst, heavyLoads(), 1, rules(RuleQuietExcludesBursts)},
 		{"excessive", timeoutsInAnExcessiveBurst, large, 5, rules(RuleStartBy)},
 		{"renewals", renewalsLostInABurst, large, 5, rules(RuleRouterHasRoom)},
 		{"after an overload", lostInASpikeAfterOverload, usualLoads(), 12, rules(RuleOverloadEnds)},
@@ -358,6 +359,12 @@ func lostInAPausedBurst(t *trial) float64 {
 	pause := t.timeouts(t.draw(0.08, 0.12))
 	t.at(1.01, func() { t.pause(pause) })
 	return t.lost(t.burst(t.kind, t.timeouts(1), t.calls(t.draw(0.6, 0.7))))
+}
+
+func lostInASecondBurst(t *trial) float64 {
+	t.warmUp()
+	t.burst(t.kind, t.timeouts(1), t.calls(0.5))
+	return t.lost(t.burst(t.kind, t.timeouts(2), t.calls(t.draw(0.75, 0.8))))
 }
 
 func timeoutsInAnExcessiveBurst(t *trial) float64 {

@@ -84,9 +84,12 @@ const (
 	RuleSilentIsNotBusy
 	// RuleStartBy: a waiting call is refused at NewCall.StartBy, instead of timing out.
 	RuleStartBy
-	// RuleStartByAllowsLatency: a waiting call is refused sooner by the base latency of its requests. It would
+	// RuleStartByAllowsLatency: a waiting call is refused sooner by the least time of its requests. It would
 	// otherwise start too late to finish, and no refusal would reveal the overload.
 	RuleStartByAllowsLatency
+	// RuleQuietExcludesBursts: that time leaves out the delays that a clerk's own burst causes. The burst's last
+	// calls do not meet them.
+	RuleQuietExcludesBursts
 	// RuleShortWaitInOverload: in an overload, a waiting call is refused sooner. Calls with more time left take its
 	// place.
 	RuleShortWaitInOverload
