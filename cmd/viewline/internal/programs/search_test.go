@@ -91,6 +91,20 @@ func judge(t *testing.T, seed uint64) (score, bool) {
 	return s, true
 }
 
+// TestSomePrograms is the short form of the search: a key with a slow and a fast function, a key behind a gateway with a
+// long queue, a busy shard, and two keys. Its programs are far from the targets' limits.
+func TestSomePrograms(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for _, seed := range []uint64{45, 37, 262, 44} {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			s, qualifies := judge(t, seed)
+			require.True(t, qualifies)
+			require.True(t, s.meetsTargets())
+		})
+	}
+}
+
 // TestSearch judges the first programs from -seed on whose deadline is long enough.
 func TestSearch(t *testing.T) {
 	if *programCount == 0 {
