@@ -95,7 +95,10 @@ func (r *reservations) turnEnd() (end time.Time) {
 	if usual := r.history.usual.run; usual > 0 {
 		end = r.run.turnBegan.Add(max(turnFor(usual), r.history.turnMin))
 	}
-	if deadline := r.deadline(); !r.schedule.ExcludesFunction && !deadline.IsZero() && (end.IsZero() || deadline.Before(end)) {
+	if r.schedule.ExcludesFunction {
+		return end
+	}
+	if deadline := r.deadline(); !deadline.IsZero() && (end.IsZero() || deadline.Before(end)) {
 		return deadline
 	}
 	return end
@@ -142,8 +145,12 @@ func (r *reservations) checkTurn() {
 	if !r.run.inFunction || r.run.turnBegan.IsZero() {
 		return
 	}
-	if end := r.turnEnd(); !end.IsZero() && !r.clerk.env.Now().Before(end) {
+	switch end, now := r.turnEnd(), r.clerk.env.Now(); {
+	case end.IsZero():
+	case !now.Before(end):
 		r.endTurn()
+	case r.turnTimer != nil: // the deadline has moved
+		r.turnTimer.Reset(end.Sub(now))
 	}
 }
 
