@@ -189,14 +189,11 @@ func readOf(oid string, shard txn.ShardID, value *pb.Value, at uint64) readValue
 	}
 }
 
-// knownForRetry returns the values that the retry need not read again, or nil if the shard sent no newer ones. A
-// multi-shard transaction reads everything again, because it may be behind older transactions at another shard.
+// knownForRetry returns the values that the retry need not read again, or nil if the shard sent no newer ones. It
+// sends none to a multi-shard transaction, which may be behind older transactions at another shard.
 func (t *Txn) knownForRetry(call *commitCall) map[string]readValue {
 	call.mu.Lock()
 	defer call.mu.Unlock()
-	if len(call.parts) > 1 {
-		return nil
-	}
 	known, changed := map[string]readValue{}, false
 	for oid, read := range t.reads.all {
 		newer, rejected := call.newest[oid]
