@@ -112,6 +112,9 @@ func (r *reservations) recordCall(ctx context.Context, err error) {
 		_, written := slices.BinarySearchFunc(c.writes, key, func(w txn.WriteEntry, key string) int {
 			return strings.Compare(w.OID, key)
 		})
+		if c.lastRun == 0 { // its writes are unknown, so it confirms the estimate
+			written = !r.clerk.profiles.estimateFor(key).isRarelyWritten()
+		}
 		r.clerk.profiles.add(key, call, written)
 	}
 }
