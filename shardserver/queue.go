@@ -191,7 +191,7 @@ func (c *contender) waitDeadline(timeout time.Duration) time.Time {
 	if left := c.queueUntil.Sub(since); !c.queueUntil.IsZero() && left <= timeout {
 		timeout = left
 	} else if !c.queueUntil.IsZero() {
-		timeout = min(timeout, left/2)
+		timeout = min(timeout, left/2) // rule: NoLateBlocked
 	}
 	return since.Add(timeout)
 }

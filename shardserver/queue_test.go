@@ -605,3 +605,25 @@ func TestOverdueRequestLosesItsReservation(t *testing.T) {
 		})
 	}
 }
+
+// idleBehindAnOverdueWaiter frees a key just after the wait of a distant clerk has ended.
+func idleBehindAnOverdueWaiter(t *testing.T, c *cluster) (wrong string) {
+	const roundTrip, limit = 20 * time.Millisecond, timeouts.Blocked + 2*time.Millisecond
+	runs, end := newRuns(t, c, 3), time.Now().Add(limit)
+	holder, waiter, next := runs[0], runs[1], runs[2]
+	holder.mustRead(t)
+	for time.Now().Before(end) {
+		request := readRequest(pb.ReadMode_READ_MODE_UPDATE, waiter.oid)
+		request.GetRead().Claim, request.QueueMillis = waiter.claim, wire.QueueMillis(time.Until(end))
+		if !waiter.send(request).await(t).GetBlocked() {
+			break
+		}
+		time.Sleep(min(roundTrip, time.Until(end)))
+	}
+	holder.mustCommit(t, "a")
+	began := time.Now()
+	if next.read().await(t); time.Since(began) > roundTrip/2 {
+		return "the key is reserved for a call whose wait has ended"
+	}
+	return ""
+}
