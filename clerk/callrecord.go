@@ -44,7 +44,7 @@ func (c *callRecord) addKeys(profiles *profileTable, oids []string) {
 			return
 		}
 		if !slices.Contains(c.keys, oid) {
-			c.keys, c.usual = append(c.keys, oid), c.usual.or(profiles.estimateFor(oid))
+			c.keys, c.usual = append(c.keys, oid), c.usual.or(profiles.estimateFor(oid)) // rule: PreferWrittenKey
 		}
 	}
 }
@@ -53,7 +53,7 @@ func (c *callRecord) addKeys(profiles *profileTable, oids []string) {
 func (c *callRecord) refresh(profiles *profileTable) {
 	c.usual = estimate{}
 	for _, key := range c.keys {
-		c.usual = c.usual.or(profiles.estimateFor(key))
+		c.usual = c.usual.or(profiles.estimateFor(key)) // rule: PreferLongerWork
 	}
 }
 
@@ -66,7 +66,7 @@ func (c *callRecord) addWait(waited time.Duration) {
 func (c *callRecord) addRun(took time.Duration, all content) {
 	c.lastRun, c.writes, c.awaitsRetry = max(took, 1), all.writes, false
 	c.longestRun, c.turnMin = max(c.longestRun, took), max(c.turnMin, 2*took)
-	if c.longestRun > timeouts.ReservationMax {
+	if c.longestRun > timeouts.ReservationMax { // rule: TimeoutIgnoresHopelessRun
 		c.longestRun = 0
 	}
 }
@@ -95,24 +95,25 @@ func (r *reservations) recordCall(ctx context.Context, err error) {
 	if _, refused := errors.AsType[refusalError](err); refused && c.refusedAt != 0 {
 		r.clerk.router.CountRefusal(uint32(c.refusedAt))
 	}
-	if !c.contended || errors.Is(ctx.Err(), context.Canceled) {
+	if !c.contended || errors.Is(ctx.Err(), context.Canceled) { // rule: SkipUncontended, SkipCancelled
 		return
 	}
-	call := work{total: r.clerk.env.Now().Sub(r.began) - c.longestWait}
+	call := work{total: r.clerk.env.Now().Sub(r.began) - c.longestWait} // rule: TotalExcludesWait
+	// rule: OnlyCommittedRuns, OnlyCoverableRuns
 	if err == nil && c.lastRun <= timeouts.ReservationMax { // a function that waits for its own turn never commits
 		call.run = c.lastRun
 	}
 	if ranOutOfTime(ctx, err) {
-		if c.refusedAt != 0 && c.wait == c.longestWait { // it never had its turn
+		if c.refusedAt != 0 && c.wait == c.longestWait { // it never had its turn; rule: SkipRefused
 			return
 		}
-		call.total *= 2 // it needed more than it had left, by an unknown amount
+		call.total *= 2 // it needed more than it had left, by an unknown amount; rule: LateCallDoubles
 	}
 	for _, key := range c.keys {
 		_, written := slices.BinarySearchFunc(c.writes, key, func(w txn.WriteEntry, key string) int {
 			return strings.Compare(w.OID, key)
 		})
-		if c.lastRun == 0 { // its writes are unknown, so it confirms the estimate
+		if c.lastRun == 0 { // its writes are unknown, so it confirms the estimate; rule: UnknownWritesAreNoReads
 			written = !r.clerk.profiles.estimateFor(key).isRarelyWritten()
 		}
 		r.clerk.profiles.add(key, call, written)

@@ -19,7 +19,7 @@ func (r *reservations) responsiveShards(ctx context.Context, all []txn.ShardID) 
 ) {
 	patience := r.patience()
 	isSilent := func(shard txn.ShardID) bool { return !r.clerk.router.Responds(uint32(shard), patience) }
-	if shards = slices.DeleteFunc(all, isSilent); len(shards) == 0 {
+	if shards = slices.DeleteFunc(all, isSilent); len(shards) == 0 { // rule: SkipSilentShard
 		return nil, ctx, func() {}
 	}
 	limited, stop = context.WithCancel(ctx)
@@ -28,7 +28,7 @@ func (r *reservations) responsiveShards(ctx context.Context, all []txn.ShardID) 
 	check = func() {
 		switch {
 		case limited.Err() != nil:
-		case slices.ContainsFunc(shards, isSilent):
+		case slices.ContainsFunc(shards, isSilent): // rule: LeaveSilentShard
 			stop()
 		default:
 			r.clerk.env.AfterFunc(interval, check)
@@ -44,7 +44,7 @@ func (r *reservations) patience() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	patience := timeouts.Unreachable
-	if deadline := r.deadline(); !deadline.IsZero() {
+	if deadline := r.deadline(); !deadline.IsZero() { // rule: PatienceFollowsDeadline
 		patience = min(patience, deadline.Sub(r.clerk.env.Now())*5/8)
 	}
 	return max(patience, 0) + r.roundTrip + time.Millisecond

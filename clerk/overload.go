@@ -66,6 +66,7 @@ func waitUntil(began, deadline time.Time, work time.Duration) time.Time {
 		return deadline
 	}
 	timeout := deadline.Sub(began)
+	// rule: Margin, MarginIsAShare, MarginIsBounded, SomeTimeToWait
 	return deadline.Add(-min(work+min(timeout/marginShare, marginMax), timeout*3/4))
 }
 
@@ -162,15 +163,15 @@ func (r *reservations) timeToWait() (left time.Duration, limited bool) {
 	}
 	expected := r.history.usual.work
 	switch {
-	case !r.run.commitBegan.IsZero() && !r.history.awaitsRetry:
+	case !r.run.commitBegan.IsZero() && !r.history.awaitsRetry: // rule: CommitNeedsARoundTrip, RetryNeedsARun
 		expected = work{total: r.roundTrip}
-	case r.history.lastRun > 0:
+	case r.history.lastRun > 0: // rule: RetryExpectsOwnRun
 		expected = work{run: r.history.lastRun, total: r.history.lastRun + 2*r.roundTrip}
 	}
-	if r.schedule.ExcludesFunction {
+	if r.schedule.ExcludesFunction { // rule: WaitExcludesFunction
 		expected.total = max(expected.total-expected.run, 0)
 	}
-	return waitUntil(now.Add(-r.history.waited), deadline, expected.total).Sub(now), true
+	return waitUntil(now.Add(-r.history.waited), deadline, expected.total).Sub(now), true // rule: LeaveTimeForWork
 }
 
 // blockage says whether older transactions have blocked a round of requests until its end.
@@ -203,8 +204,9 @@ func (r *reservations) checkWait(wait blockage) (again bool, err error) {
 		r.endTurn()
 		return wait.blocked, nil
 	}
-	r.history.refresh(r.clerk.profiles)
+	r.history.refresh(r.clerk.profiles) // rule: RefreshEstimate
 	left, limited := r.timeToWait()
+	// rule: WaitResumes, ShardEndsWait, OlderShardIsLeft
 	if !limited || left >= time.Millisecond || wait.hotKey == nil && !r.run.isOverdue {
 		return true, nil
 	}

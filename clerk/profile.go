@@ -68,7 +68,7 @@ func (p *profile) add(call work, written bool) {
 		p.written |= 1
 	}
 	p.calls = min(p.calls+1, profileCalls)
-	p.run, p.total = secondLongest(&p.runs), secondLongest(&p.totals)
+	p.run, p.total = secondLongest(&p.runs), secondLongest(&p.totals) // rule: IgnoreLongest, CoverSlowFunctions
 	p.writesPercent = 100 * bits.OnesCount16(p.written) / p.calls
 }
 
@@ -136,7 +136,7 @@ func (a *roundsAverage) get() int { return 1 + int(a.extraThousandths.Load()+500
 // add counts at most twice the average, so that a single long call does not delay the others.
 func (a *roundsAverage) add(rounds int) {
 	old := 1000 + a.extraThousandths.Load()
-	if step := (min(1000*int64(rounds), 2*old) - old) / 8; step != 0 {
+	if step := (min(1000*int64(rounds), 2*old) - old) / 8; step != 0 { // rule: RoundsAreCapped
 		a.extraThousandths.Store(old - 1000 + step)
 	}
 }

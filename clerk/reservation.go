@@ -57,7 +57,7 @@ func (r *reservations) init(ctx context.Context, c *Clerk) {
 // deadline returns the zero time if the call is never refused.
 func (r *reservations) deadline() time.Time {
 	switch {
-	case r.isRenewal:
+	case r.isRenewal: // rule: RenewalIsNotRefused
 		return time.Time{}
 	case r.schedule.Deadline != nil:
 		return r.schedule.Deadline()
@@ -68,10 +68,10 @@ func (r *reservations) deadline() time.Time {
 
 // priorityTime returns the time that decides the call's place in the queues.
 func (r *reservations) priorityTime() time.Time {
-	if r.schedule.Began.IsZero() {
+	if r.schedule.Began.IsZero() { // rule: RemoteCallKeepsItsAge
 		return r.began
 	}
-	return r.began.Add(-min(r.began.Sub(r.schedule.Began), timeouts.AgeMax))
+	return r.began.Add(-min(r.began.Sub(r.schedule.Began), timeouts.AgeMax)) // rule: RemoteAgeIsBounded
 }
 
 // id returns the claim that requests carry, or 0.
@@ -103,14 +103,15 @@ func (r *reservations) annotateLocked(request *pb.Request) *pb.Request {
 		r.roundTrip = r.clerk.router.TimestampRTT()
 	}
 	request.Priority, request.ReserveAll = uint64(r.priority), r.run.isRetry
+	// rule: TimeoutCoversOwnRun, TimeoutCoversUsualRun, TimeoutCoversRoundTrip
 	extension := 2 * (r.roundTrip + max(r.history.longestRun, r.history.usual.run))
 	request.LeaseMillis = uint32(min(extension, timeouts.ReservationMax).Milliseconds())
-	if r.isRenewal && r.clerk.env.Now().Sub(r.priorityTime()) >= renewal.PriorityDelay {
+	if r.isRenewal && r.clerk.env.Now().Sub(r.priorityTime()) >= renewal.PriorityDelay { // rule: LateRenewalGoesFirst
 		request.Priority = uint64(renewal.Priority)
 	}
 	isRead := request.GetRead() != nil || request.GetScan() != nil
 	switch {
-	case isRead && r.run.unqueued:
+	case isRead && r.run.unqueued: // rule: LostTurnReservesNothing
 		request.Priority = unqueuedPriority
 	case isRead && r.run.wontWait:
 		request.QueueMillis = wire.QueueMillis(0)
@@ -156,8 +157,8 @@ func (r *reservations) recordWait(waited time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.history.addWait(waited)
-	r.run.began = r.run.began.Add(waited)
-	if !r.run.turnBegan.IsZero() {
+	r.run.began = r.run.began.Add(waited) // rule: RunExcludesWaits
+	if !r.run.turnBegan.IsZero() {        // rule: TurnExcludesWaits
 		r.run.turnBegan = r.run.turnBegan.Add(waited)
 	}
 	if !r.run.commitBegan.IsZero() {
@@ -239,7 +240,7 @@ func (r *reservations) renew() {
 	if r == nil {
 		return
 	}
-	for _, shard := range r.shardsRenewedBefore(timeouts.Renewal) {
+	for _, shard := range r.shardsRenewedBefore(timeouts.Renewal) { // rule: ReadsRenew
 		r.notify(shard, r.annotate(r.request(pb.ReserveAction_RESERVE_ACTION_RENEW)))
 	}
 }
@@ -252,7 +253,7 @@ func (r *reservations) release() {
 		r.clerk.returnTurnTimer(r.turnTimer)
 		r.turnTimer = nil
 	}
-	r.endTurn()
+	r.endTurn() // rule: TurnEndsWithCall
 }
 
 // awaitUnblocked waits until no older transaction conflicts with the reservations, or ctx ends. Its only error is that

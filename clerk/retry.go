@@ -46,7 +46,7 @@ func (t *Txn) footprint() footprint {
 // In a first run the shard guesses.
 func (t *Txn) expectedWrites(oids []string) []byte {
 	written := t.local.previous.writes
-	if t.reservations() == nil || written == nil {
+	if t.reservations() == nil || written == nil { // rule: RetryExpectsItsWrites
 		return nil
 	}
 	return bitmapOf(oids, func(oid string) bool { return written[oid] })
@@ -59,10 +59,10 @@ func (t *Txn) readOnlyKeys(ctx context.Context, oids []string, intent readIntent
 		return nil
 	}
 	prefix, written := concurrency.ReadOnly(ctx), t.local.previous.writes
-	guesses := written == nil && intent == plainRead && len(oids) <= profiledKeysMax
+	guesses := written == nil && intent == plainRead && len(oids) <= profiledKeysMax // rule: RarelyWrittenIsShared
 	isReadOnly := func(oid string) bool {
 		return prefix != "" && strings.HasPrefix(oid, prefix) && !written[oid] ||
-			guesses && t.clerk.profiles.estimateFor(oid).isRarelyWritten()
+			guesses && t.clerk.profiles.estimateFor(oid).isRarelyWritten() // rule: RareNeedsCalls
 	}
 	if !slices.ContainsFunc(oids, isReadOnly) {
 		return nil
@@ -92,7 +92,7 @@ func (u *updateCall) retryValues() localValues {
 // set only when the function reads them. Its only error is a refusal at one of those first keys: after any other
 // failure, the function's own reads may still succeed.
 func (t *Txn) readAhead(ctx context.Context, oids []string) error {
-	if t.local.known != nil || len(t.local.previous.reads) == 0 || len(oids) == 0 {
+	if t.local.known != nil || len(t.local.previous.reads) == 0 || len(oids) == 0 { // rule: ReadAhead
 		return nil
 	}
 	t.local.known = map[string]readValue{}
@@ -108,6 +108,7 @@ func (t *Txn) readAhead(ctx context.Context, oids []string) error {
 	ahead.local.previous = t.local.previous
 	err := ahead.fetch(ctx, keys, plainRead)
 	t.prefetch, t.piggybacked, t.piggybackedAt = ahead.prefetch, ahead.piggybacked, ahead.piggybackedAt
+	// rule: OptionalKeyRefusesNothing, NeededKeyRefuses
 	if refusal, refused := errors.AsType[refusalError](err); refused && slices.Contains(oids, refusal.hotKey) {
 		return err
 	}
@@ -131,7 +132,7 @@ type localValues struct {
 // readLocally adds the known and cached values to the reads, and returns the remaining keys. A write intent must
 // reach the shard, so it bypasses the cache. The keys of known values are reserved already.
 func (t *Txn) readLocally(oids []string, intent readIntent) (others []string) {
-	if len(t.local.known) > 0 && t.clerk.env.Now().Sub(t.local.knownAt) > knownAgeMax {
+	if len(t.local.known) > 0 && t.clerk.env.Now().Sub(t.local.knownAt) > knownAgeMax { // rule: KnownValuesExpire
 		clear(t.local.known)
 	}
 	if len(t.local.known) == 0 && t.local.cache == nil {
@@ -204,7 +205,7 @@ func (t *Txn) knownForRetry(call *commitCall) map[string]readValue {
 			known[oid] = read
 		}
 	}
-	if !changed {
+	if !changed { // rule: RejectionHasValues
 		return nil
 	}
 	return known

@@ -61,8 +61,9 @@ func (r *reservations) beginRound(oids []string, intent readIntent) {
 	r.run.rounds++
 	r.history.addKeys(r.clerk.profiles, oids)
 	if intent == writeIntent {
-		r.run.hasIntent, r.run.unqueued = true, false
+		r.run.hasIntent, r.run.unqueued = true, false // rule: IntentRejoins
 	}
+	// rule: FirstRunDoesNotWait, RetryWaits, IntentWaits
 	r.run.wontWait = !r.run.isRetry && !r.run.hasIntent && len(r.shards) > 0
 }
 
@@ -92,12 +93,14 @@ func (r *reservations) resumeFunction() {
 // turnEnd returns the zero time if only the reservation's timeout limits the turn. Each retry gets twice the longest run
 // so far, so the turn grows until it covers the function. The caller holds the lock.
 func (r *reservations) turnEnd() (end time.Time) {
-	if usual := r.history.usual.run; usual > 0 {
+	if usual := r.history.usual.run; usual > 0 { // rule: TurnEnds
+		// rule: TurnAllowsVariation, TurnAllowsPause, TurnGrows
 		end = r.run.turnBegan.Add(max(turnFor(usual), r.history.turnMin))
 	}
-	if r.schedule.ExcludesFunction {
+	if r.schedule.ExcludesFunction { // rule: TurnOutlastsExtendedDeadline
 		return end
 	}
+	// rule: TurnEndsAtDeadline
 	if deadline := r.deadline(); !deadline.IsZero() && (end.IsZero() || deadline.Before(end)) {
 		return deadline
 	}
@@ -142,14 +145,14 @@ func (c *Clerk) returnTurnTimer(timer *turnTimer) {
 func (r *reservations) checkTurn() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.run.inFunction || r.run.turnBegan.IsZero() {
+	if !r.run.inFunction || r.run.turnBegan.IsZero() { // rule: TurnEndsOnlyInFunction
 		return
 	}
 	switch end, now := r.turnEnd(), r.clerk.env.Now(); {
 	case end.IsZero():
 	case !now.Before(end):
 		r.endTurn()
-	case r.turnTimer != nil: // the deadline has moved
+	case r.turnTimer != nil: // the deadline has moved; rule: TurnFollowsDeadline
 		r.turnTimer.Reset(end.Sub(now))
 	}
 }
