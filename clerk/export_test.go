@@ -47,8 +47,6 @@ const (
 	RuleRetryExpectsOwnRun           = ruleRetryExpectsOwnRun
 	RuleWaitExcludesFunction         = ruleWaitExcludesFunction
 	RuleWaitResumes                  = ruleWaitResumes
-	RuleShardEndsWait                = ruleShardEndsWait
-	RuleOlderShardIsLeft             = ruleOlderShardIsLeft
 	RuleReadAhead                    = ruleReadAhead
 	RuleRejectionHasValues           = ruleRejectionHasValues
 	RuleKnownValuesExpire            = ruleKnownValuesExpire
@@ -66,5 +64,4 @@ const (
 	RuleRemoteAgeIsBounded           = ruleRemoteAgeIsBounded
 	RuleLateRenewalGoesFirst         = ruleLateRenewalGoesFirst
 	RuleRenewalIsNotRefused          = ruleRenewalIsNotRefused
-	RuleRoundsAreCapped              = ruleRoundsAreCapped
 )

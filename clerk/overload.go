@@ -206,8 +206,12 @@ func (r *reservations) checkWait(wait blockage) (again bool, err error) {
 	}
 	r.history.refresh(r.clerk.profiles) // rule: RefreshEstimate
 	left, limited := r.timeToWait()
+	least := time.Millisecond
+	if wait.hotKey != nil { // it would return ahead of the call whose turn it is; rule: SmallGainDoesNotResume
+		least = max(least, min(r.history.waited/4, marginMax))
+	}
 	// rule: WaitResumes, ShardEndsWait, OlderShardIsLeft
-	if !limited || left >= time.Millisecond || wait.hotKey == nil && !r.run.isOverdue {
+	if !limited || left >= least || wait.hotKey == nil && !r.run.isOverdue {
 		return true, nil
 	}
 	key := "a hot key"

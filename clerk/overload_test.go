@@ -2,12 +2,14 @@ package clerk
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -53,6 +55,34 @@ func TestOverdueCallLeavesAnOlderShard(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.NotErrorIs(t, err, ErrOverloaded)
 	}
+}
+
+// A call gains a little time while the shard ends its wait. If it returned, it would displace the call whose turn it
+// is. TestOverloadedKeysStayBusy shows the lost throughput, but not in every run.
+func TestSmallGainDoesNotResumeAWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c := startTimestampShard(t)
+		omit.Of(ruleSmallGainDoesNotResume).Apply(c)
+		var reads atomic.Int64
+		s.shard = func(request *pb.Request) *pb.Response {
+			response := s.serve(request)
+			if limit, _ := wire.QueueLimit(request); request.GetRead() != nil {
+				reads.Add(1)
+				time.Sleep(limit)
+				response.HotKey = []byte("a")
+			}
+			return response
+		}
+		began := time.Now()
+		ctx := concurrency.WithSchedule(t.Context(), concurrency.Schedule{Deadline: func() time.Time {
+			return began.Add(time.Duration(200+10*min(reads.Load(), 1)) * time.Millisecond)
+		}})
+		require.ErrorIs(t, c.Update(ctx, func(tx *Txn) error {
+			_, err := tx.Get(ctx, "a")
+			return err
+		}), ErrOverloaded)
+		require.Equal(t, omit.Enabled, reads.Load() > 1)
+	})
 }
 
 func TestRoundsAverageFollowsManyCalls(t *testing.T) {

@@ -110,6 +110,8 @@ const (
 	ruleWaitExcludesFunction
 	// ruleWaitResumes: a call whose wait has ended waits again if it has gained time.
 	ruleWaitResumes
+	// ruleSmallGainDoesNotResume: it does not for a small gain, because its return costs the current turn a retry.
+	ruleSmallGainDoesNotResume
 	// ruleShardEndsWait: a call that is still in a queue asks once more, because its turn may have come.
 	ruleShardEndsWait
 	// ruleOlderShardIsLeft: a call does leave if an older shard reports an overdue request as blocked.
