@@ -166,10 +166,15 @@ func (c *contender) renew() (reserved bool) {
 // blockedTimeout returns how long a request waits before replyBlocked: half the timeout of its reservation, so that its
 // clerk can renew those at other shards in time.
 func (c *contender) blockedTimeout() time.Duration {
+	timeout := c.reservationTimeout() / 2
 	if c.owner.Kind != waitqueue.Declared {
-		return timeouts.Blocked
+		timeout = timeouts.Blocked
 	}
-	return c.reservationTimeout() / 2
+	// In an overload, turns come just before queueUntil. A request that was on its way back then would idle the key.
+	if c.waitDeadline(timeout).Before(c.queueUntil) {
+		timeout = min(timeout, c.queueUntil.Sub(cmp.Or(c.queuedAt, c.server.loop.Now()))/2) // rule: NoLateBlocked
+	}
+	return timeout
 }
 
 // recordBlocked starts the request's time in the queues, and counts it, when it is first blocked.
@@ -187,11 +192,8 @@ func (c *contender) waitDeadline(timeout time.Duration) time.Time {
 	if !c.deadline.IsZero() { // leave time to respond
 		timeout = min(timeout, c.deadline.Sub(since)/2)
 	}
-	// In an overload, turns come just before queueUntil. A request that was on its way back then would idle the key.
-	if left := c.queueUntil.Sub(since); !c.queueUntil.IsZero() && left <= timeout {
-		timeout = left
-	} else if !c.queueUntil.IsZero() {
-		timeout = min(timeout, left/2) // rule: NoLateBlocked
+	if !c.queueUntil.IsZero() {
+		timeout = min(timeout, c.queueUntil.Sub(since))
 	}
 	return since.Add(timeout)
 }
