@@ -244,13 +244,9 @@ func inOrder(actions ...action) action {
 	}
 }
 
-// inRun performs actions only in one run, and inRetries in all but the first.
+// inRun performs actions only in one run.
 func inRun(number int, actions ...action) action {
 	return onlyIf(func(run int) bool { return run == number }, actions)
-}
-
-func inRetries(actions ...action) action {
-	return onlyIf(func(run int) bool { return run > 1 }, actions)
 }
 
 func onlyIf(applies func(run int) bool, actions []action) action {

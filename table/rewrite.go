@@ -132,7 +132,7 @@ func (t *Table[R]) rewriteRow(
 	batch.last, batch.next = key, txn.Successor(stored.OID)
 	if reason := err; reason != nil {
 		batch.reports = append(batch.reports, func() { t.skip(t.skipped, stored.OID, reason) })
-		return w, nil
+		return w, nil //nolint:nilerr // the row is skipped
 	}
 	row := t.typed(decoded)
 	if change != nil {

@@ -6,9 +6,10 @@ import "time"
 
 // The wait queues of hot keys; see docs/internals/HOT-KEYS.md.
 const (
-	// A reservation expires ReservationMin after the last request of its transaction, plus what the clerk asks for, up to
-	// ReservationMax.
-	ReservationMin, ReservationMax = 200 * time.Millisecond, 10 * time.Second
+	// ReservationMin is how long a reservation lasts after the last request of its transaction.
+	ReservationMin = 200 * time.Millisecond
+	// ReservationMax limits that time, together with the extension that the clerk asks for.
+	ReservationMax = 10 * time.Second
 	// Blocked is how long a request waits in a queue if its reservation has the shortest timeout, or it has none.
 	Blocked = ReservationMin / 2
 	// Renewal is the age at which a read renews the reservations at other shards.
@@ -29,8 +30,10 @@ const (
 	Unreachable = time.Second
 	// Stall is the default time after which a client abandons a silent connection.
 	Stall = 3 * time.Second
-	// WatchPoll is how long a shard holds a watch request without changes, and WatchRequest how long the clerk waits.
-	WatchPoll, WatchRequest = 2 * time.Second, 5 * time.Second
+	// WatchPoll is how long a shard holds a watch request without changes.
+	WatchPoll = 2 * time.Second
+	// WatchRequest is how long the clerk waits for its response.
+	WatchRequest = 5 * time.Second
 )
 
 // BoundAheadMillis is the maximum by which the coordinator's bound exceeds the timestamps that it has issued.
