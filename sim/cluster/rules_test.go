@@ -63,19 +63,19 @@ func mutants() []mutant { return slices.Concat(commonMutants(), specialMutants()
 // commonMutants are detected with ordinary clerks.
 func commonMutants() []mutant {
 	return []mutant{
-		{"history.RuleFloor", failovers, ofHistory(history.RuleFloor), 12},
+		{"history.RuleFloor", failovers, ofHistory(history.RuleFloor), 1},
 		{"history.RuleAbsent", format1, ofHistory(history.RuleAbsent), 4},
 		{"history.RuleConflictWithPrepared", nil, ofHistory(history.RuleConflictWithPrepared), 4},
 		{"history.RuleReplicatedReadTimestamp", format1, ofHistory(history.RuleReplicatedReadTimestamp), 1162},
-		{"history.RuleReadTimestampOfWrites", nil, ofHistory(history.RuleReadTimestampOfWrites), 35},
+		{"history.RuleReadTimestampOfWrites", nil, ofHistory(history.RuleReadTimestampOfWrites), 146},
 		{"history.RuleKeyReadTimestamp", failovers, ofHistory(history.RuleKeyReadTimestamp), 1},
-		{"history.RulePreparedReader", format1, ofHistory(history.RulePreparedReader), 86},
+		{"history.RulePreparedReader", format1, ofHistory(history.RulePreparedReader), 9},
 		{"history.RuleInFlight", nil, ofHistory(history.RuleInFlight), 11},
 		{"history.RuleTombstone", nil, ofHistory(history.RuleTombstone), 169},
-		{"history.RuleCloseLater", inDoubt, ofHistory(history.RuleCloseLater), 5},
+		{"history.RuleCloseLater", inDoubt, ofHistory(history.RuleCloseLater), 44},
 		{"history.RuleForgotten", forgottenOutcomes, ofHistory(history.RuleForgotten), 10},
 		{"history.RuleRememberCommit", nil, ofHistory(history.RuleRememberCommit), 1},
-		{"history.RuleEndKeepsCommit", nil, ofHistory(history.RuleEndKeepsCommit), 14},
+		{"history.RuleEndKeepsCommit", nil, ofHistory(history.RuleEndKeepsCommit), 47},
 		{"history.RuleCommitUntilEnd", forgottenOutcomes, ofHistory(history.RuleCommitUntilEnd), 210},
 		{"history.RuleSealSettled", forgottenOutcomes, ofHistory(history.RuleSealSettled), 31},
 		{"history.RuleSealUnchanged", nil, ofHistory(history.RuleSealUnchanged), 34},
@@ -87,27 +87,27 @@ func commonMutants() []mutant {
 		{"history.RuleRangeReadTimestamp", manyScans, ofHistory(history.RuleRangeReadTimestamp), 1},
 		{"history.RuleRangeFingerprint", manyScans, ofHistory(history.RuleRangeFingerprint), 2},
 
-		{"history.RuleResolved", staleReads, ofHistory(history.RuleResolved), 2},
+		{"history.RuleResolved", staleReads, ofHistory(history.RuleResolved), 1},
 		{"history.RuleResolvedBelowPrepared", staleReads, ofHistory(history.RuleResolvedBelowPrepared), 12},
 
 		// Each of these two rules alone makes a rejected write harmless: others either do not read it, or have no
 		// effect themselves.
-		{"history.RuleClosed", recentStaleReads, ofHistory(history.RuleClosed, history.RuleAfter), 174},
-		{"history.RuleAfter", recentStaleReads, ofHistory(history.RuleAfter, history.RuleClosed), 174},
+		{"history.RuleClosed", recentStaleReads, ofHistory(history.RuleClosed, history.RuleAfter), 25},
+		{"history.RuleAfter", recentStaleReads, ofHistory(history.RuleAfter, history.RuleClosed), 25},
 
 		{"history.RuleFingerprint", atomicOps, ofHistory(history.RuleFingerprint), 1},
-		{"history.RuleFingerprintOfAllWrites", atomicOps, ofHistory(history.RuleFingerprintOfAllWrites), 15},
+		{"history.RuleFingerprintOfAllWrites", atomicOps, ofHistory(history.RuleFingerprintOfAllWrites), 47},
 		{
 			"history.RuleCompactionKeepsFingerprint", foldedCachedReads,
-			ofHistory(history.RuleCompactionKeepsFingerprint), 2468,
+			ofHistory(history.RuleCompactionKeepsFingerprint), 55,
 		},
 		{"history.RuleRecentDeltas", restartsFromFiles, ofHistory(history.RuleRecentDeltas), 6},
 		{"history.RuleExpiryOfReader", atomicOps, ofHistory(history.RuleExpiryOfReader), 1},
 		{"history.RuleConditionIsRead", atomicOps, ofHistory(history.RuleConditionIsRead), 93},
-		{"history.RuleAddMayCommit", boundedAdds, ofHistory(history.RuleAddMayCommit), 11},
-		{"history.RuleLaterBounds", boundedAdds, ofHistory(history.RuleLaterBounds), 34},
+		{"history.RuleAddMayCommit", boundedAdds, ofHistory(history.RuleAddMayCommit), 5},
+		{"history.RuleLaterBounds", boundedAdds, ofHistory(history.RuleLaterBounds), 10},
 		{"history.RuleWholeTransactions", watchedKeys, ofHistory(history.RuleWholeTransactions), 1},
-		{"shardserver.RuleSettle", atomicOps, ofShard(shardserver.RuleSettle), 446},
+		{"shardserver.RuleSettle", atomicOps, ofShard(shardserver.RuleSettle), 69},
 	}
 }
 
@@ -116,70 +116,70 @@ func specialMutants() []mutant {
 	return []mutant{
 		// These need raw clients. Without RuleStaleRead, only the rules about the log position of a read detect the
 		// versions that it missed.
-		{"history.RuleThreshold", rawSlowCommit, ofHistory(history.RuleThreshold, history.RuleClosed), 1},
+		{"history.RuleThreshold", rawSlowCommit, ofHistory(history.RuleThreshold, history.RuleClosed), 15},
 		{"history.RuleNeedsNewer", rawEarlyTimestamp, ofHistory(history.RuleNeedsNewer), 2},
 		{"history.RuleStaleRead", rawLatestPosition, ofHistory(history.RuleStaleRead), 1},
-		{"history.RuleVersionGone", rawOldReads, ofHistory(history.RuleVersionGone), 89},
+		{"history.RuleVersionGone", rawOldReads, ofHistory(history.RuleVersionGone), 156},
 		{"history.RuleInstalledAfter", rawCache, ofHistory(history.RuleInstalledAfter, history.RuleStaleRead), 1},
 		{"history.RuleReadHere", rawForeignPosition, ofHistory(history.RuleReadHere, history.RuleStaleRead), 1},
 		{"history.RuleEqualReadTimestamp", rawOwnSnapshot, ofHistory(history.RuleEqualReadTimestamp), 1},
 		{"history.RuleUniqueTimestamp", rawSharedTimestamp, ofHistory(history.RuleUniqueTimestamp), 1},
 
 		{"commit.RuleEveryPrepared", nil, ofCommit(commit.RuleEveryPrepared), 8},
-		{"commit.RuleLostCopyFenced", inDoubt, ofCommit(commit.RuleLostCopyFenced), 13},
-		{"commit.RuleAbortedBeforeNext", inDoubt, ofCommit(commit.RuleAbortedBeforeNext), 13},
+		{"commit.RuleLostCopyFenced", inDoubt, ofCommit(commit.RuleLostCopyFenced), 8},
+		{"commit.RuleAbortedBeforeNext", inDoubt, ofCommit(commit.RuleAbortedBeforeNext), 18},
 		{"commit.RuleAllParticipants", nil, ofCommit(commit.RuleAllParticipants), 17},
 		{"commit.RuleCancelledUnknown", nil, ofCommit(commit.RuleCancelledUnknown), 21},
-		{"commit.RuleCommittedEverywhere", inDoubt, ofCommit(commit.RuleCommittedEverywhere), 157},
+		{"commit.RuleCommittedEverywhere", inDoubt, ofCommit(commit.RuleCommittedEverywhere), 106},
 
 		{"terminate.RuleEveryPrepared", nil, ofTerminate(terminate.RuleEveryPrepared), 43},
-		{"terminate.RuleNoTimeout", longPartitions, ofTerminate(terminate.RuleNoTimeout), 12},
+		{"terminate.RuleNoTimeout", longPartitions, ofTerminate(terminate.RuleNoTimeout), 3},
 		{"terminate.RuleForgottenNotAborted", forgottenOutcomes, ofTerminate(terminate.RuleForgottenNotAborted), 20},
-		{"terminate.RuleEveryLaterFenced", inDoubt, ofTerminate(terminate.RuleEveryLaterFenced), 5},
-		{"terminate.RuleOutcomeFencesAll", inDoubt, ofTerminate(terminate.RuleOutcomeFencesAll), 12},
-		{"terminate.RuleCommittedEverywhere", nil, ofTerminate(terminate.RuleCommittedEverywhere), 14},
+		{"terminate.RuleEveryLaterFenced", inDoubt, ofTerminate(terminate.RuleEveryLaterFenced), 44},
+		{"terminate.RuleOutcomeFencesAll", inDoubt, ofTerminate(terminate.RuleOutcomeFencesAll), 3},
+		{"terminate.RuleCommittedEverywhere", nil, ofTerminate(terminate.RuleCommittedEverywhere), 21},
 
 		{"shardserver.RuleReadTimestampFirst", failovers, ofShard(shardserver.RuleReadTimestampFirst), 4},
-		{"shardserver.RuleBarrier", failovers, ofShard(shardserver.RuleBarrier), 743},
-		{"shardserver.RuleOwnTerm", failovers, ofShard(shardserver.RuleOwnTerm), 98},
+		{"shardserver.RuleBarrier", failovers, ofShard(shardserver.RuleBarrier), 461},
+		{"shardserver.RuleOwnTerm", failovers, ofShard(shardserver.RuleOwnTerm), 383},
 		{"shardserver.RuleFloorInView", failovers, ofShard(shardserver.RuleFloorInView), 33},
 		{"shardserver.RuleUnknownEndsTerm", failovers, ofShard(shardserver.RuleUnknownEndsTerm), 18},
 
-		{"history.RuleDependOnAllWriters", atomicChains, ofHistory(history.RuleDependOnAllWriters), 2},
+		{"history.RuleDependOnAllWriters", atomicChains, ofHistory(history.RuleDependOnAllWriters), 3},
 		{"history.RuleVoteWaits", chains, ofHistory(history.RuleVoteWaits), 3},
-		{"history.RuleFenceWaits", chains, ofHistory(history.RuleFenceWaits), 14},
-		{"history.RuleCascade", chains, ofHistory(history.RuleCascade), 1},
-		{"history.RuleIgnoreOnlyDoomed", chains, ofHistory(history.RuleIgnoreOnlyDoomed), 8},
-		{"shardserver.RuleNoVoteIsUnknown", chains, ofShard(shardserver.RuleNoVoteIsUnknown), 8},
+		{"history.RuleFenceWaits", chains, ofHistory(history.RuleFenceWaits), 6},
+		{"history.RuleCascade", chains, ofHistory(history.RuleCascade), 3},
+		{"history.RuleIgnoreOnlyDoomed", chains, ofHistory(history.RuleIgnoreOnlyDoomed), 5},
+		{"shardserver.RuleNoVoteIsUnknown", chains, ofShard(shardserver.RuleNoVoteIsUnknown), 5},
 
 		// These need delayed requests or long partitions.
-		{"history.RuleRecordedVerdict", lateRequests, ofHistory(history.RuleRecordedVerdict), 4},
-		{"history.RuleSuperseded", lateRequests, ofHistory(history.RuleSuperseded), 345},
-		{"history.RuleRemoveOlderAttempt", format1LateRequests, ofHistory(history.RuleRemoveOlderAttempt), 658},
+		{"history.RuleRecordedVerdict", lateRequests, ofHistory(history.RuleRecordedVerdict), 7},
+		{"history.RuleSuperseded", lateRequests, ofHistory(history.RuleSuperseded), 1149},
+		{"history.RuleRemoveOlderAttempt", format1LateRequests, ofHistory(history.RuleRemoveOlderAttempt), 12},
 		{"history.RuleSnapshotHorizon", longSnapshots, ofHistory(history.RuleSnapshotHorizon), 5},
-		{"history.RuleCompactBelowPrepared", deletesInDoubt, ofHistory(history.RuleCompactBelowPrepared), 6},
-		{"history.RuleHorizonsBelowThreshold", silentClerks, ofHistory(history.RuleHorizonsBelowThreshold), 16},
-		{"history.RuleAttemptSpan", silentClerks, ofHistory(history.RuleAttemptSpan), 167},
-		{"commit.RuleForgottenUnknown", longOutages, ofCommit(commit.RuleForgottenUnknown), 12},
-		{"commit.RuleEndWhenApplied", longOutages, ofCommit(commit.RuleEndWhenApplied), 48},
-		{"commit.RuleAttemptSpan", silentClerks, ofCommit(commit.RuleAttemptSpan), 734},
-		{"terminate.RuleOwnFencedAfterForgotten", longOutages, ofTerminate(terminate.RuleOwnFencedAfterForgotten), 294},
-		{"terminate.RuleEndWhenApplied", longOutages, ofTerminate(terminate.RuleEndWhenApplied), 163},
+		{"history.RuleCompactBelowPrepared", deletesInDoubt, ofHistory(history.RuleCompactBelowPrepared), 32},
+		{"history.RuleHorizonsBelowThreshold", silentClerks, ofHistory(history.RuleHorizonsBelowThreshold), 37},
+		{"history.RuleAttemptSpan", silentClerks, ofHistory(history.RuleAttemptSpan), 273},
+		{"commit.RuleForgottenUnknown", longOutages, ofCommit(commit.RuleForgottenUnknown), 10},
+		{"commit.RuleEndWhenApplied", longOutages, ofCommit(commit.RuleEndWhenApplied), 52},
+		{"commit.RuleAttemptSpan", silentClerks, ofCommit(commit.RuleAttemptSpan), 23},
+		{"terminate.RuleOwnFencedAfterForgotten", longOutages, ofTerminate(terminate.RuleOwnFencedAfterForgotten), 1126},
+		{"terminate.RuleEndWhenApplied", longOutages, ofTerminate(terminate.RuleEndWhenApplied), 11},
 		{"shardserver.RuleIssued", lateRequests, ofShard(shardserver.RuleIssued), 2},
 		{"history.RuleOwnSlots", rawWrongShard, ofHistory(history.RuleOwnSlots), 1},
 		{"history.RuleRecentPlaceholder", rawOverdue, ofHistory(history.RuleRecentPlaceholder), 1},
 		{"history.RuleShardAssignedOneCopy", rawShardAssigned, ofHistory(history.RuleShardAssignedOneCopy), 16},
-		{"commit.RuleEveryCopyRejected", rawRetries, ofCommit(commit.RuleEveryCopyRejected), 11},
+		{"commit.RuleEveryCopyRejected", rawRetries, ofCommit(commit.RuleEveryCopyRejected), 33},
 	}
 }
 
 // moveMutants are detected while slots move.
 func moveMutants() []mutant {
 	return []mutant{
-		{"history.RuleHideUnserved", movingScans, ofHistory(history.RuleHideUnserved), 7},
-		{"history.RuleExportResolved", movingChains, ofHistory(history.RuleExportResolved), 171},
-		{"shardserver.RuleShare", movingScans, ofShard(shardserver.RuleShare), 4},
-		{"coordinator.RuleCopyReachesCut", movingChains, func(o *Omitted) { o.Coordinator = omit.Of(coordinator.RuleCopyReachesCut) }, 55},
+		{"history.RuleHideUnserved", movingScans, ofHistory(history.RuleHideUnserved), 1},
+		{"history.RuleExportResolved", movingChains, ofHistory(history.RuleExportResolved), 104},
+		{"shardserver.RuleShare", movingScans, ofShard(shardserver.RuleShare), 1},
+		{"coordinator.RuleCopyReachesCut", movingChains, func(o *Omitted) { o.Coordinator = omit.Of(coordinator.RuleCopyReachesCut) }, 12},
 	}
 }
 
