@@ -79,8 +79,8 @@ func (s *Server) EndSession(stream uint64) {
 	})
 }
 
-// isPlausible reports whether a priority is within timeouts.PriorityWindow of the present. The timestamps of an idle shard are
-// old, so the upper limit also uses the clock.
+// isPlausible reports whether a priority is within timeouts.PriorityWindow of the present. The timestamps of an idle
+// shard are old, so the upper limit also uses the clock.
 func (s *Server) isPlausible(priority txn.Timestamp) bool {
 	window, observed := uint64(timeouts.PriorityWindow.Milliseconds()), s.primary.MaxObserved()
 	if priority == 0 || priority < observed.Before(window) {

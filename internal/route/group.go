@@ -272,7 +272,8 @@ func (g *group) pick(n *node, free, open int) *request {
 	for free > 0 && open > 0 && g.others.first != nil {
 		q := g.others.first
 		crowded := slices.IndexFunc(q.keys, func(key string) bool {
-			return g.reading[readTarget{n, q.laneOf(key)}] >= open && (q.priority.Start == 0 || olderReads(n.sent, q, key)+1 >= open)
+			return g.reading[readTarget{n, q.laneOf(key)}] >= open &&
+				(q.priority.Start == 0 || olderReads(n.sent, q, key)+1 >= open)
 		})
 		if crowded < 0 || q.impatient {
 			return q
