@@ -31,7 +31,7 @@ const (
 	similarFactor = 2
 	// An overload ends when the queue has been unused for 1/calmShare of the refused calls' timeout.
 	calmShare = 4
-	// An overload lasts longer by this many times the base latency.
+	// An overload lasts longer by this many times the quiet latency.
 	lingerFactor = 4
 	// A queue is short if it has at most 1/shortQueueShare as many calls as requests are pending.
 	shortQueueShare = 2
@@ -147,7 +147,7 @@ func (g *gate) lightLoad(now int64) int {
 
 // linger returns how much longer an overload lasts than its timeout alone would make it.
 func (g *gate) linger() int64 {
-	return lingerFactor * max(g.reads.base, g.commit.base) // rule: OverloadLingers
+	return lingerFactor * max(g.quietRead, g.quietCommit) // rule: OverloadLingers
 }
 
 func (g *gate) isOverloaded(now int64) bool {
