@@ -64,7 +64,8 @@ type profile struct {
 
 func (p *profile) add(call work, written bool) {
 	p.runs[p.next], p.totals[p.next], p.next = call.run, call.total, (p.next+1)%profileCalls
-	if p.written <<= 1; written {
+	p.written <<= 1
+	if written {
 		p.written |= 1
 	}
 	p.calls = min(p.calls+1, profileCalls)

@@ -136,7 +136,8 @@ func (d *diskDriver) isIdle() bool {
 func (d *diskDriver) slowed() {
 	d.writesSlowed++
 	d.slowedAt = d.server.loop.Now()
-	if d.proceed(); d.isWorking() {
+	d.proceed()
+	if d.isWorking() {
 		d.server.loop.Shortage().Begin()
 	}
 }

@@ -26,6 +26,7 @@ var layers = [][]string{
 		"internal/nonnegative",
 		"internal/omit", "internal/placement", "internal/platform", "internal/proc", "internal/protofield",
 		"internal/renewal", "internal/roster", "internal/sentinel", "internal/spec", "internal/testutil",
+		"internal/timeouts",
 		"internal/textfile", "internal/undecided", "internal/waitqueue",
 	},
 	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/filelink", "internal/repair", "internal/rows"},

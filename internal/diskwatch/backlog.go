@@ -56,7 +56,8 @@ func (s *Shortage) Ease() {
 
 // Sample returns for how long the shortage has not eased. It is called like Queue.Sample.
 func (s *Shortage) Sample(interval time.Duration) health.Millis {
-	if s.stalled += interval; s.eased.Swap(false) || !s.lasting.Load() {
+	s.stalled += interval
+	if s.eased.Swap(false) || !s.lasting.Load() {
 		s.stalled = 0
 	}
 	return Millis(s.stalled)
