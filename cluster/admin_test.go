@@ -115,7 +115,7 @@ func unspilled() map[string]string {
 	still := map[string]string{}
 	for _, name := range []string{
 		"can_spill", "spilled", "disk_bytes", "disk_rows", "disk_full", "unfolded_bytes", "folds_total",
-		"row_cache_hits_total", "row_cache_misses_total", "writes_slowed_total",
+		"row_cache_hits_total", "row_cache_misses_total", "writes_slowed_total", "lacks_memory",
 	} {
 		still["viewline_shard_"+name] = "it needs more data than memory"
 	}
