@@ -3,6 +3,7 @@ package clerk
 import (
 	"hash/maphash"
 	"math/bits"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -69,7 +70,11 @@ func (p *profile) add(call work, written bool) {
 		p.written |= 1
 	}
 	p.calls = min(p.calls+1, profileCalls)
-	p.run, p.total = secondLongest(&p.runs), secondLongest(&p.totals) // rule: IgnoreLongest, CoverSlowFunctions
+	runs := p.runs
+	if p.calls >= profileCalls/2 { // among so many, two stalls are no sign of a slow function
+		runs[slices.Index(runs[:], slices.Max(runs[:]))] = 0
+	}
+	p.run, p.total = secondLongest(&runs), secondLongest(&p.totals) // rule: IgnoreLongest, CoverSlowFunctions
 	p.writesPercent = 100 * bits.OnesCount16(p.written) / p.calls
 }
 

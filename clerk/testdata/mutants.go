@@ -75,3 +75,10 @@ func (t *profileTable) mutatedChoice(first, second estimate) estimate {
 	}
 	return first.or(second)
 }
+
+func (p *profile) mutatedRun(trimmed *[profileCalls]time.Duration) time.Duration {
+	if p.omitted.Has(ruleIgnoreLongest) {
+		return p.mutatedEstimate(&p.runs)
+	}
+	return p.mutatedEstimate(trimmed)
+}
