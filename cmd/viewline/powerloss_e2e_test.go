@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -172,7 +173,12 @@ func TestPrimaryLeavesAHungDevice(t *testing.T) {
 			Assessment operator.Assessment
 		}
 		testutil.Eventually(t, "the node is the shard's primary", func() bool {
-			replicas := decode[status](f, "status").Replicas
+			var current status // its exit code is not 0 while the last transfer is under way
+			output := execute(t, "", "status", "-o", "json", "--coordinators", sick.Address)
+			if json.Unmarshal([]byte(output.out), &current) != nil {
+				return false
+			}
+			replicas := current.Replicas
 			r := replicas[slices.IndexFunc(replicas, func(r operator.Replica) bool {
 				return r.Group == 1 && r.Address == sick.Address
 			})]
