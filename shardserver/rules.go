@@ -40,9 +40,9 @@ const (
 	RuleApplyAwaitsFold
 	// RuleMovesEnabled: a shard takes no step of a move until its log says that every member refuses older clients.
 	RuleMovesEnabled
-	// ruleNoLateBlocked: a request is not reported as blocked shortly before the end of its wait. Its clerk would still
+	// RuleNoLateBlocked: a request is not reported as blocked shortly before the end of its wait. Its clerk would still
 	// have a place in the queue after that end, and leave the key idle. This rule protects throughput, not safety.
-	ruleNoLateBlocked
+	RuleNoLateBlocked
 
 	ruleCount
 )

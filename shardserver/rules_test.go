@@ -39,7 +39,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"a replica stops after a failed read", RuleStopAfterReadError, readADamagedRow},
 		{"Apply waits for a slow fold", RuleApplyAwaitsFold, applyDuringASlowFold},
 		{"slots move only once moves are enabled", RuleMovesEnabled, releaseWithoutEnablingMoves},
-		{"no request is blocked just before its wait ends", ruleNoLateBlocked, idleBehindAnOverdueWaiter},
+		{"no request is blocked just before its wait ends", RuleNoLateBlocked, idleBehindAnOverdueWaiter},
 	}
 	require.Len(t, scenarios, int(ruleCount))
 	for _, scenario := range scenarios {
