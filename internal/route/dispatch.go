@@ -123,9 +123,9 @@ func (r *Router) handleDue(q *request, now int64) {
 		}
 		r.handleEvent(q, event{kind: eventTimeout, address: q.node.address, err: ErrDeadline, silent: quiet})
 	case q.node != nil:
-		r.schedule(q, after(q.written, q.timeout))
+		r.pollLocal(q, now, after(q.written, q.timeout))
 	default:
-		r.schedule(q, after(now, q.timeout))
+		r.pollLocal(q, now, after(now, q.timeout))
 	}
 }
 
@@ -178,6 +178,7 @@ func (r *Router) handleEvent(q *request, e event) {
 	}
 	if e.silent {
 		q.node.ignoring = true
+		r.subscription.endIfSilent(q.node.address, q.written)
 	}
 	r.withdraw(q)
 	g := q.group
@@ -273,7 +274,7 @@ func (r *Router) enqueueAt(q *request, now int64) {
 	if q.paced && q.retry.resend {
 		q.timeout = int64(min(g.estimator.timeout(0)<<min(q.retry.silences, 5), timeoutMax))
 	}
-	r.schedule(q, after(now, q.timeout))
+	r.schedule(q, min(after(now, q.timeout), r.overdueAt(q, now)))
 	r.dispatch(g)
 }
 

@@ -70,6 +70,9 @@ func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error
 			r.connecting.observe(address, time.Duration(r.now()-began), true)
 		}
 		silence.Reset(r.options.StallTimeout)
+		r.mu.Lock()
+		r.subscription = subscription{address: address, heard: r.now(), end: cancel}
+		r.mu.Unlock()
 		if err = r.applyUpdate(w, update); err == nil && w.heard(address, r.coordinatorPrimary(update), !update.GetNotMember(), time.Duration(r.now())) {
 			return true, nil
 		}
@@ -81,6 +84,21 @@ func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error
 		r.connecting.observe(address, timeout, false)
 	}
 	return false, err
+}
+
+// subscription is the stream that has delivered the last update, at the time heard.
+type subscription struct {
+	address string
+	heard   int64
+	end     context.CancelCauseFunc
+}
+
+// endIfSilent ends the stream if it has been silent since its node got a request that has timed out. If the
+// primaries of a shard and of the coordinator have failed together, only another replica can announce their successors.
+func (s *subscription) endIfSilent(address string, since int64) {
+	if s.address == address && s.heard <= since {
+		s.end(errStalled)
+	}
 }
 
 // requiresPlacement reports whether a coordinator rejects clients that do not declare support for its

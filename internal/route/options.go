@@ -52,6 +52,8 @@ type Options struct {
 	MapDial []grpc.DialOption
 	// Connect replaces gRPC, for the simulator. It makes one attempt to connect; the Router decides about retries.
 	Connect func(address string) (Connection, error)
+	// Local, if set, issues timestamps within the process while it has the coordinator's primary.
+	Local LocalNode
 	// Env provides time, goroutines and random numbers. The default is the real environment.
 	Env env.Env
 	// Logger receives messages for operators. By default they are discarded.

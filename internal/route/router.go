@@ -76,6 +76,8 @@ type Router struct {
 	table        table
 	calls, bytes int
 	lastID       uint64
+	local        localCalls
+	subscription subscription
 	// completed holds finished requests until unlock calls their done functions.
 	completed queue
 	// timer fires at timerDue, when the first request in the table is due. It is created with the first request.
@@ -221,7 +223,9 @@ func (r *Router) submit(call Call, q *request) Sent {
 	r.count(q, 1)
 	q.noteLoad()
 	r.add(q, q.deadline)
-	r.enqueueAt(q, now)
+	if !r.tryLocal(q, now) {
+		r.enqueueAt(q, now)
+	}
 	return Sent{router: r, request: q}
 }
 

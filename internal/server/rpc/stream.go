@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -367,18 +366,13 @@ func (s *clientStream) checkRequest(request *pb.Request, host *Replica) *pb.Erro
 	if request.GetWatch() != nil {
 		limit, pending, most = wire.WatchLimit+" of a stream", s.watches, streamWatchesMax
 	}
-	switch {
+	switch unavailable := s.node.checkHost(request.GetGroup(), host); {
 	case repeated:
 		return &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "a request with this id is already in flight"}
 	case request.GetBody() == nil:
 		return &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "the request has no body, or a type that this node does not support"}
-	case s.node.draining.Load():
-		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "the node is shutting down"}
-	case host == nil:
-		return &pb.Error{Code: pb.Code_CODE_UNKNOWN_GROUP, Message: fmt.Sprintf("this node has no replica of group %d", request.GetGroup())}
-	case host.CurrentCondition().Refuses:
-		problem := cmp.Or(host.CurrentCondition().Problem, "may no longer be the primary")
-		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "this replica has withdrawn: it " + problem}
+	case unavailable != nil:
+		return unavailable
 	case pending >= most:
 		return &pb.Error{
 			Code: pb.Code_CODE_OVERLOADED, Message: "too many requests in flight on one stream",

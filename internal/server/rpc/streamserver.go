@@ -1,12 +1,14 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -108,6 +110,31 @@ func (srv *StreamServer) EndFormation() { srv.forming.Store(false) }
 
 // replica returns the hosted replica of a group, or nil.
 func (srv *StreamServer) replica(group uint32) *Replica { return (*srv.replicas.Load())[group] }
+
+// checkHost returns why the node serves no request for a group, or nil. host is the result of replica.
+func (srv *StreamServer) checkHost(group uint32, host *Replica) *pb.Error {
+	switch {
+	case srv.draining.Load():
+		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "the node is shutting down"}
+	case host == nil:
+		message := fmt.Sprintf("this node has no replica of group %d", group)
+		return &pb.Error{Code: pb.Code_CODE_UNKNOWN_GROUP, Message: message}
+	case host.CurrentCondition().Refuses:
+		problem := cmp.Or(host.CurrentCondition().Problem, "may no longer be the primary")
+		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "this replica has withdrawn: it " + problem}
+	}
+	return nil
+}
+
+// Handle serves the node's own requests for timestamps without a stream. It implements route.LocalNode.
+func (srv *StreamServer) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
+	host := srv.replica(request.GetGroup())
+	if reason := srv.checkHost(request.GetGroup(), host); reason != nil {
+		respond(&pb.Response{Body: &pb.Response_Error{Error: reason}})
+		return
+	}
+	host.Handler.Handle(request, deadline, respond)
+}
 
 // Close ends all streams, abandoning requests in flight, and waits for their goroutines. It may be called repeatedly.
 func (srv *StreamServer) Close() error {
