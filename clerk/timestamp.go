@@ -146,9 +146,11 @@ func (call *commitCall) timestampState(t *Txn) timestampState {
 	}
 	call.latency, call.firstSent = c.latencyOf(shard), now
 	if !s.restarted && !s.piggybacked && !s.prefetchReady { // otherwise skip the locks of the statistics
+		// A shard on the coordinator's node needs no round trip. On a fast network, measurements would not show that.
+		beside := !s.prefetchRequested && shard != multiShard && c.router.BesideCoordinator(uint32(shard))
 		rtt := c.router.TimestampRTT()
-		s.shardIsFaster = !t.prefetch.isDue(now, rtt) && call.latency.shardAssignedIsFaster(now, rtt) &&
-			c.placeholder() != 0
+		s.shardIsFaster = c.placeholder() != 0 && (beside && !call.latency.unsupportedAt(now) ||
+			!t.prefetch.isDue(now, rtt) && call.latency.shardAssignedIsFaster(now, rtt))
 	}
 	return s
 }
