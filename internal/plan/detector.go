@@ -43,6 +43,7 @@ type Planner struct {
 	nodes           map[roster.NodeID]*observation
 	// pinnedUntil is, for each group, the time before which its primary does not move for load again.
 	pinnedUntil map[uint32]uint64
+	pairing     pairing
 	// waited has the time spent in each wait that has not ended, and views what is known of each group's primary.
 	waited map[wait]uint64
 	views  map[uint32]view
@@ -136,6 +137,7 @@ func (p *Planner) Tick(c Cluster, elapsedMillis, unixMillis uint64) (*Plan, []Ev
 	var events []Event
 	r := p.survey(c)
 	r.noteViews()
+	r.holdPair()
 	mean := r.meanLoad()
 	for _, h := range r.hosts {
 		if h.Removed {

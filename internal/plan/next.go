@@ -130,6 +130,7 @@ func (r *round) next() *Plan {
 		{roster.Off, r.explain},
 		{roster.On, r.spreadZones},
 		{roster.On, r.balance},
+		{roster.On, r.pair},
 		{roster.On, r.relieve},
 	} {
 		for _, g := range known {

@@ -28,7 +28,7 @@ func overloaded(weight, mean uint64) bool { return weight > mean+mean/4 }
 // a tenth, or the target must stay at or below the mean, which one of many small groups can achieve.
 func (r *round) relieve(g *group) {
 	p, source := r.planner, g.primary
-	if !g.stable() || p.now-p.nodes[source.ID].calmAt < overloadMillis || p.now < p.pinnedUntil[g.ID] {
+	if !g.stable() || p.now-p.nodes[source.ID].calmAt < overloadMillis || p.now < p.pinnedUntil[g.ID] || p.isPaired(g) {
 		return
 	}
 	target, mean := r.transferTarget(g), r.meanLoad()

@@ -42,6 +42,8 @@ type Replica struct {
 	// Problem says why it is not healthy, and Cause classifies that.
 	Problem string
 	Cause   health.Cause
+	// PrimaryChosen is set if it has handed over to the current primary at an operator's request.
+	PrimaryChosen bool
 	// Report is set while it is the serving primary.
 	Report *GroupReport
 }

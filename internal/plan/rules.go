@@ -50,6 +50,14 @@ const (
 	RuleTargetHasCopies
 	// RuleLeftBehindIsRefused: a directory is refused once its node is registered at an address where it has not run.
 	RuleLeftBehindIsRefused
+	// RulePairIsHeld: the primaries of the dominant shard and of the coordinator do not move to balance the load.
+	RulePairIsHeld
+	// RulePairNeedsMostLoad: the coordinator's primary joins only a shard that has two thirds of the load.
+	RulePairNeedsMostLoad
+	// RulePairRespectsOperator: a primary that an operator has chosen does not move to join another.
+	RulePairRespectsOperator
+	// RulePairWaits: primaries are joined only after the reason has lasted for a minute.
+	RulePairWaits
 	ruleCount
 )
 

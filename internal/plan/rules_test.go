@@ -244,6 +244,10 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.checkConverged()
 		return w
 	},
+	RulePairIsHeld:           func(options Options) *world { return hoverAboveHalf(options, 1) },
+	RulePairNeedsMostLoad:    func(options Options) *world { return alternate(options, 1, 50, 62, 200) },
+	RulePairWaits:            func(options Options) *world { return alternate(options, 1, 70, 100, 50) },
+	RulePairRespectsOperator: transferCoordinator,
 	RuleTransferGains: func(options Options) *world {
 		w := grownWorld(options, 5, "b", "c")
 		w.groups[1].Load = 10_000

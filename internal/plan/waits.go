@@ -35,6 +35,7 @@ const (
 	waitLearner                  // to become a member
 	waitDeletion                 // of a retired replica
 	waitOrder                    // that needs no learner
+	waitPair                     // for a shard to stay dominant; see pair
 )
 
 // waitRate says that a wait continues, and that its clock advances by 1/slowdown of the time. With 0 it stands still.

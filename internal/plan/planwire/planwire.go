@@ -36,7 +36,7 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 		Replicas: wire.Each(r.Replicas, func(r plan.Replica) *pb.HostedReplica {
 			m := &pb.HostedReplica{
 				Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: r.Present, Failed: r.Failed,
-				Damaged: r.Damaged, Problem: shorten(r.Problem), Cause: string(r.Cause),
+				Damaged: r.Damaged, Problem: shorten(r.Problem), Cause: string(r.Cause), PrimaryChosen: r.PrimaryChosen,
 			}
 			if g := r.Report; g != nil {
 				m.Report = &pb.GroupReport{
@@ -68,6 +68,8 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 			Group: hosted.GetGroup(), Replica: hosted.GetReplica(), Incarnation: hosted.GetIncarnation(), Present: hosted.GetPresent(), Failed: hosted.GetFailed(),
 			Damaged: hosted.GetDamaged(), Problem: shorten(hosted.GetProblem()),
 			Cause: health.ParseCause(shorten(hosted.GetCause()), hosted.GetProblem()),
+
+			PrimaryChosen: hosted.GetPrimaryChosen(),
 		}
 		g := hosted.GetReport()
 		if i > 0 && replica.Group <= r.Replicas[i-1].Group || len(g.GetMembers()) > roster.ReplicasMax {

@@ -27,9 +27,11 @@ func sampleReport() *plan.Report {
 }
 
 func TestAReportSurvivesTheWire(t *testing.T) {
-	parsed, err := ParseReport(Report(sampleReport()))
+	report := sampleReport()
+	report.Replicas[0].PrimaryChosen = true
+	parsed, err := ParseReport(Report(report))
 	require.NoError(t, err)
-	require.Equal(t, sampleReport(), parsed)
+	require.Equal(t, report, parsed)
 }
 
 func TestOnlyTheProblemOfAnOlderNodeIsParsed(t *testing.T) {

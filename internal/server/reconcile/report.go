@@ -76,6 +76,7 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 		condition := replica.CurrentCondition()
 		recorded.Cause, recorded.Problem = local.Problem(&status, status.Counters, described.GetServing(), replica.Disk, condition)
 		recorded.Failed = status.Failure != nil || condition.Hung
+		recorded.PrimaryChosen = replica.HasChosenPrimary(&status)
 		if !status.Leading || condition.Refuses || condition.Hung {
 			continue
 		}

@@ -112,6 +112,9 @@ func (a *adminServer) TransferPrimary(ctx context.Context, request *pb.TransferP
 		replica.prepareHandover(ctx)
 		err = primary.TransferPrimary(ctx, replication.ReplicaID(request.GetTo()))
 	}
+	if err == nil && replica.Transferred != nil {
+		replica.Transferred.Store(new(replica.Replicator.Status()))
+	}
 	return replica.transferResponse(err), nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/internal/certs"
@@ -240,6 +241,8 @@ type Replica struct {
 	History History
 	// Handover, if set, is called before a primary transfer.
 	Handover HandoverPreparer
+	// Transferred, if set, receives the replica's status after each primary transfer that an operator has requested.
+	Transferred *atomic.Pointer[replication.Status]
 	// Trace, if set, receives the requests of streams.
 	Trace *trace.Probe
 	// Disk is set if the Replicator accepts operations on a full disk, and so does not report one.
@@ -258,6 +261,15 @@ func (r *Replica) CurrentCondition() replicahealth.Condition {
 		return replicahealth.Condition{}
 	}
 	return r.Condition()
+}
+
+// HasChosenPrimary reports whether the view of a status is the result of an operator's transfer from this replica.
+func (r *Replica) HasChosenPrimary(status *replication.Status) bool {
+	if r.Transferred == nil {
+		return false
+	}
+	then := r.Transferred.Load()
+	return then != nil && then.Epoch == status.Epoch && then.View == status.View
 }
 
 // GroupSettings is the configuration that all members of a group share, beyond what the Replicator's status reports. A joining

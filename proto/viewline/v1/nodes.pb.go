@@ -1274,12 +1274,13 @@ type HostedReplica struct {
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
 	Replica       uint32                 `protobuf:"varint,2,opt,name=replica,proto3" json:"replica,omitempty"`
 	Incarnation   uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Present       bool                   `protobuf:"varint,4,opt,name=present,proto3" json:"present,omitempty"`  // its directory exists
-	Failed        bool                   `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`    // it has stopped, or cannot be opened
-	Report        *GroupReport           `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`     // set while it is the serving primary
-	Problem       string                 `protobuf:"bytes,20,opt,name=problem,proto3" json:"problem,omitempty"`  // why it is not healthy, if it is not
-	Damaged       bool                   `protobuf:"varint,21,opt,name=damaged,proto3" json:"damaged,omitempty"` // it has failed because its files lack data; the node can create a later replica beside it
-	Cause         string                 `protobuf:"bytes,22,opt,name=cause,proto3" json:"cause,omitempty"`      // classifies problem, as in ReplicaStatus
+	Present       bool                   `protobuf:"varint,4,opt,name=present,proto3" json:"present,omitempty"`                                   // its directory exists
+	Failed        bool                   `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`                                     // it has stopped, or cannot be opened
+	Report        *GroupReport           `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`                                      // set while it is the serving primary
+	Problem       string                 `protobuf:"bytes,20,opt,name=problem,proto3" json:"problem,omitempty"`                                   // why it is not healthy, if it is not
+	Damaged       bool                   `protobuf:"varint,21,opt,name=damaged,proto3" json:"damaged,omitempty"`                                  // it has failed because its files lack data; the node can create a later replica beside it
+	Cause         string                 `protobuf:"bytes,22,opt,name=cause,proto3" json:"cause,omitempty"`                                       // classifies problem, as in ReplicaStatus
+	PrimaryChosen bool                   `protobuf:"varint,23,opt,name=primary_chosen,json=primaryChosen,proto3" json:"primary_chosen,omitempty"` // it has handed over to the current primary at an operator's request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1375,6 +1376,13 @@ func (x *HostedReplica) GetCause() string {
 		return x.Cause
 	}
 	return ""
+}
+
+func (x *HostedReplica) GetPrimaryChosen() bool {
+	if x != nil {
+		return x.PrimaryChosen
+	}
+	return false
 }
 
 // GroupReport is a group as its serving primary sees it.
@@ -2254,7 +2262,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"disk_bytes\x18\x14 \x01(\x04R\tdiskBytes\x12&\n" +
 	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\x12-\n" +
 	"\x12possible_addresses\x18\x16 \x03(\tR\x11possibleAddresses\x12%\n" +
-	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\"\x8f\x02\n" +
+	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\"\xb6\x02\n" +
 	"\rHostedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +
@@ -2264,7 +2272,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06report\x18\x06 \x01(\v2\x18.viewline.v1.GroupReportR\x06report\x12\x18\n" +
 	"\aproblem\x18\x14 \x01(\tR\aproblem\x12\x18\n" +
 	"\adamaged\x18\x15 \x01(\bR\adamaged\x12\x14\n" +
-	"\x05cause\x18\x16 \x01(\tR\x05cause\"\x9e\x03\n" +
+	"\x05cause\x18\x16 \x01(\tR\x05cause\x12%\n" +
+	"\x0eprimary_chosen\x18\x17 \x01(\bR\rprimaryChosen\"\x9e\x03\n" +
 	"\vGroupReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12'\n" +
