@@ -188,6 +188,8 @@ type Node struct {
 	// These are the vitals of package health.
 	DiskDelayMillis, DiskReadDelayMillis               uint64
 	CoordinatorSilenceMillis, CoordinatorContactMillis uint64
+	// CoordinatorRoundTrip is the recent minimum for the node's primaries.
+	CoordinatorRoundTrip time.Duration
 }
 
 // OfNode converts the counters of a node.
@@ -203,6 +205,7 @@ func OfNode(values map[string]uint64) Node {
 		PeerMessages:  values["peers_messages_sent"] + values["peers_messages_received"],
 		ResidentBytes: values["resident_bytes"],
 		DiskFreeBytes: values["disk_free_bytes"], DiskTotalBytes: values["disk_total_bytes"],
+		CoordinatorRoundTrip: time.Duration(values["coordinator_round_trip_microseconds"]) * time.Microsecond,
 	}
 }
 

@@ -47,7 +47,7 @@ func Warnings(replicas []Replica, assessment Assessment, now time.Time) []string
 	return slices.DeleteFunc([]string{
 		PrimariesNote(Machines(replicas)), StreamLimitWarning(replicas), DecisionsNote(replicas), HistoryNote(replicas),
 		RetainedVersionsWarning(replicas), ShortHistoryWarning(replicas), MemoryWarning(replicas),
-		SlowedWritesWarning(replicas), DiskWarning(replicas),
+		SlowedWritesWarning(replicas), DiskWarning(replicas), DistantCoordinatorWarning(replicas),
 		CertificatesWarning(replicas, now), UpgradeNote(assessment.Groups), DivergenceWarning(replicas),
 		ForeignClusterWarning(replicas), SettingsWarning(replicas), RestoreNote(replicas),
 	}, func(line string) bool { return line == "" })
@@ -199,7 +199,7 @@ func PrimariesNote(machines []Machine) string {
 		return ""
 	}
 	text := "Primaries on each machine: " + strings.Join(parts, ", ") + "."
-	if busiest.Leads == groups {
+	if busiest.Leads == groups && groups > 2 { // a single shard is faster beside the coordinator
 		text += " To spread them: viewline transfer GROUP REPLICA."
 	}
 	return text

@@ -33,6 +33,7 @@ func TestMachines(t *testing.T) {
 	require.Equal(t, "Primaries on each machine: a 2, b 1.", PrimariesNote(Machines(replicas)))
 	replicas[3].Serving, replicas[2].Serving = false, true
 	require.Equal(t, "Primaries on each machine: a 3, b 0. To spread them: viewline transfer GROUP REPLICA.", PrimariesNote(Machines(replicas)))
+	require.Equal(t, "Primaries on each machine: a 2, b 0.", PrimariesNote([]Machine{{"a", 2, 2}, {"b", 2, 0}}))
 	require.Empty(t, PrimariesNote(Machines(replicas[:2])), "one group has one primary")
 	require.Empty(t, PrimariesNote(Machines([]Replica{replicas[0], replicas[2]})), "one machine")
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -202,6 +203,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 		Handler: &promptHandler{Handler: serving, disk: r.node.diskState}, Condition: func() health.Condition { return r.node.conditionOf(r.config.Group) },
 		Shared: r.groupSettings(), StreamHandler: streams, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
 		Disk: r.unwatchedDisk(), Settled: replica.Settled, WellPeers: r.currentWellPeers,
+		Transferred: new(atomic.Pointer[replication.Status]),
 	}
 	if formats != nil {
 		formats.replica = replica
@@ -246,7 +248,17 @@ func (r *localReplica) replicaOptions(identity datadir.Identity, group *transpor
 		Leases: config.UsesLeases(r.config), RefuseDamage: r.options.RefuseDamage, Repair: r.mayRepair(), Repairs: r.repairs,
 		Transport: group, StateMachine: machine, Logger: r.options.Logger, CheckpointEvery: tuning.CheckpointEvery, Trace: r.probe,
 		HeartbeatInterval: tuning.HeartbeatInterval, ViewChangeTimeoutMin: tuning.ViewChangeTimeoutMin, ViewChangeTimeoutMax: tuning.ViewChangeTimeoutMax,
+		Rotation: rotation(r.config),
 	}
+}
+
+// rotation returns backend.ReplicaOptions.Rotation. If replica n of every group runs on machine n, the first primaries
+// are spread over the machines. But the coordinator begins beside its only shard, which then has timestamps nearby.
+func rotation(cfg *config.NodeConfig) uint32 {
+	if len(cfg.Shards) == 1 && slices.Equal(cfg.Shards[0].Replicas, cfg.Members) {
+		return cfg.Shards[0].ID
+	}
+	return cfg.Group
 }
 
 // describe returns the server's part of the status of an open replica.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -35,6 +36,15 @@ type lazyRouter struct {
 	opened time.Time
 	cancel context.CancelFunc
 	opener sync.WaitGroup
+	// distance is nil before the first report of a primary.
+	distance atomic.Pointer[coordinatorDistance]
+}
+
+// coordinatorDistance is the round-trip time to one primary of the coordinator. It is measured with the reports of
+// shards, which need no quorum round.
+type coordinatorDistance struct {
+	address   string
+	roundTrip route.MinRTT
 }
 
 var _ shardserver.Router = (*lazyRouter)(nil)
@@ -81,7 +91,7 @@ func (n *RunningNode) openRouter() error {
 	}
 	n.router = openLazyRouter(route.Options{
 		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger,
-		Dial: dial, MapDial: mapDial,
+		Dial: dial, MapDial: mapDial, Local: n.rpc,
 		KeepCoordinators: func(epoch uint64, addresses []string) {
 			if own != nil && n.store.isManaged() {
 				own.save(epoch, addresses)
@@ -213,7 +223,27 @@ func (r *lazyRouter) ReportPrimary(ctx context.Context, primary route.Primary, m
 	if err != nil {
 		return err
 	}
-	return router.ReportPrimary(ctx, primary, members)
+	began, address := time.Now(), router.CoordinatorContact().Primary
+	if err := router.ReportPrimary(ctx, primary, members); err != nil {
+		return err
+	}
+	distance, responder := r.distance.Load(), router.CoordinatorContact().Primary
+	if distance == nil || distance.address != responder {
+		distance = &coordinatorDistance{address: responder}
+		r.distance.Store(distance)
+	}
+	if responder == address { // otherwise the time includes the search for it
+		distance.roundTrip.Add(time.Now(), time.Since(began))
+	}
+	return nil
+}
+
+// roundTrip returns the recent minimum round-trip time to the coordinator's primary, or 0 if that is unknown.
+func (r *lazyRouter) roundTrip() time.Duration {
+	if distance := r.distance.Load(); distance != nil {
+		return distance.roundTrip.At(time.Now())
+	}
+	return 0
 }
 
 // Send sends a request to the primary of another shard.

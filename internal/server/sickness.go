@@ -65,6 +65,7 @@ func (n *RunningNode) vitalCounters() map[string]uint64 {
 		contact := n.router.contact()
 		counted["coordinator_silence_milliseconds"] = uint64(contact.Silence.Milliseconds())
 		counted["coordinator_contact_milliseconds"] = uint64(contact.Steady.Milliseconds())
+		counted["coordinator_round_trip_microseconds"] = uint64(n.router.roundTrip().Microseconds())
 	}
 	return counted
 }

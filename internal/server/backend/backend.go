@@ -131,6 +131,8 @@ type ReplicaOptions struct {
 	// Members are the group's initial members or, if Joining is set, the members to contact first.
 	Members []replication.Member
 	Joining bool
+	// Rotation selects the first primary: the member at this index, modulo the number of those that can be primary.
+	Rotation uint32
 	// Witness is the initial witness, the replica itself if it joins as a witness, or 0.
 	Witness      replication.ReplicaID
 	Leases       bool

@@ -145,10 +145,10 @@ func electionTimeout(o *ReplicaOptions) (time.Duration, error) {
 	return shortest, nil
 }
 
-// firstPrimary spreads the first primaries of the groups over the machines, like firstView.
+// firstPrimary returns the member that ReplicaOptions.Rotation selects.
 func firstPrimary(o *ReplicaOptions) replication.ReplicaID {
 	if o.Joining {
 		return 0
 	}
-	return o.Members[int(o.Group)%len(o.Members)].ID
+	return o.Members[int(o.Rotation)%len(o.Members)].ID
 }

@@ -86,7 +86,7 @@ type vrStorage struct {
 func (s *vrStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 	options := vr.Options{
 		Cluster: o.Cluster, Group: o.Group, Self: o.Self, Incarnation: o.Incarnation,
-		Members: o.memberIDs(), Joining: o.Joining, Witness: o.Witness, FirstView: firstView(o.Group, o.Members),
+		Members: o.memberIDs(), Joining: o.Joining, Witness: o.Witness, FirstView: firstView(o.Rotation, o.Members),
 		Transport: streams.Of(o.Transport), Storage: s.Storage, Durability: s.durability, RefuseDamage: o.RefuseDamage || o.Repair,
 		StateMachine: o.StateMachine, Logger: o.Logger, CheckpointEvery: o.CheckpointEvery,
 		HeartbeatInterval: o.HeartbeatInterval, ViewChangeTimeoutMin: o.ViewChangeTimeoutMin, ViewChangeTimeoutMax: o.ViewChangeTimeoutMax,
@@ -123,11 +123,10 @@ func (r vrReplica) Measure() replication.Measures {
 // Settled returns true, because a former member has no vote in a new epoch.
 func (vrReplica) Settled() bool { return true }
 
-// firstView derives a group's first view, and thus its first primary, from the group id. If replica n of every group runs on
-// machine n, the primaries are spread over the machines.
-func firstView(group replication.GroupID, members []replication.Member) replication.ViewNumber {
+// firstView returns a view whose primary is the one that ReplicaOptions.Rotation selects.
+func firstView(rotation uint32, members []replication.Member) replication.ViewNumber {
 	candidates := uint32(len(members) - len(witnesses(members)))
-	if view := uint32(group) % max(candidates, 1); view != 0 {
+	if view := rotation % max(candidates, 1); view != 0 {
 		return replication.ViewNumber(view)
 	}
 	return replication.ViewNumber(candidates) // has the same primary as view 0, which would select the default

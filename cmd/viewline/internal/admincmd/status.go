@@ -31,6 +31,9 @@ Once a shard has spilled to disk, DISK shows the size of its tables, HITS the sh
 that the row cache served, and SLOWED the commits that had to wait, since the replica started.
 In JSON, see the counters disk_bytes, row_cache_hits, row_cache_misses and writes_slowed.
 
+A line names the shards whose commits wait for a coordinator's primary that is at least 5 ms away.
+In JSON, see distant_shards.
+
 An administrator also sees the nodes that have no replica because there are too few shards.
 
 The last line states which further failures the cluster can tolerate. The exit code is 2 if a group
@@ -70,6 +73,9 @@ func (a *app) writeStatus(
 		result := map[string]any{"replicas": replicas, "assessment": assessment, "machines": operator.Machines(replicas)}
 		if placement.Text(a.KeyFormat) != "" {
 			result["placement"] = placement.JSON(a.KeyFormat)
+		}
+		if distant := operator.DistantShards(replicas); len(distant) > 0 {
+			result["distant_shards"] = distant
 		}
 		return a.WriteJSON(result)
 	}
