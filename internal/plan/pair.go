@@ -22,7 +22,8 @@ func (r *round) busiestShard() (busiest *group, others uint64) {
 		if g.report == nil {
 			return nil, 0
 		}
-		if load += g.report.Load; busiest == nil || g.report.Load > busiest.report.Load {
+		load += g.report.Load
+		if busiest == nil || g.report.Load > busiest.report.Load {
 			busiest = g
 		}
 	}
