@@ -198,6 +198,7 @@ type Request struct {
 	//	*Request_Move
 	//	*Request_Moves
 	//	*Request_ChangeSlots
+	//	*Request_Lock
 	//	*Request_JoinTokens
 	//	*Request_JoinKey
 	Body          isRequest_Body `protobuf_oneof:"body"`
@@ -559,6 +560,15 @@ func (x *Request) GetChangeSlots() *ChangeSlotsRequest {
 	return nil
 }
 
+func (x *Request) GetLock() *LockRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_Lock); ok {
+			return x.Lock
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetJoinTokens() *JoinTokensRequest {
 	if x != nil {
 		if x, ok := x.Body.(*Request_JoinTokens); ok {
@@ -700,6 +710,10 @@ type Request_ChangeSlots struct {
 	ChangeSlots *ChangeSlotsRequest `protobuf:"bytes,62,opt,name=change_slots,json=changeSlots,proto3,oneof"` // the response is moves
 }
 
+type Request_Lock struct {
+	Lock *LockRequest `protobuf:"bytes,63,opt,name=lock,proto3,oneof"` // the response is read
+}
+
 type Request_JoinTokens struct {
 	JoinTokens *JoinTokensRequest `protobuf:"bytes,43,opt,name=join_tokens,json=joinTokens,proto3,oneof"`
 }
@@ -765,6 +779,8 @@ func (*Request_Move) isRequest_Body() {}
 func (*Request_Moves) isRequest_Body() {}
 
 func (*Request_ChangeSlots) isRequest_Body() {}
+
+func (*Request_Lock) isRequest_Body() {}
 
 func (*Request_JoinTokens) isRequest_Body() {}
 
@@ -1228,7 +1244,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\xf1\x10\n" +
+	"watchesMax\"\xa1\x11\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -1276,7 +1292,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\fmanage_nodes\x18* \x01(\v2\x1f.viewline.v1.ManageNodesRequestH\x00R\vmanageNodes\x12.\n" +
 	"\x04move\x18< \x01(\v2\x18.viewline.v1.MoveRequestH\x00R\x04move\x121\n" +
 	"\x05moves\x18= \x01(\v2\x19.viewline.v1.MovesRequestH\x00R\x05moves\x12D\n" +
-	"\fchange_slots\x18> \x01(\v2\x1f.viewline.v1.ChangeSlotsRequestH\x00R\vchangeSlots\x12A\n" +
+	"\fchange_slots\x18> \x01(\v2\x1f.viewline.v1.ChangeSlotsRequestH\x00R\vchangeSlots\x12.\n" +
+	"\x04lock\x18? \x01(\v2\x18.viewline.v1.LockRequestH\x00R\x04lock\x12A\n" +
 	"\vjoin_tokens\x18+ \x01(\v2\x1e.viewline.v1.JoinTokensRequestH\x00R\n" +
 	"joinTokens\x128\n" +
 	"\bjoin_key\x18, \x01(\v2\x1b.viewline.v1.JoinKeyRequestH\x00R\ajoinKeyB\x06\n" +
@@ -1365,29 +1382,30 @@ var file_viewline_v1_session_proto_goTypes = []any{
 	(*MoveRequest)(nil),            // 28: viewline.v1.MoveRequest
 	(*MovesRequest)(nil),           // 29: viewline.v1.MovesRequest
 	(*ChangeSlotsRequest)(nil),     // 30: viewline.v1.ChangeSlotsRequest
-	(*JoinTokensRequest)(nil),      // 31: viewline.v1.JoinTokensRequest
-	(*JoinKeyRequest)(nil),         // 32: viewline.v1.JoinKeyRequest
-	(*ReadResponse)(nil),           // 33: viewline.v1.ReadResponse
-	(*Error)(nil),                  // 34: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 35: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 36: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 37: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 38: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 39: viewline.v1.WatchResponse
-	(*ReserveResponse)(nil),        // 40: viewline.v1.ReserveResponse
-	(*TermsResponse)(nil),          // 41: viewline.v1.TermsResponse
-	(*TimestampsResponse)(nil),     // 42: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 43: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 44: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 45: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 46: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 47: viewline.v1.ChangeUserResponse
-	(*SettingsResponse)(nil),       // 48: viewline.v1.SettingsResponse
-	(*HeartbeatResponse)(nil),      // 49: viewline.v1.HeartbeatResponse
-	(*NodesResponse)(nil),          // 50: viewline.v1.NodesResponse
-	(*MoveResponse)(nil),           // 51: viewline.v1.MoveResponse
-	(*MovesResponse)(nil),          // 52: viewline.v1.MovesResponse
-	(*JoinTokensResponse)(nil),     // 53: viewline.v1.JoinTokensResponse
+	(*LockRequest)(nil),            // 31: viewline.v1.LockRequest
+	(*JoinTokensRequest)(nil),      // 32: viewline.v1.JoinTokensRequest
+	(*JoinKeyRequest)(nil),         // 33: viewline.v1.JoinKeyRequest
+	(*ReadResponse)(nil),           // 34: viewline.v1.ReadResponse
+	(*Error)(nil),                  // 35: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 36: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 37: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 38: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 39: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 40: viewline.v1.WatchResponse
+	(*ReserveResponse)(nil),        // 41: viewline.v1.ReserveResponse
+	(*TermsResponse)(nil),          // 42: viewline.v1.TermsResponse
+	(*TimestampsResponse)(nil),     // 43: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 44: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 45: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 46: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 47: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 48: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 49: viewline.v1.SettingsResponse
+	(*HeartbeatResponse)(nil),      // 50: viewline.v1.HeartbeatResponse
+	(*NodesResponse)(nil),          // 51: viewline.v1.NodesResponse
+	(*MoveResponse)(nil),           // 52: viewline.v1.MoveResponse
+	(*MovesResponse)(nil),          // 53: viewline.v1.MovesResponse
+	(*JoinTokensResponse)(nil),     // 54: viewline.v1.JoinTokensResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
@@ -1421,37 +1439,38 @@ var file_viewline_v1_session_proto_depIdxs = []int32{
 	28, // 28: viewline.v1.Request.move:type_name -> viewline.v1.MoveRequest
 	29, // 29: viewline.v1.Request.moves:type_name -> viewline.v1.MovesRequest
 	30, // 30: viewline.v1.Request.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
-	31, // 31: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
-	32, // 32: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
-	33, // 33: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	34, // 34: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	33, // 35: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	35, // 36: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	36, // 37: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	37, // 38: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	38, // 39: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	39, // 40: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	40, // 41: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
-	41, // 42: viewline.v1.Response.terms:type_name -> viewline.v1.TermsResponse
-	42, // 43: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	43, // 44: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	44, // 45: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	45, // 46: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	46, // 47: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	47, // 48: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	48, // 49: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
-	49, // 50: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
-	50, // 51: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
-	51, // 52: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
-	52, // 53: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
-	53, // 54: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
-	0,  // 55: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 56: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	56, // [56:57] is the sub-list for method output_type
-	55, // [55:56] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	31, // 31: viewline.v1.Request.lock:type_name -> viewline.v1.LockRequest
+	32, // 32: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
+	33, // 33: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
+	34, // 34: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
+	35, // 35: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	34, // 36: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	36, // 37: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	37, // 38: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	38, // 39: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	39, // 40: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	40, // 41: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	41, // 42: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
+	42, // 43: viewline.v1.Response.terms:type_name -> viewline.v1.TermsResponse
+	43, // 44: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	44, // 45: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	45, // 46: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	46, // 47: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	47, // 48: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	48, // 49: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	49, // 50: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	50, // 51: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
+	51, // 52: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
+	52, // 53: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
+	53, // 54: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
+	54, // 55: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
+	0,  // 56: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 57: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	57, // [57:58] is the sub-list for method output_type
+	56, // [56:57] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
@@ -1494,6 +1513,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Request_Move)(nil),
 		(*Request_Moves)(nil),
 		(*Request_ChangeSlots)(nil),
+		(*Request_Lock)(nil),
 		(*Request_JoinTokens)(nil),
 		(*Request_JoinKey)(nil),
 	}

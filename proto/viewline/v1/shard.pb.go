@@ -1385,6 +1385,106 @@ func (*ReserveResponse) Descriptor() ([]byte, []int) {
 	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{16}
 }
 
+// LockRequest takes locks for the two-phase locking of `viewline bench`, and then reads. Without keys, it releases all
+// locks of the claim. Locks exclude only other locks, and are not logged.
+//
+// A response with `blocked` has no result: the request keeps its place, and the client sends it again. One with
+// `hot_key` means that the lock of this key was denied, and that the shard has released the claim's other locks.
+type LockRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies one run of a transaction within its stream; not 0. A commit with this claim keeps the locks until its
+	// response, and a successful commit_one_phase or commit_now releases them.
+	Claim uint64 `protobuf:"varint,1,opt,name=claim,proto3" json:"claim,omitempty"`
+	// The age of the transaction, which is the same in all its runs. The lower pair is the older one.
+	Start         uint64   `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	Tiebreak      uint64   `protobuf:"varint,3,opt,name=tiebreak,proto3" json:"tiebreak,omitempty"`
+	Wait          bool     `protobuf:"varint,4,opt,name=wait,proto3" json:"wait,omitempty"` // wait if all conflicting transactions are younger (wait-die); otherwise never wait (no-wait)
+	Shared        [][]byte `protobuf:"bytes,5,rep,name=shared,proto3" json:"shared,omitempty"`
+	Exclusive     [][]byte `protobuf:"bytes,6,rep,name=exclusive,proto3" json:"exclusive,omitempty"`
+	Reads         uint32   `protobuf:"varint,7,opt,name=reads,proto3" json:"reads,omitempty"` // the response has the values of this many keys, from the start of shared followed by exclusive
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockRequest) Reset() {
+	*x = LockRequest{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockRequest) ProtoMessage() {}
+
+func (x *LockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
+func (*LockRequest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *LockRequest) GetClaim() uint64 {
+	if x != nil {
+		return x.Claim
+	}
+	return 0
+}
+
+func (x *LockRequest) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *LockRequest) GetTiebreak() uint64 {
+	if x != nil {
+		return x.Tiebreak
+	}
+	return 0
+}
+
+func (x *LockRequest) GetWait() bool {
+	if x != nil {
+		return x.Wait
+	}
+	return false
+}
+
+func (x *LockRequest) GetShared() [][]byte {
+	if x != nil {
+		return x.Shared
+	}
+	return nil
+}
+
+func (x *LockRequest) GetExclusive() [][]byte {
+	if x != nil {
+		return x.Exclusive
+	}
+	return nil
+}
+
+func (x *LockRequest) GetReads() uint32 {
+	if x != nil {
+		return x.Reads
+	}
+	return 0
+}
+
 type CommitTxnRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Attempt *Attempt               `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
@@ -1397,7 +1497,7 @@ type CommitTxnRequest struct {
 
 func (x *CommitTxnRequest) Reset() {
 	*x = CommitTxnRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[17]
+	mi := &file_viewline_v1_shard_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1509,7 @@ func (x *CommitTxnRequest) String() string {
 func (*CommitTxnRequest) ProtoMessage() {}
 
 func (x *CommitTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[17]
+	mi := &file_viewline_v1_shard_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1522,7 @@ func (x *CommitTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTxnRequest.ProtoReflect.Descriptor instead.
 func (*CommitTxnRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{17}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CommitTxnRequest) GetAttempt() *Attempt {
@@ -1449,7 +1549,7 @@ type CommitManyRequest struct {
 
 func (x *CommitManyRequest) Reset() {
 	*x = CommitManyRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[18]
+	mi := &file_viewline_v1_shard_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1561,7 @@ func (x *CommitManyRequest) String() string {
 func (*CommitManyRequest) ProtoMessage() {}
 
 func (x *CommitManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[18]
+	mi := &file_viewline_v1_shard_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1574,7 @@ func (x *CommitManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitManyRequest.ProtoReflect.Descriptor instead.
 func (*CommitManyRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{18}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CommitManyRequest) GetAttempts() []*Attempt {
@@ -1493,7 +1593,7 @@ type AbortTxnRequest struct {
 
 func (x *AbortTxnRequest) Reset() {
 	*x = AbortTxnRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[19]
+	mi := &file_viewline_v1_shard_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1605,7 @@ func (x *AbortTxnRequest) String() string {
 func (*AbortTxnRequest) ProtoMessage() {}
 
 func (x *AbortTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[19]
+	mi := &file_viewline_v1_shard_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1618,7 @@ func (x *AbortTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTxnRequest.ProtoReflect.Descriptor instead.
 func (*AbortTxnRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{19}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AbortTxnRequest) GetAttempt() *Attempt {
@@ -1539,7 +1639,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[20]
+	mi := &file_viewline_v1_shard_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1651,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[20]
+	mi := &file_viewline_v1_shard_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1664,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{20}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FenceRequest) GetAttempt() *Attempt {
@@ -1592,7 +1692,7 @@ type EndTxnRequest struct {
 
 func (x *EndTxnRequest) Reset() {
 	*x = EndTxnRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[21]
+	mi := &file_viewline_v1_shard_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1704,7 @@ func (x *EndTxnRequest) String() string {
 func (*EndTxnRequest) ProtoMessage() {}
 
 func (x *EndTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[21]
+	mi := &file_viewline_v1_shard_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +1717,7 @@ func (x *EndTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTxnRequest.ProtoReflect.Descriptor instead.
 func (*EndTxnRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{21}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EndTxnRequest) GetIds() []*TxnID {
@@ -1642,7 +1742,7 @@ type EndTxnResponse struct {
 
 func (x *EndTxnResponse) Reset() {
 	*x = EndTxnResponse{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[22]
+	mi := &file_viewline_v1_shard_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1754,7 @@ func (x *EndTxnResponse) String() string {
 func (*EndTxnResponse) ProtoMessage() {}
 
 func (x *EndTxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[22]
+	mi := &file_viewline_v1_shard_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1767,7 @@ func (x *EndTxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTxnResponse.ProtoReflect.Descriptor instead.
 func (*EndTxnResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{22}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{23}
 }
 
 // ShardOperation is an entry of a shard's log: the request, encoded once, and the term in which the primary validated
@@ -1707,7 +1807,7 @@ type ShardOperation struct {
 
 func (x *ShardOperation) Reset() {
 	*x = ShardOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[23]
+	mi := &file_viewline_v1_shard_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1819,7 @@ func (x *ShardOperation) String() string {
 func (*ShardOperation) ProtoMessage() {}
 
 func (x *ShardOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[23]
+	mi := &file_viewline_v1_shard_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1832,7 @@ func (x *ShardOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardOperation.ProtoReflect.Descriptor instead.
 func (*ShardOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{23}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ShardOperation) GetVersion() uint32 {
@@ -1978,7 +2078,7 @@ type LeadOperation struct {
 
 func (x *LeadOperation) Reset() {
 	*x = LeadOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[24]
+	mi := &file_viewline_v1_shard_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2090,7 @@ func (x *LeadOperation) String() string {
 func (*LeadOperation) ProtoMessage() {}
 
 func (x *LeadOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[24]
+	mi := &file_viewline_v1_shard_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2103,7 @@ func (x *LeadOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeadOperation.ProtoReflect.Descriptor instead.
 func (*LeadOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{24}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LeadOperation) GetNumber() uint64 {
@@ -2067,7 +2167,7 @@ type Reassignment struct {
 
 func (x *Reassignment) Reset() {
 	*x = Reassignment{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[25]
+	mi := &file_viewline_v1_shard_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2179,7 @@ func (x *Reassignment) String() string {
 func (*Reassignment) ProtoMessage() {}
 
 func (x *Reassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[25]
+	mi := &file_viewline_v1_shard_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2192,7 @@ func (x *Reassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reassignment.ProtoReflect.Descriptor instead.
 func (*Reassignment) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{25}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Reassignment) GetMove() uint64 {
@@ -2130,7 +2230,7 @@ type CopyPosition struct {
 
 func (x *CopyPosition) Reset() {
 	*x = CopyPosition{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[26]
+	mi := &file_viewline_v1_shard_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2242,7 @@ func (x *CopyPosition) String() string {
 func (*CopyPosition) ProtoMessage() {}
 
 func (x *CopyPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[26]
+	mi := &file_viewline_v1_shard_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2255,7 @@ func (x *CopyPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyPosition.ProtoReflect.Descriptor instead.
 func (*CopyPosition) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{26}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CopyPosition) GetUpTo() uint64 {
@@ -2201,7 +2301,7 @@ type ImportOperation struct {
 
 func (x *ImportOperation) Reset() {
 	*x = ImportOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[27]
+	mi := &file_viewline_v1_shard_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2313,7 @@ func (x *ImportOperation) String() string {
 func (*ImportOperation) ProtoMessage() {}
 
 func (x *ImportOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[27]
+	mi := &file_viewline_v1_shard_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2326,7 @@ func (x *ImportOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportOperation.ProtoReflect.Descriptor instead.
 func (*ImportOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{27}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ImportOperation) GetMove() uint64 {
@@ -2285,7 +2385,7 @@ type DropOperation struct {
 
 func (x *DropOperation) Reset() {
 	*x = DropOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[28]
+	mi := &file_viewline_v1_shard_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2297,7 +2397,7 @@ func (x *DropOperation) String() string {
 func (*DropOperation) ProtoMessage() {}
 
 func (x *DropOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[28]
+	mi := &file_viewline_v1_shard_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2310,7 +2410,7 @@ func (x *DropOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropOperation.ProtoReflect.Descriptor instead.
 func (*DropOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{28}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DropOperation) GetMove() uint64 {
@@ -2365,7 +2465,7 @@ type MoveRequest struct {
 
 func (x *MoveRequest) Reset() {
 	*x = MoveRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[29]
+	mi := &file_viewline_v1_shard_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2477,7 @@ func (x *MoveRequest) String() string {
 func (*MoveRequest) ProtoMessage() {}
 
 func (x *MoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[29]
+	mi := &file_viewline_v1_shard_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2490,7 @@ func (x *MoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
 func (*MoveRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{29}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MoveRequest) GetMove() uint64 {
@@ -2450,7 +2550,7 @@ type MoveResponse struct {
 
 func (x *MoveResponse) Reset() {
 	*x = MoveResponse{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	mi := &file_viewline_v1_shard_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2562,7 @@ func (x *MoveResponse) String() string {
 func (*MoveResponse) ProtoMessage() {}
 
 func (x *MoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	mi := &file_viewline_v1_shard_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2475,7 +2575,7 @@ func (x *MoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveResponse.ProtoReflect.Descriptor instead.
 func (*MoveResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{30}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *MoveResponse) GetDone() bool {
@@ -2539,7 +2639,7 @@ type AdvanceOperation struct {
 
 func (x *AdvanceOperation) Reset() {
 	*x = AdvanceOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[31]
+	mi := &file_viewline_v1_shard_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2651,7 @@ func (x *AdvanceOperation) String() string {
 func (*AdvanceOperation) ProtoMessage() {}
 
 func (x *AdvanceOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[31]
+	mi := &file_viewline_v1_shard_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2664,7 @@ func (x *AdvanceOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceOperation.ProtoReflect.Descriptor instead.
 func (*AdvanceOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{31}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AdvanceOperation) GetThreshold() uint64 {
@@ -2601,7 +2701,7 @@ type OwnOperation struct {
 
 func (x *OwnOperation) Reset() {
 	*x = OwnOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[32]
+	mi := &file_viewline_v1_shard_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2613,7 +2713,7 @@ func (x *OwnOperation) String() string {
 func (*OwnOperation) ProtoMessage() {}
 
 func (x *OwnOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[32]
+	mi := &file_viewline_v1_shard_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2626,7 +2726,7 @@ func (x *OwnOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnOperation.ProtoReflect.Descriptor instead.
 func (*OwnOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{32}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *OwnOperation) GetMapVersion() uint64 {
@@ -2669,7 +2769,7 @@ type OperationResult struct {
 
 func (x *OperationResult) Reset() {
 	*x = OperationResult{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	mi := &file_viewline_v1_shard_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2681,7 +2781,7 @@ func (x *OperationResult) String() string {
 func (*OperationResult) ProtoMessage() {}
 
 func (x *OperationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	mi := &file_viewline_v1_shard_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2694,7 +2794,7 @@ func (x *OperationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResult.ProtoReflect.Descriptor instead.
 func (*OperationResult) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{33}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *OperationResult) GetVerdict() *Verdict {
@@ -2738,7 +2838,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[34]
+	mi := &file_viewline_v1_shard_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2750,7 +2850,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[34]
+	mi := &file_viewline_v1_shard_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2763,7 +2863,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{34}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CheckpointRecord) GetBody() isCheckpointRecord_Body {
@@ -2925,7 +3025,7 @@ type CheckpointHeader struct {
 
 func (x *CheckpointHeader) Reset() {
 	*x = CheckpointHeader{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[35]
+	mi := &file_viewline_v1_shard_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2937,7 +3037,7 @@ func (x *CheckpointHeader) String() string {
 func (*CheckpointHeader) ProtoMessage() {}
 
 func (x *CheckpointHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[35]
+	mi := &file_viewline_v1_shard_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2950,7 +3050,7 @@ func (x *CheckpointHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointHeader.ProtoReflect.Descriptor instead.
 func (*CheckpointHeader) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{35}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckpointHeader) GetVersion() uint32 {
@@ -3109,7 +3209,7 @@ type CheckpointMove struct {
 
 func (x *CheckpointMove) Reset() {
 	*x = CheckpointMove{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[36]
+	mi := &file_viewline_v1_shard_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3121,7 +3221,7 @@ func (x *CheckpointMove) String() string {
 func (*CheckpointMove) ProtoMessage() {}
 
 func (x *CheckpointMove) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[36]
+	mi := &file_viewline_v1_shard_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3134,7 +3234,7 @@ func (x *CheckpointMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointMove.ProtoReflect.Descriptor instead.
 func (*CheckpointMove) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{36}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CheckpointMove) GetNumber() uint64 {
@@ -3200,7 +3300,7 @@ type CheckpointVersion struct {
 
 func (x *CheckpointVersion) Reset() {
 	*x = CheckpointVersion{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[37]
+	mi := &file_viewline_v1_shard_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3212,7 +3312,7 @@ func (x *CheckpointVersion) String() string {
 func (*CheckpointVersion) ProtoMessage() {}
 
 func (x *CheckpointVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[37]
+	mi := &file_viewline_v1_shard_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3225,7 +3325,7 @@ func (x *CheckpointVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointVersion.ProtoReflect.Descriptor instead.
 func (*CheckpointVersion) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{37}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CheckpointVersion) GetTimestamp() uint64 {
@@ -3280,7 +3380,7 @@ type CheckpointObject struct {
 
 func (x *CheckpointObject) Reset() {
 	*x = CheckpointObject{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[38]
+	mi := &file_viewline_v1_shard_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3292,7 +3392,7 @@ func (x *CheckpointObject) String() string {
 func (*CheckpointObject) ProtoMessage() {}
 
 func (x *CheckpointObject) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[38]
+	mi := &file_viewline_v1_shard_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3305,7 +3405,7 @@ func (x *CheckpointObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointObject.ProtoReflect.Descriptor instead.
 func (*CheckpointObject) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{38}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CheckpointObject) GetOid() []byte {
@@ -3332,7 +3432,7 @@ type CheckpointPrepared struct {
 
 func (x *CheckpointPrepared) Reset() {
 	*x = CheckpointPrepared{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[39]
+	mi := &file_viewline_v1_shard_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3344,7 +3444,7 @@ func (x *CheckpointPrepared) String() string {
 func (*CheckpointPrepared) ProtoMessage() {}
 
 func (x *CheckpointPrepared) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[39]
+	mi := &file_viewline_v1_shard_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3357,7 +3457,7 @@ func (x *CheckpointPrepared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPrepared.ProtoReflect.Descriptor instead.
 func (*CheckpointPrepared) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{39}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CheckpointPrepared) GetTransaction() *Transaction {
@@ -3389,7 +3489,7 @@ type CheckpointDecision struct {
 
 func (x *CheckpointDecision) Reset() {
 	*x = CheckpointDecision{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[40]
+	mi := &file_viewline_v1_shard_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3401,7 +3501,7 @@ func (x *CheckpointDecision) String() string {
 func (*CheckpointDecision) ProtoMessage() {}
 
 func (x *CheckpointDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[40]
+	mi := &file_viewline_v1_shard_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3414,7 +3514,7 @@ func (x *CheckpointDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDecision.ProtoReflect.Descriptor instead.
 func (*CheckpointDecision) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{40}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CheckpointDecision) GetAttempt() *Attempt {
@@ -3476,7 +3576,7 @@ type CheckpointReadStamp struct {
 
 func (x *CheckpointReadStamp) Reset() {
 	*x = CheckpointReadStamp{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[41]
+	mi := &file_viewline_v1_shard_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3488,7 +3588,7 @@ func (x *CheckpointReadStamp) String() string {
 func (*CheckpointReadStamp) ProtoMessage() {}
 
 func (x *CheckpointReadStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[41]
+	mi := &file_viewline_v1_shard_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3501,7 +3601,7 @@ func (x *CheckpointReadStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReadStamp.ProtoReflect.Descriptor instead.
 func (*CheckpointReadStamp) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{41}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CheckpointReadStamp) GetOid() []byte {
@@ -3529,7 +3629,7 @@ type CheckpointFile struct {
 
 func (x *CheckpointFile) Reset() {
 	*x = CheckpointFile{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[42]
+	mi := &file_viewline_v1_shard_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3641,7 @@ func (x *CheckpointFile) String() string {
 func (*CheckpointFile) ProtoMessage() {}
 
 func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[42]
+	mi := &file_viewline_v1_shard_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3654,7 @@ func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointFile.ProtoReflect.Descriptor instead.
 func (*CheckpointFile) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{42}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CheckpointFile) GetId() []byte {
@@ -3581,7 +3681,7 @@ type CheckpointEnd struct {
 
 func (x *CheckpointEnd) Reset() {
 	*x = CheckpointEnd{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[43]
+	mi := &file_viewline_v1_shard_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3593,7 +3693,7 @@ func (x *CheckpointEnd) String() string {
 func (*CheckpointEnd) ProtoMessage() {}
 
 func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[43]
+	mi := &file_viewline_v1_shard_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3606,7 +3706,7 @@ func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointEnd.ProtoReflect.Descriptor instead.
 func (*CheckpointEnd) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{43}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CheckpointEnd) GetRecords() uint64 {
@@ -3714,7 +3814,15 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x0eReserveRequest\x12\x14\n" +
 	"\x05claim\x18\x01 \x01(\x04R\x05claim\x122\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1a.viewline.v1.ReserveActionR\x06action\"\x11\n" +
-	"\x0fReserveResponse\"b\n" +
+	"\x0fReserveResponse\"\xb5\x01\n" +
+	"\vLockRequest\x12\x14\n" +
+	"\x05claim\x18\x01 \x01(\x04R\x05claim\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x1a\n" +
+	"\btiebreak\x18\x03 \x01(\x04R\btiebreak\x12\x12\n" +
+	"\x04wait\x18\x04 \x01(\bR\x04wait\x12\x16\n" +
+	"\x06shared\x18\x05 \x03(\fR\x06shared\x12\x1c\n" +
+	"\texclusive\x18\x06 \x03(\fR\texclusive\x12\x14\n" +
+	"\x05reads\x18\a \x01(\rR\x05reads\"b\n" +
 	"\x10CommitTxnRequest\x12.\n" +
 	"\aattempt\x18\x01 \x01(\v2\x14.viewline.v1.AttemptR\aattempt\x12\x1e\n" +
 	"\n" +
@@ -3921,7 +4029,7 @@ func file_viewline_v1_shard_proto_rawDescGZIP() []byte {
 }
 
 var file_viewline_v1_shard_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_viewline_v1_shard_proto_goTypes = []any{
 	(ReadMode)(0),                 // 0: viewline.v1.ReadMode
 	(ReserveAction)(0),            // 1: viewline.v1.ReserveAction
@@ -3943,106 +4051,107 @@ var file_viewline_v1_shard_proto_goTypes = []any{
 	(*CommitOnePhaseRequest)(nil), // 17: viewline.v1.CommitOnePhaseRequest
 	(*ReserveRequest)(nil),        // 18: viewline.v1.ReserveRequest
 	(*ReserveResponse)(nil),       // 19: viewline.v1.ReserveResponse
-	(*CommitTxnRequest)(nil),      // 20: viewline.v1.CommitTxnRequest
-	(*CommitManyRequest)(nil),     // 21: viewline.v1.CommitManyRequest
-	(*AbortTxnRequest)(nil),       // 22: viewline.v1.AbortTxnRequest
-	(*FenceRequest)(nil),          // 23: viewline.v1.FenceRequest
-	(*EndTxnRequest)(nil),         // 24: viewline.v1.EndTxnRequest
-	(*EndTxnResponse)(nil),        // 25: viewline.v1.EndTxnResponse
-	(*ShardOperation)(nil),        // 26: viewline.v1.ShardOperation
-	(*LeadOperation)(nil),         // 27: viewline.v1.LeadOperation
-	(*Reassignment)(nil),          // 28: viewline.v1.Reassignment
-	(*CopyPosition)(nil),          // 29: viewline.v1.CopyPosition
-	(*ImportOperation)(nil),       // 30: viewline.v1.ImportOperation
-	(*DropOperation)(nil),         // 31: viewline.v1.DropOperation
-	(*MoveRequest)(nil),           // 32: viewline.v1.MoveRequest
-	(*MoveResponse)(nil),          // 33: viewline.v1.MoveResponse
-	(*AdvanceOperation)(nil),      // 34: viewline.v1.AdvanceOperation
-	(*OwnOperation)(nil),          // 35: viewline.v1.OwnOperation
-	(*OperationResult)(nil),       // 36: viewline.v1.OperationResult
-	(*CheckpointRecord)(nil),      // 37: viewline.v1.CheckpointRecord
-	(*CheckpointHeader)(nil),      // 38: viewline.v1.CheckpointHeader
-	(*CheckpointMove)(nil),        // 39: viewline.v1.CheckpointMove
-	(*CheckpointVersion)(nil),     // 40: viewline.v1.CheckpointVersion
-	(*CheckpointObject)(nil),      // 41: viewline.v1.CheckpointObject
-	(*CheckpointPrepared)(nil),    // 42: viewline.v1.CheckpointPrepared
-	(*CheckpointDecision)(nil),    // 43: viewline.v1.CheckpointDecision
-	(*CheckpointReadStamp)(nil),   // 44: viewline.v1.CheckpointReadStamp
-	(*CheckpointFile)(nil),        // 45: viewline.v1.CheckpointFile
-	(*CheckpointEnd)(nil),         // 46: viewline.v1.CheckpointEnd
-	(*NameRange)(nil),             // 47: viewline.v1.NameRange
-	(*Attempt)(nil),               // 48: viewline.v1.Attempt
-	(*Transaction)(nil),           // 49: viewline.v1.Transaction
-	(*TxnID)(nil),                 // 50: viewline.v1.TxnID
-	(*Placement)(nil),             // 51: viewline.v1.Placement
-	(*Verdict)(nil),               // 52: viewline.v1.Verdict
-	(WriteKind)(0),                // 53: viewline.v1.WriteKind
-	(Status)(0),                   // 54: viewline.v1.Status
-	(Reason)(0),                   // 55: viewline.v1.Reason
+	(*LockRequest)(nil),           // 20: viewline.v1.LockRequest
+	(*CommitTxnRequest)(nil),      // 21: viewline.v1.CommitTxnRequest
+	(*CommitManyRequest)(nil),     // 22: viewline.v1.CommitManyRequest
+	(*AbortTxnRequest)(nil),       // 23: viewline.v1.AbortTxnRequest
+	(*FenceRequest)(nil),          // 24: viewline.v1.FenceRequest
+	(*EndTxnRequest)(nil),         // 25: viewline.v1.EndTxnRequest
+	(*EndTxnResponse)(nil),        // 26: viewline.v1.EndTxnResponse
+	(*ShardOperation)(nil),        // 27: viewline.v1.ShardOperation
+	(*LeadOperation)(nil),         // 28: viewline.v1.LeadOperation
+	(*Reassignment)(nil),          // 29: viewline.v1.Reassignment
+	(*CopyPosition)(nil),          // 30: viewline.v1.CopyPosition
+	(*ImportOperation)(nil),       // 31: viewline.v1.ImportOperation
+	(*DropOperation)(nil),         // 32: viewline.v1.DropOperation
+	(*MoveRequest)(nil),           // 33: viewline.v1.MoveRequest
+	(*MoveResponse)(nil),          // 34: viewline.v1.MoveResponse
+	(*AdvanceOperation)(nil),      // 35: viewline.v1.AdvanceOperation
+	(*OwnOperation)(nil),          // 36: viewline.v1.OwnOperation
+	(*OperationResult)(nil),       // 37: viewline.v1.OperationResult
+	(*CheckpointRecord)(nil),      // 38: viewline.v1.CheckpointRecord
+	(*CheckpointHeader)(nil),      // 39: viewline.v1.CheckpointHeader
+	(*CheckpointMove)(nil),        // 40: viewline.v1.CheckpointMove
+	(*CheckpointVersion)(nil),     // 41: viewline.v1.CheckpointVersion
+	(*CheckpointObject)(nil),      // 42: viewline.v1.CheckpointObject
+	(*CheckpointPrepared)(nil),    // 43: viewline.v1.CheckpointPrepared
+	(*CheckpointDecision)(nil),    // 44: viewline.v1.CheckpointDecision
+	(*CheckpointReadStamp)(nil),   // 45: viewline.v1.CheckpointReadStamp
+	(*CheckpointFile)(nil),        // 46: viewline.v1.CheckpointFile
+	(*CheckpointEnd)(nil),         // 47: viewline.v1.CheckpointEnd
+	(*NameRange)(nil),             // 48: viewline.v1.NameRange
+	(*Attempt)(nil),               // 49: viewline.v1.Attempt
+	(*Transaction)(nil),           // 50: viewline.v1.Transaction
+	(*TxnID)(nil),                 // 51: viewline.v1.TxnID
+	(*Placement)(nil),             // 52: viewline.v1.Placement
+	(*Verdict)(nil),               // 53: viewline.v1.Verdict
+	(WriteKind)(0),                // 54: viewline.v1.WriteKind
+	(Status)(0),                   // 55: viewline.v1.Status
+	(Reason)(0),                   // 56: viewline.v1.Reason
 }
 var file_viewline_v1_shard_proto_depIdxs = []int32{
 	0,  // 0: viewline.v1.ReadRequest.mode:type_name -> viewline.v1.ReadMode
 	4,  // 1: viewline.v1.ReadResponse.values:type_name -> viewline.v1.Value
 	4,  // 2: viewline.v1.SnapshotResponse.values:type_name -> viewline.v1.Value
 	4,  // 3: viewline.v1.ScanResponse.values:type_name -> viewline.v1.Value
-	47, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
+	48, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
 	12, // 5: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
 	12, // 6: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
-	48, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
-	49, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
-	49, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
+	49, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
+	50, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
+	50, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
 	1,  // 10: viewline.v1.ReserveRequest.action:type_name -> viewline.v1.ReserveAction
-	48, // 11: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	48, // 12: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
-	48, // 13: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	48, // 14: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
-	50, // 15: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
-	21, // 16: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
-	27, // 17: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
-	49, // 18: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
-	49, // 19: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
-	48, // 20: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
-	48, // 21: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
-	23, // 22: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
-	24, // 23: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
-	34, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
-	35, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
-	48, // 26: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
-	30, // 27: viewline.v1.ShardOperation.import_page:type_name -> viewline.v1.ImportOperation
-	31, // 28: viewline.v1.ShardOperation.drop_keys:type_name -> viewline.v1.DropOperation
-	28, // 29: viewline.v1.LeadOperation.reassignment:type_name -> viewline.v1.Reassignment
-	35, // 30: viewline.v1.Reassignment.own:type_name -> viewline.v1.OwnOperation
-	29, // 31: viewline.v1.ImportOperation.from:type_name -> viewline.v1.CopyPosition
-	29, // 32: viewline.v1.ImportOperation.to:type_name -> viewline.v1.CopyPosition
-	41, // 33: viewline.v1.ImportOperation.objects:type_name -> viewline.v1.CheckpointObject
+	49, // 11: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	49, // 12: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
+	49, // 13: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	49, // 14: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
+	51, // 15: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
+	22, // 16: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
+	28, // 17: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
+	50, // 18: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
+	50, // 19: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
+	49, // 20: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
+	49, // 21: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
+	24, // 22: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
+	25, // 23: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
+	35, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
+	36, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
+	49, // 26: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
+	31, // 27: viewline.v1.ShardOperation.import_page:type_name -> viewline.v1.ImportOperation
+	32, // 28: viewline.v1.ShardOperation.drop_keys:type_name -> viewline.v1.DropOperation
+	29, // 29: viewline.v1.LeadOperation.reassignment:type_name -> viewline.v1.Reassignment
+	36, // 30: viewline.v1.Reassignment.own:type_name -> viewline.v1.OwnOperation
+	30, // 31: viewline.v1.ImportOperation.from:type_name -> viewline.v1.CopyPosition
+	30, // 32: viewline.v1.ImportOperation.to:type_name -> viewline.v1.CopyPosition
+	42, // 33: viewline.v1.ImportOperation.objects:type_name -> viewline.v1.CheckpointObject
 	15, // 34: viewline.v1.ImportOperation.lineage:type_name -> viewline.v1.TermSpan
 	2,  // 35: viewline.v1.MoveRequest.step:type_name -> viewline.v1.MoveStep
-	35, // 36: viewline.v1.MoveRequest.own:type_name -> viewline.v1.OwnOperation
-	29, // 37: viewline.v1.MoveRequest.from:type_name -> viewline.v1.CopyPosition
-	30, // 38: viewline.v1.MoveResponse.page:type_name -> viewline.v1.ImportOperation
-	29, // 39: viewline.v1.MoveResponse.position:type_name -> viewline.v1.CopyPosition
-	51, // 40: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
-	52, // 41: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
-	36, // 42: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
-	38, // 43: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
-	41, // 44: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
-	42, // 45: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
-	43, // 46: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
-	44, // 47: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
-	46, // 48: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
-	45, // 49: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
-	45, // 50: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
-	51, // 51: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
-	39, // 52: viewline.v1.CheckpointHeader.move:type_name -> viewline.v1.CheckpointMove
+	36, // 36: viewline.v1.MoveRequest.own:type_name -> viewline.v1.OwnOperation
+	30, // 37: viewline.v1.MoveRequest.from:type_name -> viewline.v1.CopyPosition
+	31, // 38: viewline.v1.MoveResponse.page:type_name -> viewline.v1.ImportOperation
+	30, // 39: viewline.v1.MoveResponse.position:type_name -> viewline.v1.CopyPosition
+	52, // 40: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
+	53, // 41: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
+	37, // 42: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
+	39, // 43: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
+	42, // 44: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
+	43, // 45: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
+	44, // 46: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
+	45, // 47: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
+	47, // 48: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
+	46, // 49: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
+	46, // 50: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
+	52, // 51: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
+	40, // 52: viewline.v1.CheckpointHeader.move:type_name -> viewline.v1.CheckpointMove
 	15, // 53: viewline.v1.CheckpointHeader.lineage:type_name -> viewline.v1.TermSpan
 	15, // 54: viewline.v1.CheckpointHeader.copy_lineage:type_name -> viewline.v1.TermSpan
-	29, // 55: viewline.v1.CheckpointMove.position:type_name -> viewline.v1.CopyPosition
-	53, // 56: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
-	40, // 57: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
-	49, // 58: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
-	48, // 59: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
-	54, // 60: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
-	55, // 61: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
+	30, // 55: viewline.v1.CheckpointMove.position:type_name -> viewline.v1.CopyPosition
+	54, // 56: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
+	41, // 57: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
+	50, // 58: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
+	49, // 59: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
+	55, // 60: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
+	56, // 61: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
 	62, // [62:62] is the sub-list for method output_type
 	62, // [62:62] is the sub-list for method input_type
 	62, // [62:62] is the sub-list for extension type_name
@@ -4057,7 +4166,7 @@ func file_viewline_v1_shard_proto_init() {
 	}
 	file_viewline_v1_types_proto_init()
 	file_viewline_v1_shard_proto_msgTypes[1].OneofWrappers = []any{}
-	file_viewline_v1_shard_proto_msgTypes[23].OneofWrappers = []any{
+	file_viewline_v1_shard_proto_msgTypes[24].OneofWrappers = []any{
 		(*ShardOperation_CommitMany)(nil),
 		(*ShardOperation_LeadOperation)(nil),
 		(*ShardOperation_PrepareTxn)(nil),
@@ -4072,7 +4181,7 @@ func file_viewline_v1_shard_proto_init() {
 		(*ShardOperation_ImportPage)(nil),
 		(*ShardOperation_DropKeys)(nil),
 	}
-	file_viewline_v1_shard_proto_msgTypes[34].OneofWrappers = []any{
+	file_viewline_v1_shard_proto_msgTypes[35].OneofWrappers = []any{
 		(*CheckpointRecord_Header)(nil),
 		(*CheckpointRecord_Object)(nil),
 		(*CheckpointRecord_Prepared)(nil),
@@ -4088,7 +4197,7 @@ func file_viewline_v1_shard_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_shard_proto_rawDesc), len(file_viewline_v1_shard_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
