@@ -71,9 +71,10 @@ func (q *waitQueues) resume() {
 	}
 }
 
-// EndSession releases the reservations of a client's stream that has ended. See HandleFrom.
+// EndSession releases the reservations and locks of a client's stream that has ended. See HandleFrom.
 func (s *Server) EndSession(stream uint64) {
 	s.loop.Step(func() {
+		s.locks.endStream(stream)
 		s.queues.ReleaseStream(stream)
 		s.queues.resume()
 	})

@@ -42,6 +42,7 @@ func (s *Server) HandleFrom(
 			c.fail(err)
 			return
 		}
+		s.locks.holdForCommit(work)
 		switch {
 		case s.disk.store == nil:
 			work.begin()
@@ -53,8 +54,8 @@ func (s *Server) HandleFrom(
 	})
 }
 
-// handler serves a parsed request. It is a readCall, watchCall, termsCall, prepareCall, decisionCall, reserveCall or
-// moveCall.
+// handler serves a parsed request. It is a readCall, watchCall, termsCall, prepareCall, decisionCall, reserveCall,
+// lockCall or moveCall.
 type handler interface{ begin() }
 
 // parse decodes and checks a request. It runs outside the event loop.
@@ -82,6 +83,8 @@ func (c *call) parse(request *pb.Request) (handler, error) {
 		return c.parseMove(body.Move)
 	case *pb.Request_Reserve:
 		return c.parseReserve(body.Reserve)
+	case *pb.Request_Lock:
+		return c.parseLock(body.Lock)
 	case *pb.Request_CommitTxn:
 		return c.parseCommit(body.CommitTxn)
 	case *pb.Request_AbortTxn:

@@ -54,6 +54,7 @@ type Server struct {
 	lastBlockedID             uint64             // the last key used in blocked
 	timestamps                *timestamps
 	queues                    *waitQueues
+	locks                     *lockManager
 	hot                       hotKeyCounter
 	watches                   watchIndex
 	resolver                  resolver
@@ -83,7 +84,7 @@ func New(options Options) (*Server, error) {
 		return nil, err
 	}
 	s.terminator, s.queues, s.timestamps = newTerminator(s), newWaitQueues(s), newTimestamps(s)
-	s.votes = newDeferredVotes(s)
+	s.votes, s.locks = newDeferredVotes(s), newLockManager(s)
 	s.deferred.timer.fire = s.flushProposals
 	s.watches.server, s.resolver.server = s, s
 	s.watches.timer.fire, s.resolver.timer.fire = s.watches.update, s.resolver.tick

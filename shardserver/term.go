@@ -90,6 +90,7 @@ func (s *Server) endTerm(term *term) {
 	s.resumeUnblocked()
 	s.queues.ReleaseAll()
 	s.queues.resume()
+	s.locks.endAll()
 	s.votes.failAll()
 	s.watches.failAll()
 	s.terminator.scheduleScan()

@@ -83,6 +83,10 @@ func (s *Server) coldReads(work handler) warming {
 		for _, oid := range work.oids {
 			s.addCold(&w, oid, minNonZero(work.ts, newestVersion))
 		}
+	case *lockCall:
+		for _, oid := range work.reads {
+			s.addCold(&w, oid, newestVersion)
+		}
 	case *prepareCall:
 		if s.term != nil { // on a full disk, admission compares the sizes of the old and new values
 			s.addColdKeysOf(&w, work.txn, s.disk.space.comparesSizes())

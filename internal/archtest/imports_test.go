@@ -23,7 +23,7 @@ var layers = [][]string{
 		"internal/counters", "internal/ctxerr", "internal/diskspace", "internal/diskwatch", "internal/enroll",
 		"internal/enum", "internal/env", "internal/fastio", "internal/frame", "internal/fsutil", "internal/groupname",
 		"internal/health", "internal/keytext", "internal/lineage", "internal/logqueue", "internal/lograte",
-		"internal/nonnegative",
+		"internal/locktable", "internal/nonnegative",
 		"internal/omit", "internal/placement", "internal/platform", "internal/proc", "internal/protofield",
 		"internal/renewal", "internal/roster", "internal/sentinel", "internal/spec", "internal/testutil",
 		"internal/timeouts",
@@ -76,6 +76,7 @@ var pure = []string{
 	"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
 	"replication/sessions/table", "replication/register/internal/core", "internal/access/grants",
 	"internal/lineage", "internal/omit", "internal/placement", "internal/rows", "internal/spec", "internal/roster", "internal/plan", "internal/health",
+	"internal/locktable",
 }
 
 // impure lists what a pure package may not import, with the reason for the error message.

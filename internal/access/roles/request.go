@@ -100,6 +100,8 @@ func (c *check) request(request *pb.Request) error {
 		return c.owns(body.EndTxn.GetIds()...)
 	case *pb.Request_Reserve: // it names no keys, and affects only the stream's own reservation
 		return nil
+	case *pb.Request_Lock:
+		return c.locks(body.Lock)
 	default:
 		return &DeniedError{User: c.user, What: "send such a request"}
 	}
@@ -112,6 +114,21 @@ func (c *check) reads(oids [][]byte) error {
 		}
 	}
 	return nil
+}
+
+// locks requires the right to write the keys that are locked exclusively, and to read the others and those that the
+// request reads.
+func (c *check) locks(request *pb.LockRequest) error {
+	shared, exclusive := request.GetShared(), request.GetExclusive()
+	for i, oid := range exclusive {
+		if !c.rights.Writes(oid) {
+			return c.denied(grants.Write, string(oid))
+		}
+		if uint64(len(shared)+i) < uint64(request.GetReads()) && !c.rights.Reads(oid) {
+			return c.denied(grants.Read, string(oid))
+		}
+	}
+	return c.reads(shared)
 }
 
 func (c *check) readsRange(from, to []byte) error {

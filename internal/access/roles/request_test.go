@@ -123,3 +123,16 @@ func TestADenialNamesTheAdministrativeAction(t *testing.T) {
 	require.ErrorContains(t, roles.Check("alice", nil, &pb.Request{Body: &pb.Request_Nodes{}}), "may not see or change the nodes and their tokens")
 	require.ErrorContains(t, roles.Check("alice", nil, &pb.Request{Body: &pb.Request_ChangeSlots{}}), "may not change the shards")
 }
+
+func TestLocksNeedTheRightsOfTheirKeys(t *testing.T) {
+	rights := grants.NewRights([]grants.Grant{
+		{Right: grants.Read, Prefix: "shared/"}, {Right: grants.Write, Prefix: "own/"},
+	})
+	lock := func(shared, exclusive string) error {
+		body := &pb.LockRequest{Shared: [][]byte{[]byte(shared)}, Exclusive: [][]byte{[]byte(exclusive)}, Reads: 2}
+		return roles.Check("alice", rights, &pb.Request{Body: &pb.Request_Lock{Lock: body}})
+	}
+	require.NoError(t, lock("shared/a", "own/b"))
+	require.ErrorContains(t, lock("own/a", "shared/b"), `may not write "shared/b"`)
+	require.ErrorContains(t, lock("acct/1", "own/b"), `may not read "acct/1"`)
+}

@@ -86,7 +86,7 @@ func OfRequest(request *pb.Request) Role {
 	switch request.GetBody().(type) {
 	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch, *pb.Request_PrepareTxn, *pb.Request_PrepareNow,
 		*pb.Request_CommitOnePhase, *pb.Request_CommitNow, *pb.Request_CommitTxn, *pb.Request_AbortTxn, *pb.Request_Fence, *pb.Request_EndTxn,
-		*pb.Request_Reserve:
+		*pb.Request_Reserve, *pb.Request_Lock:
 		return Granted
 	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes, *pb.Request_Settings, *pb.Request_Moves, *pb.Request_Terms:
 		return Known
