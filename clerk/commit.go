@@ -1,6 +1,7 @@
 package clerk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -41,6 +42,9 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 	}
 	all, err := t.content(ctx)
 	if err != nil || len(all.reads)+len(all.writes)+len(all.conditions)+len(all.scans) == 0 {
+		return 0, err
+	}
+	if err := t.lockWrites(ctx, all); err != nil {
 		return 0, err
 	}
 	call, outcome, err := t.runCommit(ctx, all)
@@ -121,7 +125,7 @@ func (t *Txn) runCommit(ctx context.Context, all content) (*commitCall, commit.O
 func (t *Txn) startCommit(ctx context.Context, all content) (*commitCall, error) {
 	c, current := t.clerk, t.clerk.router.Map()
 	parts := splitParts(current, all)
-	call := &commitCall{clerk: c, parts: parts, reservations: t.reservations()}
+	call := &commitCall{clerk: c, parts: parts, reservations: t.reservations(), locks: t.locks}
 	call.shards, call.prepares = call.firstShards[:0], slices.Grow(call.firstPrepares[:0], len(parts))
 	for i := range parts {
 		call.shards = append(call.shards, parts[i].Shard)
@@ -191,6 +195,7 @@ func splitParts(current *route.Map, all content) []commit.Part {
 type commitCall struct {
 	clerk        *Clerk
 	reservations *reservations
+	locks        *runLocks
 	shards       []txn.ShardID
 	// restarts counts the earlier ids of this commit, and restarting is set when this one is aborted for a restart. See
 	// Txn.runCommit.
@@ -379,7 +384,7 @@ func (call *commitCall) send(send commit.Send) {
 		part.Writes = txn.WritesAt(part.Writes, part.TS)
 		send.Txn = &part
 	}
-	request, claim := commitRequest(send), call.reservations.id()
+	request, claim := commitRequest(send), cmp.Or(call.reservations.id(), call.locks.id())
 	if send.Txn != nil {
 		call.reservations.annotate(request)
 	}

@@ -23,6 +23,7 @@ type Txn struct {
 	runKind
 	clerk         *Clerk
 	call          *updateCall // nil for a transaction from Begin
+	locks         *runLocks   // nil unless the benchmark has selected two-phase locking
 	local         localValues
 	began         time.Time
 	prefetch      timestampPrefetch
@@ -96,13 +97,13 @@ func (c *Clerk) Begin() *Txn {
 // beginAuxiliary starts a transaction that repeats or validates the reads of t, with the same place in the wait queues.
 func (t *Txn) beginAuxiliary() *Txn {
 	auxiliary := t.clerk.Begin()
-	auxiliary.call, auxiliary.admitted = t.call, true
+	auxiliary.call, auxiliary.locks, auxiliary.admitted = t.call, t.locks, true
 	return auxiliary
 }
 
-// reservations returns those of the call of Update. It returns nil for a transaction from Begin, and for plain OCC.
+// reservations returns those of the call of Update. It returns nil for a transaction from Begin, OCC and locking.
 func (t *Txn) reservations() *reservations {
-	if t.call == nil || t.call.reservations.mode == concurrency.OCC {
+	if t.call == nil || t.locks != nil || t.call.reservations.mode == concurrency.OCC {
 		return nil
 	}
 	return &t.call.reservations
@@ -235,6 +236,9 @@ func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error
 		if err := t.admit(ctx, t.clerk.shardsOf(oids, make([]txn.ShardID, 0, 4))); err != nil {
 			return t.clerk.readError(ctx, err)
 		}
+	}
+	if t.locks != nil {
+		return t.lockAndRead(ctx, oids, intent)
 	}
 	t.prefetchTimestamp()
 	t.reservations().beginRound(oids, intent)

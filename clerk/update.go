@@ -10,6 +10,7 @@ import (
 	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/locktable"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -85,10 +86,17 @@ type updateCall struct {
 	boundsConflicts int
 	// rejected describes the last run that a shard has rejected.
 	rejected footprint
+	// backoffMax limits backoff.
+	backoffMax time.Duration
+	lockAge    locktable.Age // see beginLocking
 }
 
 func (c *Clerk) newUpdateCall(ctx context.Context) *updateCall {
 	u := &updateCall{clerk: c, trace: c.newTrace(ctx), backoff: c.options.BackoffMin}
+	u.backoffMax = c.options.BackoffMax
+	if first := concurrency.BackoffOf(ctx); first > 0 {
+		u.backoff, u.backoffMax = first, concurrency.BackoffGrowth*first
+	}
 	u.reservations.init(ctx, c)
 	if u.trace != nil || c.options.Hooks.Timed != nil {
 		u.watch = c.newStopwatch()
@@ -128,6 +136,7 @@ func (u *updateCall) begin(local localValues, isRetry bool) *Txn {
 	u.newest = nil
 	t := u.clerk.Begin()
 	t.call, t.local, t.admitted, t.runKind = u, local, isRetry, concurrency.RunOfUpdate()
+	u.beginLocking(t)
 	return t
 }
 
@@ -160,7 +169,7 @@ func (u *updateCall) awaitRetry(ctx context.Context) error {
 	case retryAfterBackoff:
 		defer u.watch.start(stageBackoff).end()
 		_ = u.clerk.backoff(ctx, u.backoff) // it fails only if ctx has ended
-		u.backoff = min(2*u.backoff, u.clerk.options.BackoffMax)
+		u.backoff = min(2*u.backoff, u.backoffMax)
 	}
 	return nil
 }
@@ -192,6 +201,7 @@ func withConflict(ctx context.Context, before *AbortedError, err error) error {
 // conflict if they were inconsistent, and otherwise panics again.
 func (t *Txn) run(ctx context.Context, update func(*Txn) error) (conflict *AbortedError, err error) {
 	returned := false
+	defer t.releaseLocks()
 	defer t.Abort() // so that it cannot be used later
 	defer func() {
 		if returned {
@@ -219,6 +229,9 @@ func (t *Txn) run(ctx context.Context, update func(*Txn) error) (conflict *Abort
 // end commits, or validates the reads of a function that returned an error. It returns either a conflict that calls for
 // a retry, or the result of Update. If the function called Commit itself, the result is that of Commit.
 func (t *Txn) end(ctx context.Context, failure error) (conflict *AbortedError, err error) {
+	if denied := t.locks.denial(); denied != nil {
+		return denied, nil
+	}
 	if failure == nil {
 		failure = t.limitErr // it may be caused by inconsistent reads
 	}

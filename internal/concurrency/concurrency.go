@@ -1,7 +1,7 @@
-// Package concurrency lets a benchmark disable the mechanisms for hot keys, to measure what each contributes. The mode
-// is a context value of Clerk.Update, because applications have no use for such an option. Validation is the same in
-// every mode, so transactions of different modes may share a cluster. The package also lets the layers above the clerk
-// say which keys they only read.
+// Package concurrency lets a benchmark disable the mechanisms for hot keys, to measure what each contributes, or
+// replace them with locks. The mode is a context value of Clerk.Update, because applications have no use for such an
+// option. Validation is the same in every mode, so transactions of different modes may share a cluster. The package
+// also lets the layers above the clerk say which keys they only read.
 package concurrency
 
 import "context"
@@ -16,6 +16,10 @@ const (
 	Queues
 	// OCC uses neither: after a conflict, the transaction backs off and runs again.
 	OCC
+	// NoWait is two-phase locking, in which a transaction backs off and runs again if a lock is taken.
+	NoWait
+	// WaitDie is NoWait, except that a transaction waits for the locks of younger ones.
+	WaitDie
 )
 
 type modeKey struct{}

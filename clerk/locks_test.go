@@ -1,0 +1,60 @@
+package clerk
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/concurrency"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// Every run has a claim of its own and the age of the first, locks its blind writes with its read, and backs off as its
+// context says.
+func TestLockRequestsOfRetries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c := startTimestampShard(t)
+		var requests []*pb.LockRequest
+		s.shard = func(request *pb.Request) *pb.Response {
+			response := s.serve(request)
+			if lock := request.GetLock(); lock != nil {
+				requests = append(requests, lock)
+				if len(requests) < 20 {
+					response.HotKey = []byte("a")
+				}
+			}
+			return response
+		}
+		ctx := concurrency.WithBackoff(concurrency.With(t.Context(), concurrency.WaitDie), time.Microsecond)
+		ctx = concurrency.Declare(ctx, concurrency.Keys{Reads: []string{"a"}, Writes: []string{"b"}})
+		began := time.Now()
+		require.NoError(t, c.Update(ctx, func(tx *Txn) error {
+			_, err := tx.Get(ctx, "a")
+			return errors.Join(err, tx.Put("b", nil))
+		}))
+		synctest.Wait()
+		require.Less(t, time.Since(began), 20*concurrency.BackoffGrowth*time.Microsecond)
+		require.Len(t, requests, 20, "the shard releases the locks itself")
+		first, last := requests[0], requests[19]
+		require.NotEqual(t, first.GetClaim(), last.GetClaim())
+		require.Equal(t, []uint64{first.GetStart(), first.GetTiebreak()}, []uint64{last.GetStart(), last.GetTiebreak()})
+		require.Equal(t, [][]byte{[]byte("a")}, last.GetShared())
+		require.Equal(t, [][]byte{[]byte("b")}, last.GetExclusive())
+	})
+}
+
+// A node of 1.1.0 refuses a request of an unknown type as an invalid argument.
+func TestLocksNeedNewerNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := dialFake(t, &fake{shard: refuse(pb.Code_CODE_INVALID_ARGUMENT)})
+		ctx := concurrency.With(t.Context(), concurrency.NoWait)
+		require.ErrorIs(t, c.Put(ctx, "a", nil), ErrUpgrade)
+		require.ErrorIs(t, c.Update(ctx, func(tx *Txn) error {
+			_, err := tx.Get(ctx, "a")
+			return err
+		}), ErrUpgrade)
+	})
+}

@@ -1,0 +1,76 @@
+package concurrency
+
+import (
+	"context"
+	"time"
+
+	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/txn"
+)
+
+// ErrUnlockable means that a transaction does something that the locks of its mode would not cover.
+var ErrUnlockable = sentinel.New("two-phase locking does not support this transaction")
+
+// UsesLocks reports whether the mode is a form of two-phase locking.
+func (m Mode) UsesLocks() bool { return m == NoWait || m == WaitDie }
+
+// LockDenied returns the verdict with which a clerk aborts a run that did not get a lock.
+func LockDenied(shard txn.ShardID, oid string) txn.Verdict {
+	return txn.Verdict{Status: txn.StatusRefused, Reason: txn.ConflictWithPrepared, Shard: shard, OIDs: []string{oid}}
+}
+
+// IsLockDenied reports whether a verdict is from LockDenied. Those of validation have an attempt.
+func IsLockDenied(v txn.Verdict) bool {
+	return v.Reason == txn.ConflictWithPrepared && v.Attempt == txn.Attempt{}
+}
+
+// Keys are the keys that a transaction will read and write.
+type Keys struct{ Reads, Writes []string }
+
+type keysKey struct{}
+
+// Declare returns a context for the reads of a transaction that knows its keys. In a mode with locks, a read then locks
+// the Writes among its keys exclusively, and also those that are not among the Reads. Other modes ignore it.
+func Declare(ctx context.Context, keys Keys) context.Context {
+	if !Of(ctx).UsesLocks() {
+		return ctx
+	}
+	return context.WithValue(ctx, keysKey{}, keys)
+}
+
+// Declared returns the keys that were passed to Declare.
+func Declared(ctx context.Context) Keys {
+	keys, _ := ctx.Value(keysKey{}).(Keys)
+	return keys
+}
+
+// BackoffGrowth is the factor by which the limit of a backoff grows at most, as with the clerk's defaults.
+const BackoffGrowth = 100
+
+// The default backoffs of the modes with locks. TestLockingBackoff in bench/internal/scale compares them with others.
+// A shorter one gives no-wait 3 % more there, but with up to four times the runs, whose CPU time that model ignores.
+const (
+	noWaitBackoff  = 300 * time.Microsecond
+	waitDieBackoff = time.Millisecond
+)
+
+type backoffKey struct{}
+
+// WithBackoff returns a context in which calls of Update back off for a random time below a limit, which starts at
+// first and doubles with each retry. 0 selects the mode's default.
+func WithBackoff(ctx context.Context, first time.Duration) context.Context {
+	return context.WithValue(ctx, backoffKey{}, first)
+}
+
+// BackoffOf returns the first limit of the backoff, or 0 if the clerk's options apply.
+func BackoffOf(ctx context.Context) time.Duration {
+	first, _ := ctx.Value(backoffKey{}).(time.Duration)
+	switch mode := Of(ctx); {
+	case first == 0 && mode == NoWait:
+		return noWaitBackoff
+	case first == 0 && mode == WaitDie:
+		return waitDieBackoff
+	default:
+		return first
+	}
+}
