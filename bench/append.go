@@ -28,7 +28,7 @@ func (*appender) initial(int) []byte { return make([]byte, 8) }
 func (w *appender) operation(ctx context.Context, c *caller) error {
 	oid := w.keys.Draw(c.zipf, c.random, 1, 1)[0]
 	err := c.update(ctx, func(tx *clerk.Txn) error {
-		list, err := tx.Get(ctx, oid)
+		list, err := c.getToWrite(ctx, tx, oid)
 		if err != nil {
 			return err
 		}

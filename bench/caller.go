@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 )
@@ -82,8 +83,18 @@ func (c *caller) put(ctx context.Context, oid string, value []byte) error {
 	return c.update(ctx, func(tx *clerk.Txn) error { return tx.Put(oid, value) })
 }
 
-// read reads keys in one round or, with Options.Sequential, one after another.
-func (c *caller) read(ctx context.Context, tx *clerk.Txn, oids []string) (values []clerk.Value, err error) {
+// getToWrite reads a key that the transaction will write. Only the modes with locks are told so.
+func (c *caller) getToWrite(ctx context.Context, tx *clerk.Txn, oid string) ([]byte, error) {
+	if c.options.Concurrency.UsesLocks() {
+		return tx.GetForUpdate(ctx, oid)
+	}
+	return tx.Get(ctx, oid)
+}
+
+// read reads keys in one round or, with Options.Sequential, one after another. Only the modes with locks are told which
+// keys the transaction writes.
+func (c *caller) read(ctx context.Context, tx *clerk.Txn, oids, writes []string) (values []clerk.Value, err error) {
+	ctx = concurrency.Declare(ctx, concurrency.Keys{Reads: oids, Writes: writes})
 	if len(oids) > 0 && !c.options.Sequential {
 		return tx.GetMulti(ctx, oids...)
 	}

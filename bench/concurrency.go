@@ -5,10 +5,11 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/txn"
 )
 
-// Concurrency selects how transactions handle hot keys. Each mode adds one mechanism to the one before, and all of them
-// validate by the same rules.
+// Concurrency selects how transactions handle hot keys. OCC, Queues and Dependencies each add one mechanism to the one
+// before. NoWait and WaitDie are baselines with two-phase locking. All of them validate by the same rules.
 type Concurrency string
 
 // The concurrency modes.
@@ -22,7 +23,16 @@ const (
 	// Dependencies adds commit dependencies, with which a multi-shard transaction prepares before its predecessor is
 	// decided. Applications always use this mode.
 	Dependencies Concurrency = "dependencies"
+	// NoWait is two-phase locking, in which a transaction backs off and runs again if a lock is taken. The locks are
+	// not replicated, and expire. A Workload must read the keys that it writes with GetForUpdate, and its updates must
+	// have no scans or conditions. It needs nodes newer than 1.1.0.
+	NoWait Concurrency = "no-wait"
+	// WaitDie is NoWait, except that a transaction waits for the locks of younger ones.
+	WaitDie Concurrency = "wait-die"
 )
+
+// UsesLocks reports whether the mode is a form of two-phase locking.
+func (c Concurrency) UsesLocks() bool { return c.clerkMode().UsesLocks() }
 
 func (c Concurrency) clerkMode() concurrency.Mode {
 	switch c {
@@ -30,14 +40,29 @@ func (c Concurrency) clerkMode() concurrency.Mode {
 		return concurrency.OCC
 	case Queues:
 		return concurrency.Queues
+	case NoWait:
+		return concurrency.NoWait
+	case WaitDie:
+		return concurrency.WaitDie
 	default:
 		return concurrency.Dependencies
 	}
 }
 
 func (c Concurrency) validate() error {
-	if !slices.Contains([]Concurrency{"", OCC, Queues, Dependencies}, c) {
-		return fmt.Errorf("%w: unknown concurrency mode %q; use %s, %s or %s", ErrOptions, c, OCC, Queues, Dependencies)
+	if !slices.Contains([]Concurrency{"", OCC, Queues, Dependencies, NoWait, WaitDie}, c) {
+		return fmt.Errorf("%w: unknown concurrency mode %q; use %s, %s, %s, %s or %s",
+			ErrOptions, c, OCC, Queues, Dependencies, NoWait, WaitDie)
 	}
 	return nil
+}
+
+// lockDeniedReason is the key in Result.Aborts for the runs that did not get a lock.
+const lockDeniedReason = "lock denied"
+
+// countStaleReads sets StaleReads from the aborts, if the run used locks.
+func (r *Result) countStaleReads() {
+	if r.Options.Concurrency.UsesLocks() {
+		r.StaleReads = new(r.Aborts[txn.StaleRead.String()] + r.Aborts[txn.ConflictWithPrepared.String()])
+	}
 }

@@ -23,7 +23,7 @@ func (w *counter) initial(int) []byte { return make([]byte, max(8, w.bytes)) }
 func (w *counter) operation(ctx context.Context, c *caller) error {
 	oid := w.keys.Draw(c.zipf, c.random, 1, 1)[0]
 	err := c.update(ctx, func(tx *clerk.Txn) error {
-		old, err := tx.Get(ctx, oid)
+		old, err := c.getToWrite(ctx, tx, oid)
 		if err != nil {
 			return err
 		}

@@ -49,7 +49,7 @@ func readAndWrite(ctx context.Context, c *caller, reads, writes []string, option
 	}
 	value := uniqueValue(c, options.ValueBytes)
 	return c.update(ctx, func(tx *clerk.Txn) error {
-		_, err := c.read(ctx, tx, reads)
+		_, err := c.read(ctx, tx, reads, writes)
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
@@ -59,6 +60,7 @@ const (
 	thetaMax   = 100
 	rateMax    = 1_000_000
 	pauseMax   = operationTimeout / 3
+	backoffMax = pauseMax / concurrency.BackoffGrowth
 )
 
 // ErrOptions matches every error of Options.Validate.
@@ -100,6 +102,9 @@ type Options struct {
 	HashTags bool `json:"hash_tags,omitempty"`
 	// Concurrency selects the mechanisms for hot keys; empty means Dependencies.
 	Concurrency Concurrency `json:"concurrency,omitempty"`
+	// Backoff is the limit of the random pause before the first retry that does not wait in a queue. The limit doubles
+	// with each retry, up to 100 times this. 0 selects the default of the mode.
+	Backoff time.Duration `json:"backoff_ns,omitempty"`
 	// Callers is the number of concurrent operations (default 64), divided among Clerks clerks (default 1).
 	Callers int `json:"callers"`
 	Clerks  int `json:"clerks"`
@@ -284,6 +289,7 @@ func (o Options) validateNumbers(keys int) error {
 		{"stall fraction", o.StallFraction, 0, 1},
 		{"seconds of think time", o.Think.Seconds(), 0, pauseMax.Seconds()},
 		{"seconds of a stall", o.Stall.Seconds(), 0, pauseMax.Seconds()},
+		{"seconds of backoff", o.Backoff.Seconds(), 0, backoffMax.Seconds()},
 		{"seconds of the deadline", o.Deadline.Seconds(), 0, time.Hour.Seconds()},
 		{"seconds of warm-up", o.WarmUp.Seconds(), 0, math.MaxInt32},
 		{"seconds of duration", o.Duration.Seconds(), 0, math.MaxInt32},
@@ -316,6 +322,7 @@ func (o Options) validateCombinations() error {
 		{o.Offered > 0 && o.Rate > 0, "an offered load cannot be combined with a rate"},
 		{o.Offered > 0 && o.Operations > 0, "an offered load needs a duration, not a number of operations"},
 		{o.Deadline > 0 && o.Kind == Queue, "kind queue supports neither a deadline nor an offered load"},
+		{o.Concurrency.UsesLocks() && o.Kind == Queue, "kind queue scans, and two-phase locking has no range locks"},
 	} {
 		if rule.broken {
 			return fmt.Errorf("%w: %s", ErrOptions, rule.text)

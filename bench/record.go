@@ -5,14 +5,17 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/recorder"
+	"github.com/viewline/viewline/txn"
 )
 
 // Recorder collects the history and the aborts of one run, and measures the cost of recording.
 type Recorder struct {
 	history *recorder.Recorder
-	spent   atomic.Int64 // nanoseconds in the hooks
+	spent   atomic.Int64  // nanoseconds in the hooks
+	denied  atomic.Uint64 // the runs that did not get a lock
 }
 
 // NewRecorder returns a recorder that is full after limit transactions. A transaction that reads many keys counts once for every
@@ -34,7 +37,13 @@ func (r *Recorder) Hooks() clerk.Hooks {
 			defer r.addCost(time.Now())
 			r.history.Viewed(v)
 		},
-		Aborted: r.history.Aborted,
+		Aborted: func(v txn.Verdict) {
+			if concurrency.IsLockDenied(v) {
+				r.denied.Add(1)
+			} else {
+				r.history.Aborted(v)
+			}
+		},
 	}
 }
 
@@ -48,12 +57,12 @@ func (r *Recorder) aborts() (total uint64) {
 	for _, count := range r.history.Counts().Aborts {
 		total += count
 	}
-	return total
+	return total + r.denied.Load()
 }
 
 // abortsByReason returns the number of aborted attempts so far, by reason.
 func (r *Recorder) abortsByReason() map[string]uint64 {
-	named := map[string]uint64{}
+	named := map[string]uint64{lockDeniedReason: r.denied.Load()}
 	for reason, count := range r.history.Counts().Aborts {
 		named[reason.String()] = count
 	}

@@ -27,6 +27,9 @@ type Result struct {
 	CommitsPerSecond float64           `json:"commits_per_second"`
 	Aborts           map[string]uint64 `json:"aborts"` // aborted attempts, by reason
 	AbortsPerCommit  float64           `json:"aborts_per_commit"`
+	// StaleReads is nil unless the run used locks. It counts the aborts in which validation found that the locks had not
+	// protected a read. Any of them makes a run without faults void.
+	StaleReads *uint64 `json:"stale_reads,omitempty"`
 	// MostRuns is the largest number of attempts of one transaction, including the warm-up.
 	MostRuns uint64        `json:"most_runs,omitempty"`
 	P50      time.Duration `json:"p50_ns"`

@@ -57,6 +57,7 @@ type run struct {
 	// cutShort is closed when the run must end early, after cutReason is set.
 	cutShort  chan struct{}
 	cutReason string
+	cutOnce   sync.Once
 
 	// For Options.Operations: the operations started and completed during the measurement. counted is closed when all
 	// are complete.
@@ -143,6 +144,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	defer cancel()
 	defer r.startVerifier(limited)()
 	calling := concurrency.With(limited, r.options.Concurrency.clerkMode())
+	calling = concurrency.WithBackoff(calling, r.options.Backoff)
 	driver := workload.NewDriver(calling)
 	r.callers, r.stopped = make([]*caller, r.options.Callers), make(chan struct{})
 	stop := sync.OnceFunc(func() { r.stopCallers(driver) })
@@ -196,14 +198,22 @@ func (r *run) startVerifier(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var verifying sync.WaitGroup
 	verifying.Go(func() {
-		if r.cutReason = r.verifier.watch(ctx); r.cutReason != "" {
-			close(r.cutShort)
+		if reason := r.verifier.watch(ctx); reason != "" {
+			r.endEarly(reason)
 		}
 	})
 	return func() {
 		cancel()
 		verifying.Wait()
 	}
+}
+
+// endEarly ends the run. The first reason counts.
+func (r *run) endEarly(reason string) {
+	r.cutOnce.Do(func() {
+		r.cutReason = reason
+		close(r.cutShort)
+	})
 }
 
 // reasonToEnd returns why the run must end early, or "".
@@ -360,6 +370,9 @@ func (r *run) stopCallers(driver *workload.Driver) {
 
 func (r *run) fail(err error) {
 	r.failures.Add(1)
+	if errors.Is(err, clerk.ErrUpgrade) || errors.Is(err, concurrency.ErrUnlockable) {
+		r.endEarly("the cluster or the concurrency mode does not support the workload")
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failure == nil {

@@ -33,7 +33,7 @@ func (w *transfer) operation(ctx context.Context, c *caller) error {
 		return boundedTransfer(ctx, c, accounts[0], accounts[1])
 	}
 	return c.update(ctx, func(tx *clerk.Txn) error {
-		balances, err := c.read(ctx, tx, accounts)
+		balances, err := c.read(ctx, tx, accounts, accounts)
 		if err != nil {
 			return err
 		}

@@ -121,6 +121,7 @@ func (r *run) verify(result *Result) error {
 // setVerdict judges a run by the checker's error, the audit of its data and its first failed operation. A transaction
 // with an unknown outcome may have committed without being recorded, so a read of its writes is not a violation.
 func setVerdict(result *Result, err error, audit func() error, failure error) error {
+	result.countStaleReads()
 	if result.Failures > 0 && readUnrecorded(err) {
 		err = nil
 	}
@@ -135,6 +136,9 @@ func setVerdict(result *Result, err error, audit func() error, failure error) er
 		return fmt.Errorf("%w: %w", ErrNotSerializable, err)
 	case result.Failures > 0:
 		err = fmt.Errorf("%w: %d operations failed, the first: %w", ErrVoid, result.Failures, failure)
+	case result.StaleReads != nil && *result.StaleReads > 0 && len(result.Options.Faults) == 0:
+		err = fmt.Errorf("%w: %d reads were stale despite their locks: a primary or a connection has failed, "+
+			"or a lock has expired", ErrVoid, *result.StaleReads)
 	case result.Commits == 0 && (result.Calls == nil || result.Calls.Offered == 0): // a goodput of 0 is a result
 		err = fmt.Errorf("%w: nothing committed within %v: try a longer run", ErrVoid, result.Options.Duration)
 	}

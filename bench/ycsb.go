@@ -167,7 +167,7 @@ func (w *ycsb) scan(ctx context.Context, c *caller, from string) error {
 func (w *ycsb) readModifyWrite(ctx context.Context, c *caller, oid string) error {
 	value := w.value(c.random)
 	return c.update(ctx, func(tx *clerk.Txn) error {
-		if _, err := tx.Get(ctx, oid); ignoreMissing(err) != nil {
+		if _, err := c.getToWrite(ctx, tx, oid); ignoreMissing(err) != nil {
 			return err
 		}
 		return tx.Put(oid, value)

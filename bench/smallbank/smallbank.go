@@ -17,6 +17,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/concurrency"
 )
 
 // Kind is the workload's name in bench.Options.
@@ -98,7 +99,7 @@ func (b *bank) Next(_ int, random *rand.Rand) bench.Operation {
 // amalgamate moves all funds of one customer to another.
 func amalgamate(from, to string) bench.Operation {
 	accounts := []string{from + savings, from + checking, to + checking}
-	return update("Amalgamate", accounts, func(old []int64) ([]int64, int64) {
+	return update("Amalgamate", accounts, 3, func(old []int64) ([]int64, int64) {
 		return []int64{0, 0, old[0] + old[1] + old[2]}, 0
 	})
 }
@@ -111,14 +112,14 @@ func balance(customer string) bench.Operation {
 }
 
 func depositChecking(customer string, amount int64) bench.Operation {
-	return update("DepositChecking", []string{customer + checking}, func(old []int64) ([]int64, int64) {
+	return update("DepositChecking", []string{customer + checking}, 1, func(old []int64) ([]int64, int64) {
 		return []int64{old[0] + amount}, amount
 	})
 }
 
 // transactSavings deposits an amount, or withdraws a negative one.
 func transactSavings(customer string, amount int64) bench.Operation {
-	return update("TransactSavings", []string{customer + savings}, func(old []int64) ([]int64, int64) {
+	return update("TransactSavings", []string{customer + savings}, 1, func(old []int64) ([]int64, int64) {
 		if old[0]+amount < 0 {
 			return nil, 0
 		}
@@ -128,7 +129,8 @@ func transactSavings(customer string, amount int64) bench.Operation {
 
 // writeCheck reads both accounts but writes only one, which makes SmallBank unserializable under snapshot isolation.
 func writeCheck(customer string, amount int64) bench.Operation {
-	return update("WriteCheck", []string{customer + checking, customer + savings}, func(old []int64) ([]int64, int64) {
+	accounts := []string{customer + checking, customer + savings}
+	return update("WriteCheck", accounts, 1, func(old []int64) ([]int64, int64) {
 		charge := amount
 		if old[0]+old[1] < amount {
 			charge += overdraftPenalty
@@ -138,7 +140,7 @@ func writeCheck(customer string, amount int64) bench.Operation {
 }
 
 func sendPayment(from, to string, amount int64) bench.Operation {
-	return update("SendPayment", []string{from + checking, to + checking}, func(old []int64) ([]int64, int64) {
+	return update("SendPayment", []string{from + checking, to + checking}, 2, func(old []int64) ([]int64, int64) {
 		if old[0] < amount {
 			return nil, 0
 		}
@@ -146,11 +148,12 @@ func sendPayment(from, to string, amount int64) bench.Operation {
 	})
 }
 
-// update returns a transaction that reads the accounts. change returns the new balances of the first accounts, or nil
-// to roll back, and the amount that enters the bank.
-func update(name string, accounts []string, change func(old []int64) ([]int64, int64)) bench.Operation {
+// update returns a transaction that reads the accounts. change returns the new balances of the first writes accounts,
+// or nil to roll back, and the amount that enters the bank.
+func update(name string, accounts []string, writes int, change func(old []int64) ([]int64, int64)) bench.Operation {
+	keys := concurrency.Keys{Reads: accounts, Writes: accounts[:writes]}
 	return bench.Operation{Name: name, Update: func(ctx context.Context, tx *clerk.Txn) (int64, error) {
-		values, err := tx.GetMulti(ctx, accounts...)
+		values, err := tx.GetMulti(concurrency.Declare(ctx, keys), accounts...)
 		if err != nil {
 			return 0, err
 		}

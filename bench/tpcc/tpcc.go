@@ -45,6 +45,9 @@ func New(options bench.Options) (bench.Workload, error) {
 	if options.Keys < itemsMin || options.Keys > fullItems {
 		return nil, fmt.Errorf("tpcc needs %d to %d items (keys), not %d", itemsMin, fullItems, options.Keys)
 	}
+	if options.Concurrency.UsesLocks() {
+		return nil, fmt.Errorf("tpcc scans in Payment and Delivery, and %s has no range locks", options.Concurrency)
+	}
 	return &database{
 		prefix: options.Prefix, seed: options.Seed, warehouses: options.Warehouses, items: options.Keys,
 		customers: options.Keys * fullCustomers / fullItems, lastNames: options.Keys * fullLastNames / fullItems,

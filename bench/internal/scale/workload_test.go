@@ -32,6 +32,7 @@ type workload struct {
 	Think       time.Duration // in every run, after the reads
 	Stall       time.Duration // in a share of the runs, after the reads
 	StallShare  float64
+	Backoff     time.Duration // 0: the default of the mode
 
 	Shards, Clerks int
 	Callers        int           // of a closed loop, or
@@ -173,6 +174,7 @@ func (r *loadRun) update(client int, random *rand.Rand) error {
 		return err
 	}
 	h, ctx, began, runs := r.clients[client], r.ctx, r.world.Now(), 0
+	ctx = concurrency.Declare(concurrency.WithBackoff(ctx, r.Backoff), concurrency.Keys{Reads: keys, Writes: written})
 	if r.Deadline > 0 {
 		bounded, cancel := env.WithTimeout(ctx, h, r.Deadline)
 		defer cancel()

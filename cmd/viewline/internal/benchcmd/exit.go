@@ -17,7 +17,8 @@ func toolErrors() cli.ToolErrors {
 	return cli.ToolErrors{
 		IsVerdict: func(err error) bool {
 			return errors.Is(err, bench.ErrNotSerializable) ||
-				errors.Is(err, bench.ErrVoid) && !errors.Is(err, clerk.ErrUnavailable)
+				errors.Is(err, bench.ErrVoid) && !errors.Is(err, clerk.ErrUnavailable) &&
+					!errors.Is(err, clerk.ErrUpgrade)
 		},
 		Verification: []error{backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers},
 		Unavailable:  []error{bench.ErrUnmeasured},

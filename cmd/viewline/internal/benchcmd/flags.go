@@ -90,7 +90,10 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.IntVar(&f.Shards, "spread", 1, "number of shards that a transaction touches; at most its number of keys")
 	flags.Float64Var(&f.OneShard, "one-shard", 0, "fraction of transactions (0 to 1) that touch one shard regardless of --spread")
 	flags.StringVar((*string)(&f.Concurrency), "concurrency", string(bench.Dependencies), "handling of hot keys: "+
-		"occ (back off and retry), queues (adds wait queues) or dependencies (adds commit dependencies)")
+		"occ (back off and retry), queues (adds wait queues), dependencies (adds commit dependencies), "+
+		"or two-phase locking as a baseline: no-wait or wait-die")
+	flags.DurationVar(&f.Backoff, "backoff", 0, "limit of the random pause before the first retry that does not wait "+
+		"in a queue; it doubles with each retry, up to 100 times this (0: the default of --concurrency)")
 	flags.IntVar(&f.Clerks, "clerks", 1, "number of clients (clerks) that the callers share")
 	flags.Float64Var(&f.Rate, "rate", 0, "start this many operations per second, evenly spaced (0: closed loop)")
 	flags.Float64Var(&f.Offered, "offered", 0,

@@ -88,7 +88,7 @@ func (a *app) writeAllRuns(f *benchFlags, results []*bench.Result) error {
 	if err := a.writeRunDetails(results, f.wide); err != nil {
 		return err
 	}
-	_, err := fmt.Fprint(a.Out, summary, trendSummary(results))
+	_, err := fmt.Fprint(a.Out, summary, trendSummary(results), lockingNote(results))
 	return err
 }
 
@@ -285,6 +285,7 @@ func addLoadSettings(o bench.Options, setting func(name string, value any)) {
 		{"sequential", o.Sequential},
 		{"bounded", o.Bounded},
 		{"any-shards", o.AnyShards},
+		{"backoff", o.Backoff},
 		{"think", o.Think},
 		{"stall", o.Stall},
 		{"stall-fraction", o.StallFraction},
