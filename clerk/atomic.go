@@ -1,6 +1,7 @@
 package clerk
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -175,12 +176,13 @@ func applyWrites(below Value, first txn.WriteEntry, more []txn.WriteEntry) (txn.
 	return result, err
 }
 
-// resolveLaterWrites reads the keys whose writes could not be merged, and replaces the writes by their result.
+// resolveLaterWrites reads the keys whose writes can be neither merged nor folded, and replaces the writes by their
+// result.
 func (t *Txn) resolveLaterWrites(ctx context.Context) error {
 	if len(t.laterWrites) == 0 {
 		return nil
 	}
-	oids := slices.Sorted(maps.Keys(t.laterWrites))
+	oids := slices.DeleteFunc(slices.Sorted(maps.Keys(t.laterWrites)), t.canFold)
 	if err := t.fetchMissing(ctx, oids); err != nil {
 		return err
 	}
@@ -191,11 +193,26 @@ func (t *Txn) resolveLaterWrites(ctx context.Context) error {
 		if err != nil {
 			return t.validatedError(ctx, err, t.allChecks(), oid)
 		}
-		write.Until = read.expires // atomic operations keep the expiry
-		t.writes.set(oid, write)
+		t.writes.set(oid, keepingExpiry(write, read))
 		delete(t.laterWrites, oid)
 	}
 	return nil
+}
+
+// keepingExpiry returns a write that has the value of a put, and keeps the expiry that was read. It prefers an add,
+// because a put rounds the expiry to a millisecond.
+func keepingExpiry(put txn.WriteEntry, read readValue) txn.WriteEntry {
+	if read.expires == 0 {
+		return put
+	}
+	before, _ := txn.Number(read.value)
+	after, _ := txn.Number(put.Value)
+	add := txn.WriteEntry{OID: put.OID, Kind: txn.Add, Value: strconv.AppendInt(nil, after-before, 10)}
+	if value, _, fits := add.Apply(read.value, true); fits && bytes.Equal(value, put.Value) {
+		return add
+	}
+	put.Until = read.expires
+	return put
 }
 
 // fetchMissing reads those of the keys that the transaction has not read yet.

@@ -25,8 +25,10 @@ const boundsConflictsMax = 3
 // The shard checks the bounds without a read, so concurrent bounded adds conflict only if the key is so close to a
 // bound that their order matters. The bounds apply to this add alone; they do not restrict later writes of the key.
 //
-// The clerk reads the key instead if the transaction has another operation on it, after repeated conflicts, and if a
-// primary runs release 1.0.0 or earlier.
+// The same holds together with other adds of the key, and after SetIfAbsentFor, which gives a quota a window. The clerk
+// reads the key instead if the transaction also appends to it, expects a value of it or overwrites it later; after
+// repeated conflicts; and if a primary runs release 1.0.0 or earlier. With SetIfAbsent, Max or Min, it does so for some
+// values: docs/guide/PERFORMANCE.md has the list.
 func (t *Txn) AddBounded(oid string, n, lower, upper int64) error {
 	if err := t.enter(); err != nil {
 		return err
@@ -52,7 +54,7 @@ func (t *Txn) keepBounds(first txn.WriteEntry, more []txn.WriteEntry) {
 // transaction has read anyway, whose adds it sends without bounds.
 func (t *Txn) checkBounds(ctx context.Context) error {
 	for oid, write := range t.writes.all {
-		if write.Bounds != nil && (t.reads.has(oid) || !t.sendsBounds()) {
+		if write.Bounds != nil && !t.isFolded(oid) && (t.reads.has(oid) || !t.sendsBounds()) {
 			t.keepBounds(write, nil)
 			write.Bounds = nil
 			t.writes.set(oid, write)
@@ -87,7 +89,7 @@ func (t *Txn) sendsBounds() bool {
 func (t *Txn) countBoundsConflict(verdict txn.Verdict) {
 	isBounded := func(oid string) bool {
 		write, _ := t.writes.get(oid)
-		return write.Bounds != nil
+		return write.Bounds != nil || t.isFolded(oid)
 	}
 	if t.call != nil && slices.ContainsFunc(verdict.OIDs, isBounded) {
 		t.call.boundsConflicts++

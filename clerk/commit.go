@@ -36,7 +36,7 @@ func (t *Txn) Commit(ctx context.Context) (txn.Timestamp, error) {
 	return t.committed, t.result
 }
 
-func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
+func (t *Txn) commitWith(ctx context.Context, guess foldGuess) (txn.Timestamp, error) {
 	if t.concurrent.Load() {
 		return 0, ErrConcurrentUse
 	}
@@ -47,6 +47,7 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 	if err := t.lockWrites(ctx, all); err != nil {
 		return 0, err
 	}
+	t.fold(&all, guess)
 	call, outcome, err := t.runCommit(ctx, all)
 	if err != nil {
 		return 0, err
@@ -69,13 +70,17 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 			call.awaitAborts(ctx)
 			return t.commit(ctx)
 		}
-		t.countBoundsConflict(outcome.Verdict)
 		t.keepForRetry(t.knownForRetry(call))
 		t.clerk.cache.recordStale(&t.reads, outcome.Verdict)
 		if hooks.Aborted != nil {
 			hooks.Aborted(outcome.Verdict)
 		}
 		aborted := &AbortedError{Attempt: outcome.Attempt, Verdict: outcome.Verdict, Cause: cause, Last: last}
+		if cause == nil && t.refutesGuess(outcome.Verdict) {
+			call.awaitAborts(ctx)
+			return t.commitWithNextGuess(ctx, guess, aborted)
+		}
+		t.countBoundsConflict(outcome.Verdict)
 		if reason := outcome.Verdict.Reason; cause == nil && (reason == txn.ConditionFailed || reason == txn.Unfit) {
 			return 0, t.explainRejection(ctx, aborted)
 		}

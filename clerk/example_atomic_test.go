@@ -72,6 +72,24 @@ func ExampleTxn_AddBounded() {
 	// 70 <nil>
 }
 
+// A quota allows two requests an hour. The first request opens the window, and the key expires when it closes.
+func ExampleTxn_AddBounded_quota() {
+	ctx, c, end := exampleCluster()
+	defer end()
+	admit := func(key string, limit int64) error {
+		return c.Update(ctx, func(tx *clerk.Txn) error {
+			return errors.Join(tx.SetIfAbsentFor(key, []byte("0"), time.Hour), tx.AddBounded(key, 1, 0, limit))
+		})
+	}
+	for range 3 {
+		fmt.Println(admit("quota/alice", 2))
+	}
+	// Output:
+	// <nil>
+	// <nil>
+	// clerk: out of bounds: "quota/alice" would become 3, outside the range 0 to 2
+}
+
 // Append maintains a short log under one key, in serial order.
 func ExampleClerk_Append() {
 	ctx, c, end := exampleCluster()
