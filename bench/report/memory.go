@@ -19,10 +19,11 @@ const largestNode = "largest node"
 
 func mebibytes(bytes uint64) float64 { return float64(bytes) / (1 << 20) }
 
-// memory plots the resident set size of each node over time.
+// memory plots the resident set size of each node over time. It leaves out the runs on a used cluster, whose memory
+// depends on the order of the runs.
 func (d *data) memory() (Plot, bool) {
 	runs := slices.DeleteFunc(slices.Clone(d.runs), func(run sweep.Run) bool {
-		return run.Repeat > 1 || run.Result.PeakRSS == 0 || len(run.Result.Series.Commits) < 2
+		return !run.NewCluster || run.Repeat > 1 || run.Result.PeakRSS == 0 || len(run.Result.Series.Commits) < 2
 	})
 	nodes := map[string]bool{}
 	for _, run := range runs {
@@ -53,7 +54,10 @@ func (d *data) memory() (Plot, bool) {
 			}
 		}
 	}
-	notes := []string{"The first run of each setting. Settings with the same cluster flags share a cluster, and so inherit its memory."}
+	notes := []string{"The first run of each setting, on a new cluster."}
+	if len(runs) < len(d.points) {
+		notes = append(notes, fmt.Sprintf("Only %d of %d settings have such a run.", len(runs), len(d.points)))
+	}
 	return Plot{
 		ID: "memory", Title: "How much memory does a node use?", Answer: d.answerMemory(runs), Chart: chart, Notes: append(notes, v.notes()...), CSV: t.String(),
 	}, len(chart.Rows) > 0

@@ -24,6 +24,7 @@ func plotOf(t *testing.T, page Page, id string) Plot {
 func TestSustainedRuns(t *testing.T) {
 	header, runs := generated{backends: []string{"vr", "raft"}, callers: []int{64}, thetas: []float64{0}, repeats: 1, factor: 1}.sweep(t)
 	for i, run := range runs {
+		runs[i].NewCluster = true
 		r, scale := run.Result, uint64(i+1)
 		r.Seconds, r.Trend = 900, bench.Trend{Window: time.Minute, First: 2000, Last: 2000 / float64(scale), Ratio: 1 / float64(scale)}
 		r.Series, r.PeakRSS = bench.Series{Interval: 1500 * time.Millisecond, RSS: map[string][]uint64{}}, scale*699<<20

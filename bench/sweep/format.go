@@ -15,6 +15,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"time"
 
 	"github.com/viewline/viewline/bench"
@@ -32,7 +33,7 @@ const Format = 1
 var ErrDirectory = sentinel.New("sweep: not a sweep's directory")
 
 // Header is the first line of a sweep's file. A sweep can resume only with the same plan on the same machine, because
-// other results would not be comparable.
+// other results would not be comparable. Only Plan.Repeats may grow.
 type Header struct {
 	Format  int       `json:"format"`
 	Began   time.Time `json:"began"`
@@ -84,6 +85,8 @@ type Run struct {
 	Result      *bench.Result `json:"result"`
 	// BusyRetries counts the attempts before this one that were discarded; see Options.BusyRetries.
 	BusyRetries int `json:"busy_retries,omitempty"`
+	// NewCluster is set if the cluster was started for this run, so that its memory is due to this run alone.
+	NewCluster bool `json:"new_cluster,omitempty"`
 }
 
 // Read returns the header and the runs in a sweep's directory. It ignores a truncated last line.
@@ -148,9 +151,22 @@ func (c *contents) decode(line []byte) error {
 	if run.Cluster.Backend == "raft" && !c.raftLeases {
 		run.Cluster.Log, run.Cluster.Leases = "bbolt", false
 	}
+	if run.Cluster.Shards > 0 && (len(c.runs) == 0 || !couldShareCluster(c.runs[len(c.runs)-1], run)) {
+		run.NewCluster = true // release 1.1.0 and earlier did not store this
+	}
+	c.header.Plan.Repeats = max(c.header.Plan.Repeats, run.Repeat) // rounds may have been added since the first line
 	c.runs = append(c.runs, run)
 	return nil
 }
+
+// couldShareCluster reports whether two consecutive runs may have used the same cluster.
+func couldShareCluster(first, second Run) bool {
+	return reflect.DeepEqual(first.Cluster, second.Cluster) && !first.spendsCluster()
+}
+
+// spendsCluster reports whether no run can follow on the same cluster. Faults move the primaries, and range splits suit
+// only one run.
+func (s Setting) spendsCluster() bool { return len(s.Load.Faults) > 0 || s.Cluster.Ranged > 0 }
 
 // withAdvice tells the user how to repair a damaged run.
 func withAdvice(err error) error {

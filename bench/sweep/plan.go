@@ -77,7 +77,7 @@ func newPlan(o Options) (*Plan, []step, error) {
 			return nil, nil, fmt.Errorf("%w: knob %s has a duplicate value: %s", bench.ErrOptions, axis.Knob, strings.Join(axis.Values, ","))
 		}
 	}
-	// Settings that share a cluster run back to back, so that each round starts the cluster once.
+	// Settings that share a cluster run back to back, so that each later round starts the cluster once.
 	var groups [][]variant
 	for _, knobs := range combinations(o.Axes) {
 		setting, err := o.Setting(knobs)
@@ -114,9 +114,18 @@ func difference(have, want *Header) string {
 		differs("version of viewline", a.Viewline, b.Viewline), differs("version of Go", a.Go, b.Go),
 		differs("processor", a.CPU, b.CPU), differs("cores", a.Cores, b.Cores), differs("memory in bytes", a.MemoryBytes, b.MemoryBytes),
 		differs("system", a.System, b.System), differs("existing cluster", have.Plan.TargetName, want.Plan.TargetName),
-		differs("varied flags", axesOf(have.Plan), axesOf(want.Plan)), differs("repeats", have.Plan.Repeats, want.Plan.Repeats),
-		settingDifference(have.Plan.Base, want.Plan.Base),
+		differs("varied flags", axesOf(have.Plan), axesOf(want.Plan)), settingDifference(have.Plan.Base, want.Plan.Base),
+		fewerRepeats(have.Plan, want.Plan),
 	)
+}
+
+// fewerRepeats describes a plan that lacks stored rounds. More rounds are no difference, because the order of a round
+// does not depend on the number of later ones.
+func fewerRepeats(have, want Plan) string {
+	if want.Repeats >= have.Repeats {
+		return ""
+	}
+	return fmt.Sprintf("repeats: %d stored, %d now; a sweep can only add rounds", have.Repeats, want.Repeats)
 }
 
 func axesOf(plan Plan) string {

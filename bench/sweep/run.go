@@ -115,9 +115,13 @@ type host struct {
 	prefix string
 }
 
+func (h *host) canReuse(options bench.OwnOptions) bool {
+	return h.running != nil && !h.spent && reflect.DeepEqual(h.options, options)
+}
+
 // get returns a cluster with these options, and reuses the running one if possible.
 func (h *host) get(ctx context.Context, options bench.OwnOptions) (system, error) {
-	if h.running != nil && !h.spent && reflect.DeepEqual(h.options, options) {
+	if h.canReuse(options) {
 		return h.running, nil
 	}
 	if err := h.close(); err != nil {
@@ -142,21 +146,23 @@ func (h *host) close() error {
 
 // run measures one step.
 func (h *host) run(ctx context.Context, s step) (Run, error) {
+	// A node keeps memory from earlier runs, so the first round starts a cluster for each setting.
+	h.spent = h.spent || s.Round == 1
+	isNew := !h.canReuse(s.Setting.Cluster) && h.prefix == ""
 	cluster, err := h.get(ctx, s.Setting.Cluster)
 	if err != nil {
 		return Run{}, err
 	}
 	run := Run{Setting: s.Setting.Setting, Knobs: s.Setting.knobs, Repeat: s.Round, Began: time.Now().UTC()}
 	run.LoadAverage, _ = strconv.ParseFloat(runner.LoadAverage(), 64) // 0 if unknown
-	run.BusyRetries = s.BusyRetries
+	run.BusyRetries, run.NewCluster = s.BusyRetries, isNew
 	load := run.Load
 	load.Prefix = cmp.Or(load.Prefix, h.prefix, benchcli.SeededPrefix(load.Seed)) // compared runs have the same placement
 	run.Result, err = cluster.run(ctx, load)
 	if err != nil && h.prefix != "" { // its keys may remain
 		h.prefix = bench.NewPrefix()
 	}
-	// A void run leaves its keys behind, faults move the primaries, and range splits suit only one run.
-	h.spent = err != nil || len(run.Load.Faults) > 0 || run.Cluster.Ranged > 0
+	h.spent = err != nil || run.spendsCluster() // a void run leaves its keys behind
 	return run, err
 }
 

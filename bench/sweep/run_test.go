@@ -65,7 +65,8 @@ func (f *fake) Close() error {
 	return nil
 }
 
-// Every round has each combination once and starts each cluster at most once. The order depends only on the seed.
+// Every round has each combination once. The first starts a cluster for each, and the others start each cluster at most
+// once. The order depends only on the seed.
 func TestRoundsAreInterleaved(t *testing.T) {
 	f := &fake{}
 	header, runs, err := measure(t.Context(), planned(t.TempDir()), f.start)
@@ -78,6 +79,7 @@ func TestRoundsAreInterleaved(t *testing.T) {
 		for _, run := range runs[6*turn : 6*turn+6] {
 			require.Equal(t, turn+1, run.Repeat)
 			require.Equal(t, run.Knobs["backend"], run.Cluster.Backend)
+			require.True(t, run.NewCluster || turn > 0)
 			seen[KnobsOf(run.Knobs)] = true
 			order += KnobsOf(run.Knobs) + ";"
 		}
@@ -86,8 +88,11 @@ func TestRoundsAreInterleaved(t *testing.T) {
 	}
 	require.Greater(t, len(orders), 1, "all rounds have the same order")
 	said := strings.Join(f.log, " ")
-	require.LessOrEqual(t, strings.Count(said, "start"), 6)
+	require.LessOrEqual(t, strings.Count(said, "start"), 6+2+2)
+	require.Regexp(t, `^(start \w+ [0-9.]+ end ){5}start`, said)
 	require.Equal(t, strings.Count(said, "start"), strings.Count(said, "end"))
+	inherited := slices.DeleteFunc(slices.Clone(runs), func(run Run) bool { return run.NewCluster })
+	require.Len(t, inherited, len(runs)-strings.Count(said, "start"))
 	require.NotRegexp(t, `start \w+ [0-9. ]*start`, said, "two clusters ran at once")
 
 	again := &fake{}
@@ -159,6 +164,46 @@ func TestSweepResumes(t *testing.T) {
 	require.Empty(t, f.log, "nothing is missing")
 }
 
+// More repeats keep the stored lines, and give the order of a sweep that had them from the start.
+func TestSweepAddsRounds(t *testing.T) {
+	order := func(runs []Run) (steps []string) {
+		for _, run := range runs {
+			steps = append(steps, fmt.Sprint(KnobsOf(run.Knobs), run.Repeat))
+		}
+		return steps
+	}
+	o := planned(t.TempDir())
+	o.Repeats = 6
+	_, want, err := measure(t.Context(), o, (&fake{}).start)
+	require.NoError(t, err)
+	for first := 1; first < 6; first++ {
+		o.Directory, o.Repeats = t.TempDir(), first
+		path, f := filepath.Join(o.Directory, FileName), &fake{}
+		_, _, err := measure(t.Context(), o, (&fake{}).start)
+		require.NoError(t, err)
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		before := strings.ReplaceAll(string(text), `,"new_cluster":true`, "") // as release 1.1.0 wrote it
+		require.NoError(t, os.WriteFile(path, []byte(before), 0o600))
+
+		o.Repeats = 6
+		header, runs, err := measure(t.Context(), o, f.start)
+		require.NoError(t, err)
+		require.Equal(t, 6*(6-first), f.made)
+		require.Equal(t, order(want), order(runs))
+		storedHeader, stored, err := Read(o.Directory)
+		require.NoError(t, err)
+		require.Equal(t, order(want), order(stored))
+		for i, run := range stored[:6] {
+			require.Equal(t, i%3 == 0, run.NewCluster, "only the first run of each backend is known to have had one")
+		}
+		require.Equal(t, []int{6, 6}, []int{header.Plan.Repeats, storedHeader.Plan.Repeats})
+		text, err = os.ReadFile(path)
+		require.NoError(t, err)
+		require.True(t, strings.HasPrefix(string(text), before))
+	}
+}
+
 // A sweep that was killed while it wrote the header starts over.
 func TestTruncatedHeaderIsRewritten(t *testing.T) {
 	for _, left := range []string{"", `{"fo`, `{"format":1,"began":"20`} {
@@ -184,7 +229,7 @@ func TestIncompatibleSweepsAreRejected(t *testing.T) {
 		message string
 	}{
 		{func(o *Options) { o.Viewline = "v2" }, ErrIncompatible, `version of viewline: "v1" stored, "v2" now`},
-		{func(o *Options) { o.Repeats = 4 }, ErrIncompatible, "repeats: 3 stored, 4 now"},
+		{func(o *Options) { o.Repeats = 2 }, ErrIncompatible, "repeats: 3 stored, 2 now; a sweep can only add rounds"},
 		{func(o *Options) { o.Axes = o.Axes[1:] }, ErrIncompatible, `varied flags: "backend=vr,raft theta=0,0.5,0.9" stored, "theta=0,0.5,0.9" now`},
 		{changed(func(s *Setting) { s.Load.Keys = 7 }), ErrIncompatible, "load.keys: 100000 stored, 7 now"},
 		{changed(func(s *Setting) { s.Load.Duration /= 2 }), ErrIncompatible, "load.duration: 5s stored, 2.5s now"},

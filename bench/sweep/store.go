@@ -41,6 +41,7 @@ func open(directory string, header *Header) (*runner.File, []Run, error) {
 	if stored.header != nil {
 		different := difference(stored.header, header)
 		if different == "" {
+			stored.header.Plan.Repeats = header.Plan.Repeats
 			*header = *stored.header
 			return file, stored.runs, nil
 		}

@@ -57,11 +57,12 @@ flag of a run, including the cluster flags, can be varied or fixed.
 
 The runs are interleaved: each round runs every combination once, in a different order, so that a
 drift in machine speed affects all of them equally. Each cluster configuration gets its own
-temporary cluster, one at a time. Every run starts with no stored keys, and is verified as in
-viewline bench.
+temporary cluster, one at a time; in the first round each run does, to measure its memory. Every
+run starts with no stored keys, and is verified as in viewline bench.
 
 After an interrupt or a crash, the same command resumes the sweep. DIR accepts only comparable runs:
-the same flags, the same machine, and the same versions of Go and viewline.
+the same flags, the same machine, and the same versions of Go and viewline. A larger --repeats adds
+rounds.
 
 With --coordinators on the command line, the sweep measures that cluster instead. It can then vary
 what the clients control, such as the workload, --callers, --theta and --concurrency.
@@ -70,7 +71,7 @@ The final table shows medians. For a flag with two values, or with names such as
 column divides each row's throughput by that with the first value, paired by round. A ratio counts
 as a difference only if its 95% confidence interval excludes 1, which needs six repeats. --wide
 prints the intervals, and more figures.`,
-		Example: `  viewline bench sweep results --quick   # both backends and all modes, within three minutes
+		Example: `  viewline bench sweep results --quick   # both backends and three modes, within three minutes
   viewline bench sweep results --vary ` + quickSkews + ` --vary callers=1,16,64 --duration 3s \
     --vary ` + bothBackends,
 		Args: cobra.ExactArgs(1),
@@ -93,7 +94,7 @@ prints the intervals, and more figures.`,
 	flags.IntVar(&f.retries, "busy-retries", 0, "repeat a run up to this many times while a virtual machine's host "+
 		"steals over 5% of the CPU time, and then stop as inconclusive; 0 accepts every run")
 	flags.BoolVar(&f.quick, "quick", false, "default to at most 3 repeats of 1s after 1s of warm-up, on 10,000 keys; "+
-		"without --vary, run both backends and all concurrency modes at four skews; "+
+		"without --vary, run both backends and the three optimistic modes at four skews; "+
 		"with it, only the first and last values, but every backend and mode")
 	flags.BoolVar(&f.wide, "wide", false, "print all figures, with confidence intervals")
 	return command
