@@ -9,8 +9,8 @@ import (
 const (
 	colorVR     = 0
 	colorRaft   = 1
-	colorModes  = 2 // the first of three
-	colorOthers = 5 // the first for further configurations of a backend
+	colorModes  = 2 // the first of modes()
+	colorOthers = 7 // the first for further configurations of a backend
 )
 
 // color returns the color of a knob's value.

@@ -30,7 +30,7 @@ func (d *data) goodput() (Plot, bool) {
 		Chart: chart, Notes: slices.Concat([]string{note}, d.noteBands(), v.notes()), CSV: t.String(),
 	}
 	answered := plot.Answer != ""
-	plot.Answer += d.caveatRepeats()
+	plot.Answer += d.answerCrossovers(&v, across) + d.caveatRepeats()
 	return plot, answered
 }
 

@@ -5,13 +5,46 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// modeRank orders the concurrency modes by their number of mechanisms.
-func modeRank(mode string) int {
-	return slices.Index([]bench.Concurrency{bench.OCC, bench.Queues, bench.Dependencies}, bench.Concurrency(mode))
+// mode describes a value of --concurrency.
+type mode struct{ name, label, note string }
+
+// modes returns the optimistic modes by their number of mechanisms, and then the locking baselines.
+func modes() []mode {
+	return []mode{
+		{"occ", "plain OCC", "Plain OCC backs off and retries after a conflict."},
+		{"queues", "queues", "With queues, the transactions on a hot key take turns."},
+		{"dependencies", "dependencies", "With dependencies, the default, " +
+			"a multi-shard transaction also prepares before its predecessor is decided."},
+		{"no-wait", "no-wait locking", "With no-wait locking, a transaction backs off and retries if a lock is taken."},
+		{"wait-die", "wait-die locking", "With wait-die locking, a transaction waits for the locks of younger ones, " +
+			"and otherwise retries."},
+	}
+}
+
+// modeRank returns a mode's index in modes. An unknown one comes last.
+func modeRank(name string) int {
+	if i := slices.IndexFunc(modes(), func(m mode) bool { return m.name == name }); i >= 0 {
+		return i
+	}
+	return len(modes())
+}
+
+// noteModes explains the modes that the page compares.
+func (d *data) noteModes() []string {
+	varied, _ := d.axis(knobConcurrency)
+	var notes []string
+	for _, m := range modes() {
+		if slices.Contains(varied.values, m.name) {
+			notes = append(notes, m.note)
+		}
+	}
+	if len(notes) == 0 {
+		return nil
+	}
+	return []string{strings.Join(notes, " ")}
 }
 
 // hasModes reports whether the page compares concurrency modes.
@@ -66,14 +99,11 @@ func (d *data) modePlots() (plots []Plot) {
 			Chart: chart, Notes: v.notes(), CSV: t.String(),
 		})
 	}
-	plots[0].Answer += costs
+	plots[0].Answer += costs + d.answerCrossovers(&v, across)
 	for i := range plots {
 		plots[i].Answer += d.caveatRepeats()
 	}
-	plots[0].Notes = slices.Concat([]string{
-		"Plain OCC backs off and retries after a conflict. With queues, the transactions on a hot key take turns. " +
-			"With dependencies, the default, a multi-shard transaction also prepares before its predecessor is decided.",
-	}, d.noteBands(), plots[0].Notes)
+	plots[0].Notes = slices.Concat(d.noteModes(), d.noteBands(), plots[0].Notes)
 	if across.knob == knobTheta {
 		plots[0].Notes = append(plots[0].Notes, d.noteHottest(across)...)
 	}
@@ -91,13 +121,14 @@ func (a axis) mostContended() int {
 // answerCosts compares each mode's throughput under the most contention with that under the least, in the last panel.
 // The sentence has a leading space.
 func answerCosts(v *view, across axis, lines map[[2]int][]sweep.Point) string {
-	panels, modes := v.names()
+	panels, series := v.names()
 	last, most := len(panels)-1, across.mostContended()
 	least := len(across.values) - 1 - most
 	var parts []string
-	for i, mode := range modes {
+	for i, name := range series {
 		if line := lines[[2]int{last, i}]; len(line) == len(across.values) && line[least].Throughput.Median > 0 {
-			parts = append(parts, formatPercent(100*line[most].Throughput.Median/line[least].Throughput.Median)+" %"+with(mode))
+			left := line[most].Throughput.Median / line[least].Throughput.Median
+			parts = append(parts, formatPercent(100*left)+" %"+with(name))
 		}
 	}
 	if len(parts) == 0 {
@@ -109,16 +140,16 @@ func answerCosts(v *view, across axis, lines map[[2]int][]sweep.Point) string {
 
 // answer gives the figure of each mode under the most contention, for the first and the last panel.
 func (f modeFigure) answer(v *view, across axis, lines map[[2]int][]sweep.Point) string {
-	panels, modes := v.names()
+	panels, series := v.names()
 	value := across.values[across.mostContended()]
 	var sentences []string
 	for _, panel := range ends(len(panels)) {
 		var parts []string
 		unit := f.unit
-		for i, mode := range modes {
+		for i, name := range series {
 			for _, point := range lines[[2]int{panel, i}] {
 				if point.Knobs[across.knob] == value {
-					parts, unit = append(parts, number(f.of(point).Median)+unit+with(mode)), ""
+					parts, unit = append(parts, number(f.of(point).Median)+unit+with(name)), ""
 				}
 			}
 		}

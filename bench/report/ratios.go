@@ -184,12 +184,35 @@ func answerRatios(names []string, results [][]outcome) string {
 	}
 	text := fmt.Sprintf("Compared with %s, %s gives %s.", names[1], names[0], list(parts))
 	if settings > 1 {
-		text += " These are medians of the settings." + largest(names, results[0])
+		text += " These are medians of the settings."
+		if reversed := reversal(names, results[0]); reversed != "" {
+			text = reversed + " " + text
+		} else {
+			text += largest(names, results[0])
+		}
 	}
 	if few {
 		text += tooFewRepeats
 	}
 	return text
+}
+
+// reversal names the best setting of each value, if each has the higher throughput in some. A median would hide that.
+func reversal(names []string, results []outcome) string {
+	var parts []string
+	for side, name := range names {
+		part, most := "", 0.0
+		for _, c := range results {
+			if leader, factor := lead(c.ratio); leader == side && factor > most {
+				part, most = fmt.Sprintf("%s does %s times as much%s", name, precisely(factor), with(c.where)), factor
+			}
+		}
+		if part == "" {
+			return ""
+		}
+		parts = append(parts, part)
+	}
+	return fmt.Sprintf("The higher throughput depends on the setting: %s, but %s.", parts[0], parts[1])
 }
 
 // largest names the setting with the largest significant difference in throughput.

@@ -69,7 +69,9 @@ func (d *data) plots() (plots []Plot) {
 		add(d.timeline())
 		return plots
 	}
-	if plots = d.modePlots(); len(plots) > 0 {
+	plots = d.modePlots()
+	leading := len(plots)
+	if leading > 0 {
 		add(d.breakdown())
 		plots = append(plots, d.ratioPlots()...)
 	} else {
@@ -85,7 +87,7 @@ func (d *data) plots() (plots []Plot) {
 	add(d.latency())
 	add(d.timeline())
 	add(d.memory())
-	return plots
+	return slices.Insert(plots, leading, d.missingCurves(plots)...)
 }
 
 // Write writes the page as HTML. All text from the sweep is escaped.

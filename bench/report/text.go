@@ -56,7 +56,10 @@ func describeValue(knob, value string) string {
 	case knobBackend:
 		return backendName(value)
 	case knobConcurrency:
-		return strings.Replace(value, "occ", "plain OCC", 1)
+		if rank := modeRank(value); rank < len(modes()) {
+			return modes()[rank].label
+		}
+		return value
 	case "kind":
 		return value
 	}

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 )
 
@@ -34,7 +33,9 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 		plot.Notes = append(plot.Notes, d.mostCallers())
 		plot.Chart.XLog = true
 	}
-	return plot, plot.Answer != ""
+	answered := plot.Answer != ""
+	plot.Answer += d.answerCrossovers(&v, across)
+	return plot, answered
 }
 
 // lineChart draws a figure against a knob whose values are numbers. It also returns the points by panel and series.
@@ -46,9 +47,9 @@ func (d *data) lineChart(
 	lines := map[[2]int][]sweep.Point{}
 	lowest, highest := math.Inf(1), 0.0
 	for _, point := range d.points {
-		x, err := strconv.ParseFloat(point.Knobs[knob], 64)
+		x, isNumber := quantityOf(point.Knobs[knob])
 		panel, series, shown := v.locate(point.Knobs)
-		if err != nil || !shown {
+		if !isNumber || !shown {
 			continue
 		}
 		chart.Rows = append(chart.Rows, rowOf(panel, series, x, figure(point)))
@@ -61,7 +62,7 @@ func (d *data) lineChart(
 	}
 	slices.Sort(chart.Ticks)
 	for _, line := range lines {
-		slices.SortFunc(line, func(a, b sweep.Point) int { return runner.CompareValues(a.Knobs[knob], b.Knobs[knob]) })
+		slices.SortFunc(line, func(a, b sweep.Point) int { return compareValues(a.Knobs[knob], b.Knobs[knob]) })
 	}
 	chart.YLog = lowest > 0 && highest/lowest > yLogRatio
 	return chart, lines
@@ -118,8 +119,12 @@ func ends(length int) []int {
 
 // highlighted returns the indexes of the series that an answer mentions, the heaviest load first.
 func (v *view) highlighted() []int {
-	if len(v.series.values) == 3 && !(sweep.Axis{Values: v.series.values}).Numbers() { // no alternative lies between others
-		return []int{0, 1, 2}
+	if len(v.series.values) > 2 && !(sweep.Axis{Values: v.series.values}).Numbers() { // they have no order
+		all := make([]int, len(v.series.values))
+		for i := range all {
+			all[i] = i
+		}
+		return all
 	}
 	places := ends(max(1, len(v.series.values)))
 	if v.series.knob == knobCallers {
@@ -242,7 +247,7 @@ func (d *data) saturation(v *view, panel int, thetas axis) string {
 		if len(line) == 0 {
 			continue
 		}
-		slices.SortFunc(line, func(a, b sweep.Point) int { return runner.CompareValues(a.Knobs[knobCallers], b.Knobs[knobCallers]) })
+		slices.SortFunc(line, func(a, b sweep.Point) int { return compareValues(a.Knobs[knobCallers], b.Knobs[knobCallers]) })
 		best := slices.MaxFunc(line, func(a, b sweep.Point) int { return cmp.Compare(a.Throughput.Median, b.Throughput.Median) })
 		enough := line[slices.IndexFunc(line, func(p sweep.Point) bool { return overlap(p.Throughput, best.Throughput) })]
 		callers := enough.Knobs[knobCallers]

@@ -1,0 +1,115 @@
+package report
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench/sweep"
+)
+
+// modeSweep has six rounds, in which each mode has a throughput for each value of a knob.
+func modeSweep(t *testing.T, knob string, values []string, rates map[string][]float64) (*sweep.Header, []sweep.Run) {
+	header := &sweep.Header{}
+	var all []sweep.Run
+	for mode, of := range rates {
+		for i, value := range values {
+			g := generated{backends: []string{"vr"}, callers: []int{64}, thetas: []float64{0}, repeats: 6, factor: 1}
+			var runs []sweep.Run
+			header, runs = g.sweep(t)
+			for _, run := range runs {
+				run.Knobs = map[string]string{knob: value, knobConcurrency: mode}
+				run.Result.CommitsPerSecond = of[i]
+				all = append(all, run)
+			}
+		}
+	}
+	header.Plan.Axes = []sweep.Axis{{Knob: knob, Values: values}}
+	return header, all
+}
+
+func TestCrossoverIsNamed(t *testing.T) {
+	rates := map[string][]float64{"occ": {300, 200, 100}, "dependencies": {200, 200, 200}}
+	header, runs := modeSweep(t, "write-fraction", []string{"0.1", "0.5", "1"}, rates)
+	page, _ := pageOf(t, "crossover.html", header, runs)
+	curve := page.Plots[0]
+	require.Equal(t, []string{"plain OCC", "dependencies"}, curve.Chart.Series)
+	require.Equal(t, []float64{0.1, 0.5, 1}, curve.Chart.Ticks)
+	require.Equal(t, "Between write-fraction 0.1 and write-fraction 1, plain OCC and dependencies cross over: "+
+		"the first is 1.5 times as fast before, and the second 2 times after.", curve.Answer)
+	require.Contains(t, plotOf(t, page, "ratios").Answer, "The higher throughput depends on the setting: "+
+		"plain OCC does 1.5 times as much with write-fraction 0.1, "+
+		"but dependencies does 2 times as much with write-fraction 1.")
+
+	for i, run := range runs { // the lead of plain OCC becomes noise
+		if run.Knobs[knobConcurrency] == "occ" && run.Repeat == 1 {
+			runs[i].Result.CommitsPerSecond = 100
+		}
+	}
+	page, _ = pageOf(t, "no-crossover.html", header, runs)
+	require.Contains(t, page.Plots[0].Answer,
+		"With plain OCC, throughput goes from 300 commits/s with write-fraction 0.1 to 100 with write-fraction 1.")
+	require.NotContains(t, plotOf(t, page, "ratios").Answer, "depends on")
+}
+
+func TestEveryQuantityHasOneCurve(t *testing.T) {
+	rates := map[string][]float64{"occ": {300, 100}, "queues": {200, 200}}
+	for knob, test := range map[string]struct {
+		values []string
+		ticks  []float64 // nil: no curve
+	}{
+		"theta":      {[]string{"0", "1.2"}, []float64{0, 1.2}},
+		"callers":    {[]string{"8", "64"}, []float64{8, 64}},
+		"shards":     {[]string{"1", "4"}, []float64{1, 4}},
+		"warehouses": {[]string{"1", "4"}, []float64{1, 4}},
+		"rate":       {[]string{"900", "1000"}, []float64{900, 1000}},
+		"think":      {[]string{"500µs", "1s"}, []float64{0.5, 1000}},
+		"seed":       {[]string{"1", "2"}, nil},
+		"kind":       {[]string{"get", "put"}, nil},
+	} {
+		header, runs := modeSweep(t, knob, test.values, rates)
+		page, _ := pageOf(t, knob+".html", header, runs)
+		require.Len(t, page.Charts(), len(page.Plots), "each plot has its own id")
+		require.Equal(t, test.ticks, page.Charts()["throughput-by-"+knob].Ticks, knob)
+		if test.ticks != nil {
+			require.Contains(t, plotOf(t, page, "throughput-by-"+knob).Answer, "plain OCC and queues cross over", knob)
+		}
+	}
+}
+
+func TestLockingModes(t *testing.T) {
+	header, runs := modeSweep(t, "reads", []string{"2", "4", "8"}, map[string][]float64{
+		"occ": {100, 300, 500}, "queues": {400, 330, 200}, "dependencies": {500, 400, 250},
+		"no-wait": {150, 250, 300}, "wait-die": {200, 180, 120},
+	})
+	page, _ := pageOf(t, "locking.html", header, runs)
+	curve := page.Plots[0]
+	require.Equal(t, []string{"plain OCC", "queues", "dependencies", "no-wait locking", "wait-die locking"},
+		curve.Chart.Series)
+	require.Equal(t, []int{2, 3, 4, 5, 6}, curve.Chart.Colors)
+	require.Less(t, slices.Max(curve.Chart.Colors), colorOthers)
+	require.Contains(t, curve.Answer, "The plot has 4 smaller crossovers.")
+	require.Contains(t, curve.Notes[0], "With wait-die locking")
+}
+
+// Each run on a shared cluster has more memory than the one before, whatever its setting.
+func TestMemoryIsComparedOnNewClustersOnly(t *testing.T) {
+	g := generated{backends: []string{"vr"}, callers: []int{64}, thetas: []float64{0, 0.9, 1.2}, repeats: 1, factor: 1}
+	header, runs := g.sweep(t)
+	for i, run := range runs {
+		size := uint64(60+50*i) << 20
+		run.Result.PeakRSS, run.Result.Series.RSS = size, map[string][]uint64{"node-1": {size, size}}
+	}
+	runs[0].NewCluster = true
+	page, _ := pageOf(t, "inherited.html", header, runs)
+	require.Equal(t, "The largest node peaks at 60 MiB at skew 0.", plotOf(t, page, "memory").Answer)
+	require.Contains(t, plotOf(t, page, "memory").Notes, "Only 1 of 3 settings have such a run.")
+
+	for i := range runs {
+		runs[i].NewCluster = true
+	}
+	page, _ = pageOf(t, "own.html", header, runs)
+	require.Equal(t, "The largest node peaks at 160 MiB at skew 1.2 and 60 MiB at skew 0.",
+		plotOf(t, page, "memory").Answer)
+}
