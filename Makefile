@@ -270,8 +270,8 @@ bench-histograms: ## print the CPU time of the latency histograms as a share of 
 bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/reference/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
 	go run ./bench/internal/scale --viewline $(TOOLS)/viewline --commit $$(git describe --always --dirty --abbrev=8) $(SCALE)
 
-bench-random: ## compare the default mode with plain OCC on 200 random workloads in virtual time: five minutes
-	VIEWLINE_WORKLOADS=200 go test -tags e2e ./bench/internal/scale -run '^TestRandomWorkloads$$' -v -timeout 1h
+bench-random: ## compare the default mode with plain OCC on 200 random workloads in virtual time: five minutes; takes WORKLOADS and SEED
+	VIEWLINE_WORKLOADS=$(or $(WORKLOADS),200) VIEWLINE_FIRST_WORKLOAD=$(SEED) go test -tags e2e ./bench/internal/scale -run '^TestRandomWorkloads$$' -v -timeout 1h
 
 bench-moves: ## move slots between real processes, and print the commit rate that remains, the longest wait, the time and the memory: twelve minutes; needs Linux
 	go test -tags e2e ./cmd/viewline -run '^$$' -bench '^BenchmarkMoves$$' -benchtime 1x -timeout 30m

@@ -16,6 +16,14 @@ type callRecord struct {
 	// keys are the first keys that the call has read, and usual their estimate.
 	keys  []string
 	usual estimate
+	// firstRound counts those of the keys that the first read has asked for.
+	firstRound int
+	// lostAt is the key at which the call has last lost its turn: in its first run by giving up, or later by a conflict.
+	lostAt string
+	// writesVary is set if only some calls write one of the keys, and hotKeysFollow if its calls go on to other hot keys.
+	writesVary, hotKeysFollow bool
+	// endedEarly is set if a run has returned an error, so that it has not shown its writes.
+	endedEarly bool
 	// contended is set once the call has had a reservation. Only such a call adds to the profiles.
 	contended bool
 
@@ -44,7 +52,10 @@ func (c *callRecord) addKeys(profiles *profileTable, oids []string) {
 			return
 		}
 		if !slices.Contains(c.keys, oid) {
-			c.keys, c.usual = append(c.keys, oid), c.usual.or(profiles.estimateFor(oid)) // rule: PreferWrittenKey
+			next := profiles.estimateFor(oid)
+			c.keys, c.usual = append(c.keys, oid), c.usual.or(next) // rule: PreferWrittenKey
+			c.writesVary = c.writesVary || next.writesVary
+			c.hotKeysFollow = c.hotKeysFollow || next.followedByHotKeys >= followedMin
 		}
 	}
 }
@@ -71,11 +82,27 @@ func (c *callRecord) addRun(took time.Duration, all content) {
 	}
 }
 
+// readsHotKeyLater reports whether the call has read a key, after its first read, at which a call has lost its turn.
+func (c *callRecord) readsHotKeyLater(profiles *profileTable) bool {
+	return slices.ContainsFunc(c.keys[c.firstRound:], func(key string) bool {
+		return key == c.lostAt || profiles.estimateFor(key).isHot // rule: OnlyHotKeysAreLearned
+	})
+}
+
+// recordEarlyEnd is called before the reads of a function that has failed are validated.
+func (r *reservations) recordEarlyEnd() {
+	if r != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.history.endedEarly = true
+	}
+}
+
 // beginWait is called before a retry waits for its turn.
 func (r *reservations) beginWait() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.history.wait, r.history.awaitsRetry = 0, true
+	r.history.wait, r.history.awaitsRetry, r.run.lastWait = 0, true, false
 }
 
 // recordAdmission notes the shard at which the call begins.
@@ -109,13 +136,15 @@ func (r *reservations) recordCall(ctx context.Context, err error) {
 		}
 		call.total *= 2 // it needed more than it had left, by an unknown amount; rule: LateCallDoubles
 	}
-	for _, key := range c.keys {
-		_, written := slices.BinarySearchFunc(c.writes, key, func(w txn.WriteEntry, key string) int {
+	followed, writesAreUnknown := c.readsHotKeyLater(r.clerk.profiles), c.lastRun == 0 || c.endedEarly && err != nil
+	for i, key := range c.keys {
+		access := keyAccess{intended: r.run.hasIntent, lost: key == c.lostAt, followed: followed && i < c.firstRound}
+		_, access.written = slices.BinarySearchFunc(c.writes, key, func(w txn.WriteEntry, key string) int {
 			return strings.Compare(w.OID, key)
 		})
-		if c.lastRun == 0 { // its writes are unknown, so it confirms the estimate; rule: UnknownWritesAreNoReads
-			written = !r.clerk.profiles.estimateFor(key).isRarelyWritten()
+		if writesAreUnknown { // the call then confirms the estimate; rule: UnknownWritesAreNoReads
+			access.written = !r.clerk.profiles.estimateFor(key).isRarelyWritten()
 		}
-		r.clerk.profiles.add(key, call, written)
+		r.clerk.profiles.add(key, call, access)
 	}
 }

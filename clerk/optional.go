@@ -17,13 +17,13 @@ import (
 func (r *reservations) responsiveShards(ctx context.Context, all []txn.ShardID) (
 	shards []txn.ShardID, limited context.Context, stop context.CancelFunc,
 ) {
-	patience := r.patience()
-	isSilent := func(shard txn.ShardID) bool { return !r.clerk.router.Responds(uint32(shard), patience) }
+	timeout := r.silenceTimeout()
+	isSilent := func(shard txn.ShardID) bool { return !r.clerk.router.Responds(uint32(shard), timeout) }
 	if shards = slices.DeleteFunc(all, isSilent); len(shards) == 0 { // rule: SkipSilentShard
 		return nil, ctx, func() {}
 	}
 	limited, stop = context.WithCancel(ctx)
-	interval := min(patience/4, timeouts.Blocked)
+	interval := min(timeout/4, timeouts.Blocked)
 	var check func()
 	check = func() {
 		switch {
@@ -38,14 +38,17 @@ func (r *reservations) responsiveShards(ctx context.Context, all []txn.ShardID) 
 	return shards, limited, stop
 }
 
-// patience returns how long a shard may be silent. One that works responds to a blocked request within half of the
-// request's timeout, which is limited by the call's deadline.
-func (r *reservations) patience() time.Duration {
+// silencePercent is the share of a call's remaining time for which a shard may be silent. One that works responds to a
+// blocked request within half of that time.
+const silencePercent = 62
+
+// silenceTimeout returns how long a shard may be silent.
+func (r *reservations) silenceTimeout() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	patience := timeouts.Unreachable
-	if deadline := r.deadline(); !deadline.IsZero() { // rule: PatienceFollowsDeadline
-		patience = min(patience, deadline.Sub(r.clerk.env.Now())*5/8)
+	timeout := timeouts.Unreachable
+	if deadline := r.deadline(); !deadline.IsZero() { // rule: SilenceFollowsDeadline
+		timeout = min(timeout, deadline.Sub(r.clerk.env.Now())/100*silencePercent)
 	}
-	return max(patience, 0) + r.roundTrip + time.Millisecond
+	return max(timeout, 0) + r.roundTrip + time.Millisecond
 }

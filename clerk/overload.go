@@ -201,6 +201,7 @@ func (r *reservations) checkWait(wait blockage) (again bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if wait.hotKey != nil && r.run.wontWait {
+		r.history.lostAt = string(wait.hotKey)
 		r.endTurn()
 		return wait.blocked, nil
 	}

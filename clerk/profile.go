@@ -23,6 +23,8 @@ const (
 	profiledKeysMax = 64
 	// A key is rarely written if fewer than rareWritesPercent of at least rareWritesCallsMin calls have written it.
 	rareWritesPercent, rareWritesCallsMin = 30, 4
+	// A first run expects to read more hot keys if followedMin of the calls that began with its key have done so.
+	followedMin = 2
 )
 
 // work describes how long a call takes.
@@ -39,7 +41,16 @@ type estimate struct {
 	calls int
 	// writesPercent is the share of the calls that have written the key.
 	writesPercent int
+	// followedByHotKeys counts those that have begun with it, and then read a key that isHot.
+	followedByHotKeys int
+	// isHot is set if a call has lost its turn at the key.
+	isHot bool
+	// writesVary is set if some calls have only read it, and others have written it without a write intent.
+	writesVary bool
 }
+
+// keyAccess is how one call has used a key.
+type keyAccess struct{ written, intended, lost, followed bool }
 
 func (e estimate) isRarelyWritten() bool {
 	return e.calls >= rareWritesCallsMin && e.writesPercent < rareWritesPercent
@@ -58,24 +69,32 @@ func (e estimate) or(other estimate) estimate {
 // profile has the last calls that have read a contended key.
 type profile struct {
 	estimate
-	runs, totals [profileCalls]time.Duration
-	written      uint16 // a bit for each call
-	next         int
+	runs, totals                      [profileCalls]time.Duration
+	written, intended, lost, followed uint16 // a bit for each call
+	next                              int
 }
 
-func (p *profile) add(call work, written bool) {
-	p.runs[p.next], p.totals[p.next], p.next = call.run, call.total, (p.next+1)%profileCalls
-	p.written <<= 1
-	if written {
-		p.written |= 1
+// shift adds a bit, and drops the oldest.
+func shift(history uint16, set bool) uint16 {
+	if set {
+		return history<<1 | 1
 	}
+	return history << 1
+}
+
+func (p *profile) add(call work, use keyAccess) {
+	p.runs[p.next], p.totals[p.next], p.next = call.run, call.total, (p.next+1)%profileCalls
+	p.written, p.lost = shift(p.written, use.written), shift(p.lost, use.lost)
+	p.intended, p.followed = shift(p.intended, use.intended), shift(p.followed, use.followed)
 	p.calls = min(p.calls+1, profileCalls)
 	runs := p.runs
-	if p.calls >= profileCalls/2 { // among so many, two stalls are no sign of a slow function
+	if p.calls >= profileCalls/2 { // rule: IgnoreTwoStalls
 		runs[slices.Index(runs[:], slices.Max(runs[:]))] = 0
 	}
 	p.run, p.total = secondLongest(&runs), secondLongest(&p.totals) // rule: IgnoreLongest, CoverSlowFunctions
 	p.writesPercent = 100 * bits.OnesCount16(p.written) / p.calls
+	p.writesVary = p.writesPercent < 100 && p.written&^p.intended != 0 // rule: IntentIsNoGuess
+	p.followedByHotKeys, p.isHot = bits.OnesCount16(p.followed), p.lost != 0
 }
 
 // secondLongest covers the slowest of the functions that use a key regularly. No single call affects it.
@@ -112,7 +131,7 @@ func (t *profileTable) estimateFor(key string) estimate {
 	return estimate{}
 }
 
-func (t *profileTable) add(key string, call work, written bool) {
+func (t *profileTable) add(key string, call work, use keyAccess) {
 	hash := maphash.String(t.seed, key)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -126,7 +145,7 @@ func (t *profileTable) add(key string, call work, written bool) {
 		}
 		t.recent[hash] = p
 	}
-	p.add(call, written)
+	p.add(call, use)
 }
 
 // roundsAverage is the moving average of the rounds of reads in the calls that begin at a shard. It is at least 1. It

@@ -38,7 +38,11 @@ type reservations struct {
 	history     callRecord
 	// granted is set if a shard has reported a reservation since the last commit began.
 	granted bool
-	shards  []reservedShard // where there may be a reservation
+	// retries is the number of runs before the current one.
+	retries int
+	// promisedTo is the shard that has last been told that the call waits nowhere else, or 0.
+	promisedTo txn.ShardID
+	shards     []reservedShard // where there may be a reservation
 }
 
 type reservedShard struct {
@@ -110,6 +114,7 @@ func (r *reservations) annotateLocked(request *pb.Request) *pb.Request {
 		request.Priority = uint64(renewal.Priority)
 	}
 	isRead := request.GetRead() != nil || request.GetScan() != nil
+	request.RunFlags = r.runFlags()
 	switch {
 	case isRead && r.run.unqueued: // rule: LostTurnReservesNothing
 		request.Priority = unqueuedPriority
@@ -206,11 +211,15 @@ func (r *reservations) isGranted() bool {
 	return r.granted
 }
 
-// beginRetry begins the next run.
-func (r *reservations) beginRetry() {
+// beginRetry begins the next run, after a conflict on some keys.
+func (r *reservations) beginRetry(conflicts []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.run.isRetry && len(conflicts) > 0 {
+		r.history.lostAt = conflicts[0]
+	}
 	r.run = runState{isRetry: true, began: r.clerk.env.Now()}
+	r.retries++
 }
 
 // shardsRenewedBefore returns the shards whose reservations were last renewed at least minAge ago, and marks them as

@@ -42,6 +42,17 @@ func (t *Txn) footprint() footprint {
 	return f
 }
 
+// guessWrites completes the footprint of a run that has failed before its end, and so has not shown all its writes.
+func (t *Txn) guessWrites() {
+	if t.call == nil {
+		return
+	}
+	for _, oid := range t.call.rejected.reads {
+		isLikely := !t.clerk.profiles.estimateFor(oid).isRarelyWritten() // rule: GuessUnseenWrites
+		t.call.rejected.writes[oid] = isLikely || t.writes.has(oid)
+	}
+}
+
 // expectedWrites returns pb.ReadRequest.ExpectedWrites for some keys. A retry expects the writes of the previous run.
 // In a first run the shard guesses.
 func (t *Txn) expectedWrites(oids []string) []byte {
@@ -144,9 +155,10 @@ func (t *Txn) readLocally(oids []string, intent readIntent) (others []string) {
 		}
 		read, known := t.local.known[oid]
 		if !known && intent == plainRead {
-			if read, known = t.local.cache.get(oid, t.clerk.env); known {
-				t.prefetchTimestamp()
-			}
+			read, known = t.local.cache.get(oid, t.clerk.env)
+		}
+		if known && t.piggybacked == 0 { // rule: KnownValuesPrefetch
+			t.prefetchTimestamp()
 		}
 		if !known || t.checkLimits(t.newKeys(oid), len(oid)) != nil { // the remote read reports the limit
 			others = append(others, oid)

@@ -18,6 +18,8 @@ const (
 
 	// ruleTurnEnds: a run that takes much longer than usual loses its turn.
 	ruleTurnEnds
+	// ruleOwnRunLimitsTurn: without an estimate, the turn of a retry follows from the call's last run.
+	ruleOwnRunLimitsTurn
 	// ruleTurnAllowsVariation: a turn lasts several usual runs.
 	ruleTurnAllowsVariation
 	// ruleTurnAllowsPause: the turn of a very short function covers a pause of its process.
@@ -55,13 +57,42 @@ const (
 	ruleRareNeedsCalls
 	// ruleUnknownWritesAreNoReads: a call that has not reached its commit does not make its keys rarely written.
 	ruleUnknownWritesAreNoReads
+	// ruleGuessUnseenWrites: after a run that has failed early, the retry expects to write the keys that are usually written.
+	ruleGuessUnseenWrites
 	// ruleRetryExpectsItsWrites: a retry tells the shard which of its keys the previous run wrote.
 	ruleRetryExpectsItsWrites
+
+	// Which runs may be wasted, to keep keys busy.
+
+	// ruleLearnWrites: a first run does not wait for a key that only some calls write.
+	ruleLearnWrites
+	// ruleIntentIsNoGuess: calls with a write intent do not make the writes of a key uncertain.
+	ruleIntentIsNoGuess
+	// ruleLearnKeys: a first run does not wait for a key whose calls go on to read other hot keys.
+	ruleLearnKeys
+	// ruleOnlyHotKeysAreLearned: it does wait if the later keys have not blocked anybody.
+	ruleOnlyHotKeysAreLearned
+	// ruleRemoteCallKeepsFirstTurn: so does a remote client, because its retry reads one key after another too.
+	ruleRemoteCallKeepsFirstTurn
+	// ruleReadsAreOptimistic: in its first runs, a call does not block the writers of keys that it only reads.
+	ruleReadsAreOptimistic
+	// ruleOptimismEnds: later runs do, so that a reader does not starve.
+	ruleOptimismEnds
+	// ruleOptimismNeedsWrites: so does the retry of a run that has failed before its writes.
+	ruleOptimismNeedsWrites
+	// ruleWasteNeedsTime: a call with time for only a few runs risks none of them.
+	ruleWasteNeedsTime
+	// rulePromiseLastWait: a run on one shard says so, and may then use idle keys ahead of older calls.
+	rulePromiseLastWait
+	// rulePromiseIsWithdrawn: it withdraws that before it waits at another shard, which could be a deadlock.
+	rulePromiseIsWithdrawn
 
 	// The estimate of the work.
 
 	// ruleIgnoreLongest: one slow call does not change the estimate.
 	ruleIgnoreLongest
+	// ruleIgnoreTwoStalls: among many calls, two stalls are no sign of a slow function.
+	ruleIgnoreTwoStalls
 	// ruleCoverSlowFunctions: the estimate covers the slowest function that uses a key regularly, and not the typical
 	// one.
 	ruleCoverSlowFunctions
@@ -96,7 +127,7 @@ const (
 	ruleMargin
 	// ruleMarginIsAShare: a short timeout has a short margin.
 	ruleMarginIsAShare
-	// ruleMarginIsBounded: a long timeout has no longer margin than marginMax.
+	// ruleMarginIsBounded: the margin is at most marginMax, so a long timeout is almost all available for waiting.
 	ruleMarginIsBounded
 	// ruleSomeTimeToWait: a call may always wait for a quarter of its time, because the estimate may be wrong.
 	ruleSomeTimeToWait
@@ -123,6 +154,8 @@ const (
 	ruleReadAhead
 	// ruleRejectionHasValues: a retry uses the values that came with the rejection.
 	ruleRejectionHasValues
+	// ruleKnownValuesPrefetch: a retry that sends no read still fetches its timestamp during its function.
+	ruleKnownValuesPrefetch
 	// ruleKnownValuesExpire: a run does not use values that arrived long before it asks for them.
 	ruleKnownValuesExpire
 	// ruleOptionalKeyRefusesNothing: a retry is not refused for a key that it has only read ahead.
@@ -134,8 +167,8 @@ const (
 	ruleSkipSilentShard
 	// ruleLeaveSilentShard: a retry stops waiting for a shard of the previous run that becomes silent.
 	ruleLeaveSilentShard
-	// rulePatienceFollowsDeadline: a retry stops waiting for a silent shard while it still has time to commit.
-	rulePatienceFollowsDeadline
+	// ruleSilenceFollowsDeadline: a retry stops waiting for a silent shard while it still has time to commit.
+	ruleSilenceFollowsDeadline
 
 	// A reservation's timeout and priority.
 

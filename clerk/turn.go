@@ -1,11 +1,14 @@
 package clerk
 
 import (
+	"cmp"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/timeouts"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -14,8 +17,8 @@ import (
 // chains short. A run gives up its reservations, and continues as in plain OCC, in two cases:
 //
 //   - It takes much longer than the runs on its keys usually do, or its deadline has passed.
-//   - It is a first run, and would have to wait for one key while it holds another. It only learns its keys then, and
-//     its retry waits for all of them at once.
+//   - It is a first run, and would have to wait for a key before it knows what it needs: it holds another key, or the
+//     calls on this one vary. It only learns its keys and writes then, and its retry waits for all of them at once.
 
 const (
 	// A turn lasts turnFactor times the usual run, plus turnSlack for the scheduler and the garbage collector.
@@ -25,6 +28,8 @@ const (
 	idleTurnTimersMax = 256
 	// unqueuedPriority is implausible, so a shard neither reserves nor waits for a read that has it.
 	unqueuedPriority = 2
+	// optimisticRuns is the number of runs in which writers do not wait for the keys that a call only reads.
+	optimisticRuns = 3
 )
 
 func turnFor(usual time.Duration) time.Duration { return turnFactor*usual + turnSlack }
@@ -42,6 +47,8 @@ type runState struct {
 	unqueued bool
 	// wontWait is set if the current round of reads must not wait for its turn.
 	wontWait bool
+	// lastWait is set if the run is not expected to wait at another shard.
+	lastWait bool
 	// isOverdue is set if the last request had no time left to wait.
 	isOverdue   bool
 	hasIntent   bool
@@ -55,16 +62,67 @@ func (r *reservations) beginRound(oids []string, intent readIntent) {
 	if r == nil {
 		return
 	}
+	shards := r.clerk.shardsOf(oids, make([]txn.ShardID, 0, 4))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.run.inFunction, r.history.wait = false, 0
 	r.run.rounds++
 	r.history.addKeys(r.clerk.profiles, oids)
+	r.history.firstRound = cmp.Or(r.history.firstRound, len(r.history.keys))
 	if intent == writeIntent {
 		r.run.hasIntent, r.run.unqueued = true, false // rule: IntentRejoins
 	}
 	// rule: FirstRunDoesNotWait, RetryWaits, IntentWaits
-	r.run.wontWait = !r.run.isRetry && !r.run.hasIntent && len(r.shards) > 0
+	r.run.wontWait = !r.run.isRetry && !r.run.hasIntent && (len(r.shards) > 0 || r.mustLearn())
+	r.updatePromise(shards)
+}
+
+// mustLearn reports whether a first run should learn its keys and writes before it waits. The caller holds the lock.
+func (r *reservations) mustLearn() bool {
+	learnsKeys := r.history.hotKeysFollow && r.schedule.Deadline == nil // rule: LearnKeys, RemoteCallKeepsFirstTurn
+	return (r.history.writesVary || learnsKeys) && r.canWasteRuns()     // rule: LearnWrites
+}
+
+// canWasteRuns reports whether the call has the time for runs that fail. The caller holds the lock.
+func (r *reservations) canWasteRuns() bool {
+	deadline, run := r.deadline(), max(cmp.Or(r.history.usual.run, r.history.usual.total), r.history.lastRun)+2*r.roundTrip
+	hasTime := deadline.IsZero() || deadline.Sub(r.clerk.env.Now()) > (optimisticRuns+1)*run // rule: WasteNeedsTime
+	return hasTime && !r.isRenewal
+}
+
+// runFlags returns pb.Request.RunFlags. The caller holds the lock.
+func (r *reservations) runFlags() (flags uint32) {
+	if r.isOptimistic() {
+		flags |= wire.RunOptimistic
+	}
+	if r.run.lastWait && !r.run.unqueued {
+		flags |= wire.RunLastWait
+	}
+	return flags
+}
+
+// isOptimistic reports whether writers may ignore the keys that the run only reads. The caller holds the lock.
+func (r *reservations) isOptimistic() bool {
+	run := r.retries
+	if !r.run.commitBegan.IsZero() { // a rejection begins the turn of the next run
+		run++
+	}
+	// rule: ReadsAreOptimistic, OptimismEnds, OptimismNeedsWrites
+	return run < optimisticRuns && !r.history.endedEarly && r.canWasteRuns()
+}
+
+// updatePromise sets lastWait for a read of some shards. Older transactions may be waiting for a run that has made that
+// promise, so the run withdraws it before it waits elsewhere. The caller holds the lock.
+func (r *reservations) updatePromise(shards []txn.ShardID) {
+	isElsewhere := func(s reservedShard) bool { return s.id != shards[0] }
+	r.run.lastWait = len(shards) == 1 && !slices.ContainsFunc(r.shards, isElsewhere) // rule: PromiseLastWait
+	switch id := r.promisedTo; {
+	case r.run.lastWait:
+		r.promisedTo = shards[0]
+	case id != 0 && !r.run.wontWait && !slices.Contains(shards, id): // rule: PromiseIsWithdrawn
+		r.promisedTo = 0
+		r.notify(id, r.annotateLocked(r.request(pb.ReserveAction_RESERVE_ACTION_RENEW)))
+	}
 }
 
 // resumeFunction is called when the caller's code continues. It starts the timer that ends the turn.
@@ -93,7 +151,7 @@ func (r *reservations) resumeFunction() {
 // turnEnd returns the zero time if only the reservation's timeout limits the turn. Each retry gets twice the longest run
 // so far, so the turn grows until it covers the function. The caller holds the lock.
 func (r *reservations) turnEnd() (end time.Time) {
-	if usual := r.history.usual.run; usual > 0 { // rule: TurnEnds
+	if usual := cmp.Or(r.history.usual.run, r.history.lastRun); usual > 0 { // rule: TurnEnds, OwnRunLimitsTurn
 		// rule: TurnAllowsVariation, TurnAllowsPause, TurnGrows
 		end = r.run.turnBegan.Add(max(turnFor(usual), r.history.turnMin))
 	}

@@ -24,6 +24,8 @@ func TestTurnsBlockOthersBriefly(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"stall after a queue", delayByAStall(longQueue), 60, rules(clerk.RuleTurnEnds, clerk.RuleRunExcludesWaits)},
 		{"stall after a slow call", delayByAStall(oneSlowCall), 60, rules(clerk.RuleIgnoreLongest)},
+		{"stall after two others", delayByAStall(twoStalls), 60, rules(clerk.RuleIgnoreTwoStalls)},
+		{"stall in the retry of a new clerk", delayByAStalledRetry, 60, rules(clerk.RuleOwnRunLimitsTurn)},
 		{"stall after slow readers", delayByAStall(slowReaders), 60, rules(clerk.RulePreferWrittenKey)},
 		{"stall after slow failures", delayByAStall(slowFailures), 60, rules(clerk.RuleOnlyCommittedRuns)},
 		{"stall after endless calls", delayByAStall(endlessCalls), 60, rules(clerk.RuleOnlyCoverableRuns)},
@@ -60,6 +62,17 @@ func longQueue(s *turnStage) {
 
 func oneSlowCall(s *turnStage) {
 	s.commit(s.start(s.own, 0, rewrite(s.a), think(s.between(80*ms, 400*ms))))
+}
+
+func twoStalls(s *turnStage) {
+	longQueue(s)
+	oneSlowCall(s)
+	oneSlowCall(s)
+}
+
+func delayByAStalledRetry(s *turnStage) (delay float64) {
+	s.commit(s.start(s.own, 0, rewrite(s.a), s.conflictAt(s.a), inRun(2, do(func() { delay = s.delayAt(s.a) }))))
+	return delay
 }
 
 func slowReaders(s *turnStage) { s.teach(read(s.b, s.c), write(s.b), think(s.between(80*ms, 400*ms))) }
@@ -152,7 +165,7 @@ func delayAtASharedKey(s *turnStage) float64 {
 func (s *turnStage) conflictAt(key string) action {
 	return inRun(1, do(func() {
 		first := concurrency.Schedule{Began: time.Now().Add(-10 * time.Second)}
-		s.commit(s.startIn(concurrency.WithSchedule(s.t.Context(), first), s.other, 0, rewrite(key)))
+		s.commit(s.startIn(concurrency.WithSchedule(s.t.Context(), first), s.other, 0, write(key)))
 	}))
 }
 
@@ -285,7 +298,16 @@ func TestRetriesReadQuickly(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"two shards", readsOfARetry(12), 10, rules(clerk.RuleReadAhead)},
 		{"one shard", readsOfARetry(0), 1, rules(clerk.RuleRejectionHasValues)},
+		{"timestamp", commitOfARetry, 3, rules(clerk.RuleKnownValuesPrefetch)},
 	})
+}
+
+// commitOfARetry returns the time from the end of the function to that of the call.
+func commitOfARetry(s *turnStage) float64 {
+	var returned time.Time
+	s.commit(s.start(s.own, 0, rewrite(s.a), s.conflictAt(s.a), think(s.between(5*ms, 20*ms)),
+		do(func() { returned = time.Now() })))
+	return millis(time.Since(returned))
 }
 
 func readsOfARetry(moreKeys int) func(*turnStage) float64 {
@@ -446,7 +468,7 @@ func TestRetryNeedsOnlyItsOwnKeys(t *testing.T) {
 			{name + ", shard is dead, short deadline", timeWithoutAShard(killShard, waits, 200*ms), 100, nil},
 			{name + ", shard hangs", timeWithoutAShard(pauseShard, waits, 0), 100, rules(clerk.RuleLeaveSilentShard)},
 			{name + ", shard hangs, short deadline", timeWithoutAShard(pauseShard, waits, 200*ms), 100, rules(
-				clerk.RulePatienceFollowsDeadline)},
+				clerk.RuleSilenceFollowsDeadline)},
 		}...)
 	}
 	playTurnScenarios(t, append(scenarios,

@@ -24,8 +24,9 @@ const selfConflictRuns = 2
 // Update runs a function and commits its reads and writes as one transaction. After a conflict it retries the function
 // until the transaction commits or ctx ends. The function may therefore run several times and must not have side
 // effects. In a run that does not commit, its reads may be stale, mutually inconsistent, or written by a transaction
-// that does not commit either. Calls that use the same hot keys wait for each other, the oldest first. A run that
-// takes much longer than is usual for its keys loses its turn. Its retry gets a longer one, so it is not starved.
+// that does not commit either. Calls that use the same hot keys take turns, mostly the oldest first. A run that
+// takes much longer than is usual for its keys loses its turn. Its retry gets a longer one, so it is not starved. A
+// function that only reads a busy key can need four runs.
 //
 // The function must write through its Txn. Clerk.Put is a separate transaction, so calling it on a key that the
 // function has read causes a conflict in every run.
@@ -126,7 +127,7 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 			return conflict
 		}
 		previous, local = conflict, u.retryValues()
-		u.reservations.beginRetry()
+		u.reservations.beginRetry(conflict.Verdict.OIDs)
 		u.reservations.resumeFunction()
 	}
 }
@@ -285,6 +286,8 @@ func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
 	check := t.beginAuxiliary()
 	check.began, check.reads, check.scans, check.tolerant = t.began, t.reads, t.scans, t.tolerant
 	t.keepForRetry(nil) // the result of this commit supersedes an earlier rejection
+	t.reservations().recordEarlyEnd()
+	defer t.guessWrites()
 	return check.Commit(ctx)
 }
 

@@ -118,6 +118,8 @@ func (p *prepareCall) decideBlocked(blocker waitqueue.Blocker) admission {
 		return admission{action: actionReject, verdict: p.conflictOn(blocker.Key)}
 	case p.owner.Kind == waitqueue.Inferred && len(p.txn.Reads) > 0: // its reads did not queue, and will be stale
 		return admission{action: actionReject, verdict: p.conflictOn(blocker.Key)}
+	case p.server.queues.WouldOverwrite(blocker, p.txn):
+		return admission{action: actionReject, verdict: p.conflictOn(blocker.Key)}
 	case !p.mayWait(timeouts.Blocked):
 		return admission{action: actionReject, verdict: p.conflictOn(blocker.Key), blocker: blocker}
 	default:

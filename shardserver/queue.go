@@ -91,6 +91,14 @@ func (s *Server) isPlausible(priority txn.Timestamp) bool {
 		priority.Before(window).Millis() <= uint64(max(s.loop.Now().UnixMilli(), 0))
 }
 
+func runOf(request *pb.Request) waitqueue.Run {
+	return waitqueue.Run{
+		Optimistic: request.GetRunFlags()&wire.RunOptimistic != 0,
+		LastWait:   request.GetRunFlags()&wire.RunLastWait != 0,
+		Urgent:     txn.Timestamp(request.GetPriority()) == renewal.Priority,
+	}
+}
+
 // contender is the part of a request that concerns the wait queues.
 type contender struct {
 	*call
@@ -133,7 +141,11 @@ func (c *contender) open() *waitqueue.Reservation {
 	if c.owner.ID.Claim == 0 || c.server.servingTerm() == nil {
 		return nil
 	}
-	return c.server.queues.Open(c.owner, c.server.loop.Now(), c.reservationTimeout())
+	own := c.server.queues.Open(c.owner, c.server.loop.Now(), c.reservationTimeout())
+	if own != nil {
+		c.server.queues.Describe(own, c.run)
+	}
+	return own
 }
 
 // reservationTimeout returns the timeout of the request's reservation. An older clerk asks for no extension, so its
@@ -232,7 +244,7 @@ func (c *contender) await(blocker waitqueue.Blocker, timeout time.Duration, resu
 		resume()
 	}
 	q.waiters[id] = w
-	q.Wait(id, c.reservation(), blocker.Reservation, now)
+	q.Wait(id, c.reservation(), blocker, now)
 	w.cancel = func() {
 		q.DropWait(id)
 		delete(q.waiters, id)
@@ -262,13 +274,13 @@ func (c *contender) replyBlocked(response *pb.Response) {
 	}
 }
 
-// queueBlocker returns the older transaction that blocks a read for update, if there is one.
-func (r *readCall) queueBlocker() (blocker waitqueue.Blocker) {
+// takeTurn returns the transaction that blocks a read for update. If there is none, the read has its turn.
+func (r *readCall) takeTurn() (blocker waitqueue.Blocker) {
 	if r.claim == 0 {
 		return blocker
 	}
 	if own := r.reservation(); own != nil {
-		blocker = r.server.queues.ReadBlocker(own, r.oids)
+		blocker = r.server.queues.TakeTurn(own, r.oids)
 	}
 	return blocker
 }
@@ -395,6 +407,7 @@ func (r *readCall) awaitTimestamp() {
 		r.commitTS = ts
 		r.finish()
 	})
+	s.queues.resume()
 }
 
 // queueBlocker returns the older transaction that blocks an enqueued commit, if there is one.
@@ -477,12 +490,15 @@ func (p *prepareCall) reserveForRetry(reason txn.Reason, response *pb.Response) 
 		p.reserve()
 		if own := p.reservation(); own != nil {
 			q.SetOvertaken(own, !conflict)
+			if conflict {
+				q.EndRun(own)
+			}
 		}
 	case !reason.Retimeable() && p.onePhase:
 		q.Release(p.reservation())
 	}
 	response.Reserved = p.renew()
-	if response.GetReserved() && conflict && p.onePhase && !q.RetryBlocker(p.reservation()).Found() {
+	if response.GetReserved() && conflict && p.onePhase && !q.TakeRetryTurn(p.reservation()).Found() {
 		response.Newest = p.newest()
 	}
 }
@@ -532,10 +548,14 @@ func (c *call) parseReserve(request *pb.ReserveRequest) (*reserveCall, error) {
 
 func (r *reserveCall) begin() {
 	r.identify()
-	if r.action == pb.ReserveAction_RESERVE_ACTION_RELEASE {
-		r.server.queues.Release(r.reservation())
-	} else if r.action == pb.ReserveAction_RESERVE_ACTION_WAIT && r.reservation() != nil {
+	switch own := r.reservation(); {
+	case own == nil:
+	case r.action == pb.ReserveAction_RESERVE_ACTION_RELEASE:
+		r.server.queues.Release(own)
+	case r.action == pb.ReserveAction_RESERVE_ACTION_WAIT:
 		r.reopen()
+	default:
+		r.server.queues.Describe(own, r.run)
 	}
 	r.finish()
 }
@@ -544,7 +564,7 @@ func (r *reserveCall) begin() {
 func (r *reserveCall) finish() {
 	var blocker waitqueue.Blocker
 	if own := r.reservation(); own != nil && r.action == pb.ReserveAction_RESERVE_ACTION_WAIT {
-		blocker = r.server.queues.RetryBlocker(own)
+		blocker = r.server.queues.TakeRetryTurn(own)
 	}
 	if blocker.Found() {
 		r.recordBlocked(blocker)

@@ -256,10 +256,12 @@ func TestReadOfUndecidedWrite(t *testing.T) {
 				return
 			}
 			ask(t, server, abortRequest(attempt))
-			require.False(t, commit.done(), "the aborted transaction is first again")
+			requireStatus(t, txn.StatusRefused, txn.StaleRead, commit.await(t))
+			read = runs[1].read()
+			require.False(t, read.done(), "the aborted transaction is first again")
 			requireValue(t, "0", runs[0].mustRead(t))
 			runs[0].reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE)
-			requireStatus(t, txn.StatusRefused, txn.StaleRead, commit.await(t))
+			requireValue(t, "0", read.await(t))
 		})
 	}
 }

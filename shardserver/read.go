@@ -233,7 +233,7 @@ func (r *readCall) awaitWriters() {
 	if r.claim != 0 && !r.enqueued {
 		r.reserveKeys()
 	}
-	if blocker := r.queueBlocker(); blocker.Found() {
+	if blocker := r.takeTurn(); blocker.Found() {
 		r.waitInQueue(blocker)
 		return
 	}
@@ -308,7 +308,7 @@ func (r *readCall) finish() {
 	}
 	// An older transaction may have aborted while the read waited for a timestamp or a decision. Its retry goes first,
 	// so a value that is returned now would abort this transaction too, and that one the next.
-	if blocker := r.queueBlocker(); blocker.Found() {
+	if blocker := r.takeTurn(); blocker.Found() {
 		r.waitInQueue(blocker)
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/service"
+	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -27,7 +28,7 @@ func (s *Server) HandleFrom(
 	c := &call{
 		server: s, caller: caller, deadline: deadline, respond: respond, bytes: callBytes,
 		priority: txn.Timestamp(request.GetPriority()), reserveAll: request.GetReserveAll(),
-		timeoutExtension: time.Duration(request.GetLeaseMillis()) * time.Millisecond,
+		timeoutExtension: time.Duration(request.GetLeaseMillis()) * time.Millisecond, run: runOf(request),
 	}
 	work, parseErr := c.parse(request)
 	queueLimit, limited := wire.QueueLimit(request)
@@ -112,6 +113,7 @@ type call struct {
 	endsTxn bool
 	// These are the fields of pb.Request for the wait queues.
 	reserveAll       bool
+	run              waitqueue.Run
 	priority         txn.Timestamp
 	timeoutExtension time.Duration
 	queueUntil       time.Time // zero: no limit

@@ -1,11 +1,9 @@
 package shardserver
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/route"
@@ -16,11 +14,11 @@ import (
 const (
 	// timestampBatchMax limits the commit timestamps in one request to the coordinator.
 	timestampBatchMax = 4096
-	// poolAgeMax is how long a prefetched timestamp is kept. An older one makes a rejection more likely, because other
-	// transactions have used the keys since.
-	poolAgeMax = 20 * time.Millisecond
-	// poolRetention bounds the pool while no queued read completes, and so none applies poolAgeMax.
-	poolRetention = time.Second
+	// blockSize is the number of timestamps in a prefetch.
+	blockSize = 64
+	// blockAgeMax is how long they are used. An old timestamp makes a rejection more likely, because transactions at other
+	// shards have used later ones.
+	blockAgeMax = 100 * time.Millisecond
 	// prefetchesMax limits the prefetches in flight.
 	prefetchesMax = 32
 )
@@ -30,7 +28,7 @@ const (
 //   - awaitIssued verifies that a client's timestamp was issued.
 //   - assign fetches the timestamp of a commit that arrived without one.
 //   - awaitCurrent fetches a timestamp for a read that has found a key whose TTL may have passed.
-//   - prefetch fills a pool for transactions in a wait queue.
+//   - prefetch fetches a block of timestamps for transactions in a wait queue.
 //   - fetch serves the primary's own work: floors, resolved timestamps and horizons.
 //
 // Invariant: a waiter joins the next request, never the one in flight. The response to that one may predate a
@@ -44,8 +42,8 @@ type timestamps struct {
 	// waiting counts the waiters of each reason against Options.WaitsMax. The batch in flight is not counted.
 	waiting [waitReasonCount]int
 
-	pool       []pooledTimestamp // ascending
-	prefetches int               // in flight
+	block      timestampBlock
+	prefetches int // in flight
 }
 
 // boundWaiter waits until the coordinator's bound has reached ts.
@@ -60,10 +58,20 @@ type commitWaiter struct {
 	commit *prepareCall
 }
 
-// pooledTimestamp is a timestamp that was issued after the time at which it was requested.
-type pooledTimestamp struct {
-	ts        txn.Timestamp
+// timestampBlock has the timestamps from next up to, but not including, end. They were issued after the time requested.
+type timestampBlock struct {
+	next, end txn.Timestamp
 	requested time.Time
+}
+
+// replace keeps the higher of two blocks, which can arrive in any order. It was issued after both requests.
+func (b *timestampBlock) replace(other timestampBlock) {
+	if other.next >= b.end {
+		b.next, b.end = other.next, other.end
+	}
+	if other.requested.After(b.requested) {
+		b.requested = other.requested
+	}
 }
 
 // batchRouter is a Router that can fetch consecutive timestamps in one request. Timestamps returns the first.
@@ -270,39 +278,45 @@ func (t *timestamps) awaitCurrent(c *call, resume func(txn.Timestamp)) {
 	})
 }
 
-// prefetch adds one timestamp to the pool, so that a queued transaction does not hold a hot key during a coordinator
-// round trip.
+// prefetch replaces the block, so that a queued transaction does not hold a hot key during a coordinator round trip.
 func (t *timestamps) prefetch() {
+	s, requested := t.server, t.server.loop.Now()
 	if t.prefetches >= prefetchesMax {
 		return
 	}
 	t.prefetches++
-	requested := t.server.loop.Now()
-	t.fetch(func(ts txn.Timestamp, err error) {
-		t.prefetches--
-		if err == nil {
-			t.pool = slices.DeleteFunc(t.pool, func(p pooledTimestamp) bool { return requested.Sub(p.requested) > poolRetention })
-			at, _ := slices.BinarySearchFunc(t.pool, ts, func(p pooledTimestamp, ts txn.Timestamp) int { return cmp.Compare(p.ts, ts) })
-			t.pool = slices.Insert(t.pool, at, pooledTimestamp{ts, requested})
+	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
+		block, err := fetchBlock(ctx, s.options.Router)
+		return func() {
+			if t.prefetches--; err == nil {
+				block.requested = requested
+				t.block.replace(block)
+			}
 		}
 	})
 }
 
-// takePrefetched removes and returns the smallest pooled timestamp that exceeds above and was not requested before
-// since, or returns 0. It also discards timestamps older than poolAgeMax.
-func (t *timestamps) takePrefetched(above txn.Timestamp, since time.Time) (ts txn.Timestamp) {
-	oldest := t.server.loop.Now().Add(-poolAgeMax)
-	t.pool = slices.DeleteFunc(t.pool, func(next pooledTimestamp) bool {
-		if next.requested.Before(since) { // rule: FreshPiggyback
-			return next.requested.Before(oldest)
-		}
-		if ts == 0 && next.ts > above {
-			ts = next.ts
-			return true
-		}
-		return next.requested.Before(oldest)
-	})
-	return ts
+func fetchBlock(ctx context.Context, router Router) (timestampBlock, error) {
+	if batches, ok := router.(batchRouter); ok {
+		first, err := batches.Timestamps(ctx, blockSize)
+		return timestampBlock{next: first, end: first + blockSize}, err
+	}
+	only, err := router.Timestamp(ctx)
+	return timestampBlock{next: only, end: only + 1}, err
+}
+
+// takePrefetched returns the next timestamp of the block if it exceeds above and was not requested before since, and
+// otherwise 0. The timestamps ascend, so they have the order of the turns.
+func (t *timestamps) takePrefetched(above txn.Timestamp, since time.Time) txn.Timestamp {
+	b := &t.block
+	if b.requested.Before(since) { // rule: FreshPiggyback
+		return 0
+	}
+	if b.next == b.end || b.next <= above || t.server.loop.Now().Sub(b.requested) > blockAgeMax {
+		return 0
+	}
+	b.next++
+	return b.next - 1
 }
 
 // batcher combines waiters into requests, of which at most one is in flight. A waiter joins the next request, never the

@@ -1,7 +1,9 @@
 package shardserver
 
 import (
+	"context"
 	"errors"
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -148,9 +150,10 @@ func TestPrepareIsRejectedWithoutCommonTimestamp(t *testing.T) {
 
 // A pooled timestamp is used once, only while it is recent, and only if it was requested after the transaction began to
 // wait. Otherwise a commit could be ordered before a transaction that finished before it began.
-func TestTimestampPoolIsFreshAndBounded(t *testing.T) {
+func TestTimestampBlockIsFreshAndBounded(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		server := c.shards[1].primary()
+		server.loop.Step(func() { server.options.Router = blockRouter{server.options.Router} })
 		take := func(above txn.Timestamp, since time.Time) txn.Timestamp {
 			return inStep(server, func() txn.Timestamp { return server.timestamps.takePrefetched(above, since) })
 		}
@@ -164,24 +167,62 @@ func TestTimestampPoolIsFreshAndBounded(t *testing.T) {
 			pass(time.Millisecond)
 		}
 		before := c.newTimestamp()
-		order(3)
+		order(1)
 		later := time.Now()
 		require.Zero(t, take(0, later), "they were requested earlier")
 		first := take(before, time.Time{})
 		require.Greater(t, first, before)
 		second := take(first, time.Time{})
 		require.Greater(t, second, first)
+		require.Zero(t, take(second+1, time.Time{}), "the keys have a later timestamp")
 		order(1)
-		require.Greater(t, take(0, later), second, "the third one was requested too early")
-		pass(2 * poolAgeMax)
-		take(0, time.Now()) // discards the old timestamps
+		require.Greater(t, take(0, later), second+1)
+		for range blockSize - 1 {
+			require.NotZero(t, take(0, later))
+		}
+		require.Zero(t, take(0, later), "the coordinator has issued no more")
+		order(1)
+		pass(blockAgeMax)
 		require.Zero(t, take(0, time.Time{}))
-		order(2 * prefetchesMax)
-		require.Len(t, inStep(server, func() []pooledTimestamp { return server.timestamps.pool }), prefetchesMax)
-		pass(2 * poolRetention)
-		order(1)
-		require.Len(t, inStep(server, func() []pooledTimestamp { return server.timestamps.pool }), 1, "unused timestamps do not accumulate")
+		require.Equal(t, prefetchesMax, inStep(server, func() int {
+			for range 2 * prefetchesMax {
+				server.timestamps.prefetch()
+			}
+			return server.timestamps.prefetches
+		}))
 	})
+}
+
+// blockRouter issues consecutive timestamps, as long as nobody else asks for one at the same instant.
+type blockRouter struct{ Router }
+
+func (r blockRouter) Timestamps(ctx context.Context, count int) (first txn.Timestamp, err error) {
+	first, err = r.Timestamp(ctx)
+	for i := 1; i < count && err == nil; i++ {
+		_, err = r.Timestamp(ctx)
+	}
+	return first, err
+}
+
+// In any order of issues and responses, a block never has a timestamp from before the time that it claims.
+func TestTimestampBlockWithReorderedResponses(t *testing.T) {
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		var block timestampBlock
+		var requested, issued [6]time.Time // by the order of issue
+		for i := range issued {
+			issued[i] = time.Unix(int64(100+10*i), 0)
+			requested[i] = issued[i].Add(-time.Duration(random.IntN(40)) * time.Second)
+		}
+		for _, i := range random.Perm(len(issued)) {
+			before := block.next
+			first := txn.Timestamp(i * blockSize)
+			block.replace(timestampBlock{first, first + blockSize, requested[i]})
+			require.GreaterOrEqual(t, block.next, before)
+			require.False(t, issued[block.next/blockSize].Before(block.requested))
+			require.False(t, block.requested.Before(requested[i]))
+		}
+	}
 }
 
 func TestBatcherAddsWaitersToTheNextRequest(t *testing.T) {

@@ -109,7 +109,7 @@ func (r *request) takeMessage(now int64) *pb.Request {
 	if !r.ownsBody {
 		message = &pb.Request{
 			Body: r.body.GetBody(), Priority: r.body.GetPriority(),
-			LeaseMillis: r.body.GetLeaseMillis(), ReserveAll: r.body.GetReserveAll(),
+			LeaseMillis: r.body.GetLeaseMillis(), ReserveAll: r.body.GetReserveAll(), RunFlags: r.body.GetRunFlags(),
 		}
 	}
 	r.ownsBody = false

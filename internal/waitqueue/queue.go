@@ -32,6 +32,8 @@ type queue struct {
 type entry struct {
 	reservation *Reservation
 	access      access
+	// inUse is set from the read of the key, or the commit request, until the run ends.
+	inUse bool
 }
 
 // accessOf returns the declared or predicted access of an entry.
@@ -123,7 +125,10 @@ type search struct {
 	anonymous bool
 	// overtakenOnly restricts the writers that block a read to the overtaken ones.
 	overtakenOnly bool
+	reader        *Reservation // nil for a commit or a snapshot
 }
+
+func readBy(r *Reservation) search { return search{priority: r.owner.Priority, reader: r} }
 
 // yieldsTo reports whether the request waits for a reservation if they conflict.
 func (s search) yieldsTo(r *Reservation) bool {
@@ -133,15 +138,23 @@ func (s search) yieldsTo(r *Reservation) bool {
 // conflicts reports whether the request's access to a key conflicts with an entry.
 func (s search) conflicts(own access, q *queue, e entry) bool {
 	other := q.accessOf(e)
-	return own&writes != 0 && other&reads != 0 || own&reads != 0 && other&writes != 0 && (!s.overtakenOnly || e.reservation.overtaken)
+	// rule: OptimisticBlocksNobody, IntentAwaitsReaders
+	if other&writes == 0 && e.reservation.run.Optimistic && own&intent == 0 {
+		return false
+	}
+	isOvertaken := e.reservation.overtaken && !e.reservation.isBlocked // rule: SnapshotPassesBlocked
+	return own&writes != 0 && other&reads != 0 || own&reads != 0 && other&writes != 0 && (!s.overtakenOnly || isOvertaken)
 }
 
 func (t *Table) keyBlocker(s search, key string, own access) Blocker {
 	if q := t.queues[key]; q != nil {
 		for _, e := range slices.Backward(q.entries[:q.position(s.priority)]) {
-			if s.conflicts(own, q, e) && s.yieldsTo(e.reservation) {
+			if s.conflicts(own, q, e) && s.yieldsTo(e.reservation) && !s.passes(own, q, e) {
 				return Blocker{e.reservation, key}
 			}
+		}
+		if r := s.youngerWriter(q); r != nil { // rule: AwaitYoungerWriter
+			return Blocker{r, key}
 		}
 	}
 	if own&writes == 0 {
@@ -166,38 +179,6 @@ func rangeBlocker(s search, candidates []*Reservation, scanned txn.Range) (last 
 		}
 	}
 	return last
-}
-
-// ReadBlocker returns the blocker of a transaction's read. It ignores the keys that the transaction has not reserved. A write
-// that is only predicted does not wait for readers, or one slow reader would stop all others.
-func (t *Table) ReadBlocker(r *Reservation, keys []string) Blocker {
-	for _, key := range keys {
-		q := t.queues[key]
-		if q == nil || q.indexOf(r) < 0 {
-			continue
-		}
-		if blocker := t.keyBlocker(search{priority: r.owner.Priority}, key, q.entryOf(r).access); blocker.Found() {
-			return blocker
-		}
-	}
-	return Blocker{}
-}
-
-// RetryBlocker returns a blocker of any key or range of a reservation. If there is none, a retry that uses the same keys
-// conflicts only with transactions that are older and arrive later.
-func (t *Table) RetryBlocker(r *Reservation) Blocker {
-	s := search{priority: r.owner.Priority}
-	for _, q := range r.queues {
-		if blocker := t.keyBlocker(s, q.key, q.accessOf(*q.entryOf(r))); blocker.Found() {
-			return blocker
-		}
-	}
-	for _, scanned := range r.ranges {
-		if blocker := rangeBlocker(s, t.byExpiry, scanned); blocker.Found() {
-			return blocker
-		}
-	}
-	return Blocker{}
 }
 
 // CommitBlocker returns an older transaction that a commit would force to retry: one that reads what the commit writes,

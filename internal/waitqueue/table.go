@@ -1,9 +1,9 @@
 // Package waitqueue orders the transactions that contend for the keys of one shard.
 //
 // A transaction holds a Reservation: an entry in the wait queue of each of its keys, and the ranges that it scans. Two
-// reservations conflict if one reads what the other writes. A transaction is blocked only by conflicting reservations
-// with an earlier Priority. All shards see the same priorities, so waits cannot form a cycle, and the oldest transaction
-// is never blocked.
+// reservations conflict if one reads what the other writes. A transaction is blocked by conflicting reservations with an
+// earlier Priority, and by a few younger ones that wait for nothing (turn.go). All shards see the same priorities, so
+// waits cannot form a cycle.
 //
 // Reservations only schedule requests. Validation ignores them, so a lost or wrong reservation costs at most a retry.
 //
@@ -113,6 +113,14 @@ type Reservation struct {
 	ranges  []txn.Range
 	bytes   int
 	waiters []uint64
+
+	run Run
+	// isBlocked is set while the transaction waits for its turn here, and awaited is then the queue of the key, or nil.
+	isBlocked bool
+	awaited   *queue
+	// youngerTurns counts the younger transactions that have blocked the current run, and lastYounger is the last one.
+	youngerTurns int
+	lastYounger  Priority
 
 	attempt   txn.Attempt // see Suspend
 	suspended bool
@@ -254,7 +262,7 @@ func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
 	}
 	add := func(key string, a access) {
 		if e := t.entry(r, key); e != nil {
-			e.access |= a
+			e.access, e.inUse = e.access|a, true
 		}
 	}
 	for i := range commit.Reads {
@@ -271,6 +279,7 @@ func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
 	for i := range commit.Ranges {
 		t.AddRange(r, commit.Ranges[i].Range)
 	}
+	t.setBlocker(r, Blocker{})
 	t.wake(r)
 }
 
@@ -330,6 +339,7 @@ func (t *Table) reactivate(r *Reservation) {
 	if r != nil && r.suspended {
 		r.suspended = false
 		delete(t.prepared, r.attempt.ID)
+		t.EndRun(r)
 	}
 }
 
@@ -401,11 +411,12 @@ func (t *Table) Expire(now time.Time) {
 
 // Wait registers a request, by an id that is not in use, to wait until its blocker changes. TakeReleased then returns the
 // id, and the request must look for a blocker again. own is the request's reservation, or nil.
-func (t *Table) Wait(id uint64, own, blocker *Reservation, now time.Time) {
+func (t *Table) Wait(id uint64, own *Reservation, blocker Blocker, now time.Time) {
 	if own != nil {
 		own.blocked = now
+		t.setBlocker(own, blocker)
 	}
-	t.waiting[id], blocker.waiters = blocker, append(blocker.waiters, id)
+	t.waiting[id], blocker.Reservation.waiters = blocker.Reservation, append(blocker.Reservation.waiters, id)
 }
 
 // DropWait cancels the wait of an id.

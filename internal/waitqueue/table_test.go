@@ -80,8 +80,8 @@ func TestConflicts(t *testing.T) {
 		t.Run(c.older+" before "+c.younger, func(t *testing.T) {
 			table := newTable()
 			younger, older := declare(table, ownerOf(2), c.younger), declare(table, ownerOf(1), c.older)
-			require.False(t, table.RetryBlocker(older).Found() || table.CommitBlocker(ownerOf(1), commitOf(c.older)).Found())
-			require.Equal(t, c.retry, table.RetryBlocker(younger).Reservation == older)
+			require.False(t, table.TakeRetryTurn(older).Found() || table.CommitBlocker(ownerOf(1), commitOf(c.older)).Found())
+			require.Equal(t, c.retry, table.TakeRetryTurn(younger).Reservation == older)
 			require.Equal(t, c.commit, table.CommitBlocker(ownerOf(2), commitOf(c.younger)).Found())
 			table.SetOvertaken(older, true)
 			require.Equal(t, c.overtaken, table.CommitBlocker(ownerOf(2), commitOf(c.younger)).Found())
@@ -96,18 +96,18 @@ func TestHandoverResumesOnlyTheNextWaiter(t *testing.T) {
 		r := table.Open(ownerOf(n), start(), timeout)
 		table.AddRead(r, "a")
 		if all = append(all, r); n > 1 {
-			table.Wait(uint64(n), r, table.ReadBlocker(r, keys).Reservation, start())
+			table.Wait(uint64(n), r, table.TakeTurn(r, keys), start())
 		}
 	}
 	attempt := txn.Attempt{Number: 2}
 	table.Suspend(all[0], attempt)
 	require.Equal(t, []uint64{2}, takeAll(table))
-	require.False(t, table.ReadBlocker(all[1], keys).Found())
+	require.False(t, table.TakeTurn(all[1], keys).Found())
 
 	table.Decide(txn.Attempt{Number: 1}, false)
-	require.False(t, table.ReadBlocker(all[1], keys).Found(), "that was an earlier attempt")
+	require.False(t, table.TakeTurn(all[1], keys).Found(), "that was an earlier attempt")
 	table.Decide(attempt, false)
-	require.Equal(t, Blocker{all[0], "a"}, table.ReadBlocker(all[1], keys))
+	require.Equal(t, Blocker{all[0], "a"}, table.TakeTurn(all[1], keys))
 
 	table.Suspend(all[0], attempt)
 	table.Decide(attempt, true)
@@ -127,14 +127,14 @@ func TestWriteIntentIsIndependentOfThePrediction(t *testing.T) {
 	writer, first, second := open(1, table.AddWriteIntent), open(2, table.AddRead), open(3, table.AddRead)
 	last := open(4, table.AddWriteIntent)
 	table.Observe(nil, commitOf("r:a"))
-	require.Same(t, writer, table.ReadBlocker(first, keys).Reservation)
-	require.Same(t, writer, table.ReadBlocker(second, keys).Reservation)
+	require.Same(t, writer, table.TakeTurn(first, keys).Reservation)
+	require.Same(t, writer, table.TakeTurn(second, keys).Reservation)
 
 	table.Declare(writer, commitOf("r:a w:a"))
 	table.Observe(writer, commitOf("r:a w:a"))
 	table.Release(writer)
-	require.False(t, table.ReadBlocker(second, keys).Found(), "readers still share their turn")
-	require.Same(t, second, table.ReadBlocker(last, keys).Reservation)
+	require.False(t, table.TakeTurn(second, keys).Found(), "readers still share their turn")
+	require.Same(t, second, table.TakeTurn(last, keys).Reservation)
 }
 
 func TestKnownAndPredictedWrites(t *testing.T) {
@@ -151,7 +151,7 @@ func TestKnownAndPredictedWrites(t *testing.T) {
 		older, younger := table.Open(ownerOf(1), start(), timeout), table.Open(ownerOf(2), start(), timeout)
 		accesses[pair[0]](table, older)
 		accesses[pair[1]](table, younger)
-		require.Equal(t, blocked, table.ReadBlocker(younger, []string{"a"}).Found(), pair)
+		require.Equal(t, blocked, table.TakeTurn(younger, []string{"a"}).Found(), pair)
 	}
 }
 
@@ -182,7 +182,7 @@ func TestOnlyWaitingExtendsTheHoldLimit(t *testing.T) {
 	table := newTable()
 	holder, waiter := declare(table, ownerOf(1), "r:a"), declare(table, ownerOf(2), "w:a")
 	late := start().Add(time.Minute - 1)
-	table.Wait(1, waiter, holder, late)
+	table.Wait(1, waiter, Blocker{holder, "a"}, late)
 	table.Renew(holder, late, timeout)
 	table.Renew(waiter, late, timeout)
 	table.Expire(late.Add(1))
@@ -232,11 +232,11 @@ func TestRandomOperations(t *testing.T) {
 			}
 			if !table.Empty() {
 				r := table.byExpiry[random.IntN(len(table.byExpiry))]
-				blocker := table.RetryBlocker(r)
+				blocker := table.TakeRetryTurn(r)
 				require.Equal(t, slices.ContainsFunc(table.byExpiry, func(other *Reservation) bool { return blocks(other, r) }), blocker.Found(), "seed %d", seed)
 				if blocker.Found() {
 					require.True(t, blocks(blocker.Reservation, r), "seed %d", seed)
-					table.Wait(id, r, blocker.Reservation, now)
+					table.Wait(id, r, blocker, now)
 					waits[id] = r
 				}
 			}

@@ -31,6 +31,7 @@ const (
 	requestReserveAll      protowire.Number = 6
 	requestQueueMillis     protowire.Number = 7
 	requestRefusedCalls    protowire.Number = 8
+	requestRunFlags        protowire.Number = 9
 	requestRead            protowire.Number = 10
 	requestSnapshot        protowire.Number = 11
 	requestPrepareTxn      protowire.Number = 12
@@ -163,6 +164,7 @@ func readRequest(data []byte, request *pb.Request) bool {
 	request.RemainingMillis = fields.Number32(requestRemainingMillis)
 	request.Priority, request.LeaseMillis, request.ReserveAll = fields.Number(requestPriority), fields.Number32(requestLeaseMillis), fields.boolean(requestReserveAll)
 	request.QueueMillis, request.RefusedCalls = fields.Number32(requestQueueMillis), fields.Number32(requestRefusedCalls)
+	request.RunFlags = fields.Number32(requestRunFlags)
 	kind := fields.peek()
 	body := ReadFields(bytes.Clone(fields.Bytes(kind)))
 	switch kind {

@@ -151,6 +151,7 @@ func (w *writer) request(request *pb.Request) {
 		w.generated(request)
 		return
 	}
+	w.number(requestRunFlags, uint64(request.GetRunFlags()))
 	w.number(requestRefusedCalls, uint64(request.GetRefusedCalls()))
 	w.number(requestQueueMillis, uint64(request.GetQueueMillis()))
 	w.number(requestReserveAll, protowire.EncodeBool(request.GetReserveAll()))

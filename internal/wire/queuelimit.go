@@ -17,3 +17,9 @@ func QueueLimit(request *pb.Request) (limit time.Duration, limited bool) {
 	millis := request.GetQueueMillis()
 	return time.Duration(max(millis, 1)-1) * time.Millisecond, millis > 0
 }
+
+// The bits of pb.Request.RunFlags.
+const (
+	RunOptimistic = 1 << iota
+	RunLastWait
+)

@@ -64,7 +64,7 @@ func rewriting(old bool, request func(*pb.Request)) func(*clerk.Options) {
 
 // withoutPriority reduces a request to the protocol of 0d62cec and 9fa2822. Their servers reject a reserve request.
 func withoutPriority(request *pb.Request) {
-	request.Priority, request.LeaseMillis, request.ReserveAll = 0, 0, false
+	request.Priority, request.LeaseMillis, request.ReserveAll, request.RunFlags = 0, 0, false, 0
 	switch body := request.GetBody().(type) {
 	case *pb.Request_Scan:
 		body.Scan.Claim = 0

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"math"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -39,7 +40,7 @@ func drawWorkload(seed uint64) workload {
 	if w.StallShare > 0 {
 		w.Stall = oneOf[time.Duration](random, 10, 50) * w.uncontended()
 	}
-	w.WarmUp, w.Window = 40*w.uncontended(), 120*w.uncontended()
+	w.Deadline, w.WarmUp, w.Window = time.Minute, 40*w.uncontended(), 120*w.uncontended()
 	return w
 }
 
@@ -60,26 +61,30 @@ func againstOCC(t *testing.T, w workload) (got outcomes, ratio float64) {
 }
 
 // TestRandomWorkloads compares the default mode with plain OCC. `make bench-random` runs 200 workloads, and prints each.
+// All calls pass through one function literal, as with a wrapper.
 //
-// Queues in order of age lose to OCC on some of them; see docs/internals/HOT-KEYS.md. The limits here keep that from
-// getting worse.
+// Queues lose to OCC on some workloads; see docs/internals/HOT-KEYS.md. The limits here keep that from getting worse.
 func TestRandomWorkloads(t *testing.T) {
 	count, err := strconv.Atoi(os.Getenv("VIEWLINE_WORKLOADS"))
 	if err != nil {
 		count = 5
 	}
+	first, _ := strconv.ParseUint(os.Getenv("VIEWLINE_FIRST_WORKLOAD"), 10, 64) // 0 if it is not set
 	var ratios []float64
-	for seed := range uint64(count) {
+	var logarithms float64
+	for seed := first; len(ratios) < count; seed++ {
 		w := drawWorkload(seed)
 		got, ratio := againstOCC(t, w)
 		t.Logf("seed %d: %.2f of OCC; %+v; %+v", seed, ratio, got, w)
 		assert.Greater(t, ratio, 0.4, "seed %d", seed)
 		assert.LessOrEqual(t, got.runsMax, 20, "seed %d: a call starves", seed)
-		ratios = append(ratios, ratio)
+		assert.Zero(t, got.refused+got.late+got.unknown, "seed %d", seed)
+		ratios, logarithms = append(ratios, ratio), logarithms+math.Log(ratio)
 	}
 	slices.Sort(ratios)
 	short, _ := slices.BinarySearch(ratios, 0.8)
-	t.Logf("worst %.2f, median %.2f, best %.2f; %d of %d below 0.8", ratios[0], ratios[count/2], ratios[count-1], short, count)
+	t.Logf("worst %.2f, median %.2f, geometric mean %.2f, best %.2f; %d of %d below 0.8",
+		ratios[0], ratios[count/2], math.Exp(logarithms/float64(count)), ratios[count-1], short, count)
 	assert.LessOrEqual(t, short, count/5)
 }
 

@@ -156,7 +156,7 @@ type Request struct {
 	Id              uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                                  // unique among the stream's requests in flight
 	Group           uint32                 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`                                            // 0: the coordinator
 	RemainingMillis uint32                 `protobuf:"varint,3,opt,name=remaining_millis,json=remainingMillis,proto3" json:"remaining_millis,omitempty"` // how much longer the caller will wait; 0: no limit
-	// The next four fields belong to a request with a claim. Older servers ignore them.
+	// The next four fields and run_flags belong to a request with a claim. Older servers ignore them.
 	//
 	// When the transaction began, as a timestamp. It is the same for all requests of the transaction, and orders the wait
 	// queues of all shards. A shard ignores one that is more than 30 s from the present. 0: none.
@@ -167,6 +167,12 @@ type Request struct {
 	// reserve request is blocked after that, the shard ends the reservation, serves the request, and sets hot_key.
 	QueueMillis  uint32 `protobuf:"varint,7,opt,name=queue_millis,json=queueMillis,proto3" json:"queue_millis,omitempty"`
 	RefusedCalls uint32 `protobuf:"varint,8,opt,name=refused_calls,json=refusedCalls,proto3" json:"refused_calls,omitempty"` // the calls that the client has refused for this group's overload, and not reported yet
+	// The sum of the flags of the transaction's current run. A shard ignores unknown ones.
+	//
+	//	1: writers need not wait for the keys that the run only reads. In a commit, this describes the next run.
+	//	2: the run does not expect to wait at another shard, so it may pass waiting transactions, which then wait for it.
+	//	   If that changes, the client renews the reservation without this flag.
+	RunFlags uint32 `protobuf:"varint,9,opt,name=run_flags,json=runFlags,proto3" json:"run_flags,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Request_Read
@@ -288,6 +294,13 @@ func (x *Request) GetQueueMillis() uint32 {
 func (x *Request) GetRefusedCalls() uint32 {
 	if x != nil {
 		return x.RefusedCalls
+	}
+	return 0
+}
+
+func (x *Request) GetRunFlags() uint32 {
+	if x != nil {
+		return x.RunFlags
 	}
 	return 0
 }
@@ -1244,7 +1257,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\xa1\x11\n" +
+	"watchesMax\"\xbe\x11\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -1254,7 +1267,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\vreserve_all\x18\x06 \x01(\bR\n" +
 	"reserveAll\x12!\n" +
 	"\fqueue_millis\x18\a \x01(\rR\vqueueMillis\x12#\n" +
-	"\rrefused_calls\x18\b \x01(\rR\frefusedCalls\x12.\n" +
+	"\rrefused_calls\x18\b \x01(\rR\frefusedCalls\x12\x1b\n" +
+	"\trun_flags\x18\t \x01(\rR\brunFlags\x12.\n" +
 	"\x04read\x18\n" +
 	" \x01(\v2\x18.viewline.v1.ReadRequestH\x00R\x04read\x12:\n" +
 	"\bsnapshot\x18\v \x01(\v2\x1c.viewline.v1.SnapshotRequestH\x00R\bsnapshot\x12A\n" +

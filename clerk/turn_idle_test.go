@@ -1,0 +1,152 @@
+package clerk_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/concurrency"
+)
+
+// The harm is the time of a call, in milliseconds.
+func TestKeysAreNotKeptIdle(t *testing.T) {
+	playTurnScenarios(t, []turnScenario{
+		{"slow reader", delayByASlowReader, 60, rules(clerk.RuleReadsAreOptimistic)},
+		{"reader of a key that is often written", delayByAnUnexpectedReader, 170, rules(clerk.RuleLearnWrites)},
+		{"reads in sequence", delayByReadsInSequence, 145, rules(clerk.RuleLearnKeys)},
+		{"waiter for another key", timeAtAnIdleKey, 40, rules(clerk.RulePromiseLastWait)},
+		{"intents in opposite orders", timeInADeadlock, 60, rules(clerk.RulePromiseIsWithdrawn)},
+	})
+}
+
+// teachReads makes a key rarely written.
+func (s *turnStage) teachReads(key string, takes time.Duration) {
+	for range 2 {
+		s.put(s.other, key)
+		s.teach(read(key), think(takes))
+	}
+	s.put(s.other, key)
+}
+
+func delayByASlowReader(s *turnStage) float64 {
+	takes := s.between(100*ms, 180*ms)
+	s.teachReads(s.a, takes)
+	s.start(s.own, 0, read(s.a), think(takes))
+	time.Sleep(4 * ms)
+	return s.delayAt(s.a)
+}
+
+func delayByAnUnexpectedReader(s *turnStage) float64 {
+	takes := s.between(80*ms, 110*ms)
+	s.teach(read(s.a), think(takes))
+	s.teach(rewrite(s.a), think(takes))
+	s.occupy(s.a, 130*ms)
+	s.start(s.own, 0, read(s.a), think(takes))
+	time.Sleep(4 * ms)
+	return s.delayAt(s.a)
+}
+
+// teachHotSequence makes calls that read a, many other keys, and then the busy key c. It returns their function.
+func (s *turnStage) teachHotSequence() action {
+	actions := []action{rewrite(s.a)}
+	for _, key := range coldKeys("", 25+s.random.IntN(15)) {
+		actions = append(actions, read(key))
+	}
+	actions = append(actions, rewrite(s.c))
+	for range 2 {
+		s.occupy(s.c, 140*ms)
+		s.commit(s.start(s.own, 0, actions...))
+	}
+	return inOrder(actions...)
+}
+
+func delayByReadsInSequence(s *turnStage) float64 {
+	function := s.teachHotSequence()
+	s.occupy(s.a, 120*ms)
+	s.start(s.own, 0, function)
+	time.Sleep(4 * ms)
+	return s.delayAt(s.a)
+}
+
+func timeAtAnIdleKey(s *turnStage) float64 {
+	s.occupy(s.a, s.between(160*ms, 280*ms))
+	s.start(s.other, 0, rewrite(s.a, s.c))
+	time.Sleep(4 * ms)
+	return millis(s.commit(s.start(s.own, 0, rewrite(s.c))).took)
+}
+
+// timeInADeadlock lets an older call hold b and wait for a, while a younger one holds a and waits for b.
+func timeInADeadlock(s *turnStage) float64 {
+	s.start(s.own, 0, intend(s.a), inRun(1, think(s.between(12*ms, 25*ms))), intend(s.b))
+	time.Sleep(4 * ms)
+	older := concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{Began: time.Now().Add(-time.Second)})
+	return millis(s.commit(s.startIn(older, s.other, 0, intend(s.b), intend(s.a))).took)
+}
+
+// The harm is the percentage of calls that fail, or need more runs than the scenario allows.
+func TestRunsAreNotWastedInVain(t *testing.T) {
+	playTurnScenarios(t, []turnScenario{
+		{"reader of a busy key", lostByAReader(40, 4), 50, rules(clerk.RuleOptimismEnds)},
+		{"reader with little time", lostByAReader(3, 1), 50, rules(clerk.RuleWasteNeedsTime)},
+		{"hot key and keys of its own", retriedWithColdKeys, 50, rules(clerk.RuleOnlyHotKeysAreLearned)},
+		{"remote reads in sequence", retriedRemotely, 50, rules(clerk.RuleRemoteCallKeepsFirstTurn)},
+		{"reader among intents", retriedAmongIntents, 50, rules(clerk.RuleIntentIsNoGuess)},
+		{"error before the writes", lostAfterAnError, 50, rules(clerk.RuleOptimismNeedsWrites)},
+		{"successor of such a call", retriedBehindAnError, 50, rules(clerk.RuleGuessUnseenWrites)},
+	})
+}
+
+// lostByAReader gives a reader the time for some runs, while its key is rewritten during each.
+func lostByAReader(timeForRuns time.Duration, runsMax int) func(*turnStage) float64 {
+	return func(s *turnStage) float64 {
+		takes := s.between(40*ms, 90*ms)
+		s.teachReads(s.a, takes)
+		call := s.rewriteUntil(s.start(s.own, timeForRuns*takes, read(s.a), work(takes)), s.other, s.a, takes/3)
+		return percentOf([]*turnCall{call}, func(c *turnCall) bool { return c.err != nil || c.runs > runsMax })
+	}
+}
+
+func retriedWithColdKeys(s *turnStage) float64 {
+	var calls []*turnCall
+	for _, key := range coldKeys("", 12+s.random.IntN(8)) {
+		if calls = append(calls, s.start(s.own, 0, rewrite(s.a), rewrite(key))); len(calls) <= 3 {
+			s.running.Wait()
+		}
+	}
+	return retriedPercent(calls[3:]...)
+}
+
+func retriedRemotely(s *turnStage) float64 {
+	function := s.teachHotSequence()
+	s.occupy(s.a, 120*ms)
+	ctx, _ := s.scheduled(time.Minute, false)
+	return retriedPercent(s.startIn(ctx, s.own, 0, function))
+}
+
+func retriedAmongIntents(s *turnStage) float64 {
+	s.teach(read(s.a))
+	s.teach(intend(s.a))
+	s.occupy(s.a, s.between(20*ms, 100*ms))
+	return retriedPercent(s.start(s.own, 0, read(s.a), think(120*ms)))
+}
+
+// failBeforeWrites starts a call whose first run fails on a stale read. During its second run, a younger call rewrites a.
+func (s *turnStage) failBeforeWrites(keys ...string) (call, younger *turnCall) {
+	fail := func(r turnRun) error { return fmt.Errorf("run %d has read a stale value", r.number) }
+	challenge := do(func() { younger = s.start(s.other, 0, rewrite(s.a)) })
+	call = s.start(s.own, 0, read(keys...), think(s.between(20*ms, 40*ms)), s.conflictAt(s.a), inRun(1, fail),
+		inRun(2, challenge, think(10*ms)), write(s.a))
+	s.commit(call)
+	return call, younger
+}
+
+func lostAfterAnError(s *turnStage) float64 {
+	call, _ := s.failBeforeWrites(s.a)
+	return percentOf([]*turnCall{call}, func(c *turnCall) bool { return c.runs > 2 })
+}
+
+func retriedBehindAnError(s *turnStage) float64 {
+	_, younger := s.failBeforeWrites(s.a, s.b)
+	return retriedPercent(younger)
+}
