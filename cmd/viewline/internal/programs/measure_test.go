@@ -25,8 +25,8 @@ const (
 	callersMax  = 256
 	// sampleCalls is the least number of calls from which a rate or a share is computed.
 	sampleCalls = 200
-	// Such a rate varies by a tenth between runs. An overload that misses a target is therefore measured again, for this
-	// many windows, and the second result counts.
+	// Such a rate varies by a tenth or more between runs. If an overload misses a target, it and the capacity are
+	// therefore measured again, for this many windows, and the second results count.
 	confirmationWindows = 5
 )
 
@@ -114,9 +114,9 @@ func (b *testbed) latency() (slowest time.Duration) {
 
 // capacity returns the best rate of a closed loop without deadlines. It doubles the callers up to callersMax, or until
 // two doublings have gained nothing.
-func (b *testbed) capacity() (best float64, bestCallers int) {
+func (b *testbed) capacity(windows int) (best float64, bestCallers int) {
 	for callers := 1; callers <= min(callersMax, 4*max(bestCallers, 1)); callers *= 2 {
-		rate := b.closedLoop(callers)
+		rate := b.closedLoop(callers, windows)
 		if rate > 1.02*best {
 			bestCallers = callers
 		}
@@ -125,7 +125,7 @@ func (b *testbed) capacity() (best float64, bestCallers int) {
 	return best, bestCallers
 }
 
-func (b *testbed) closedLoop(callers int) float64 {
+func (b *testbed) closedLoop(callers, windows int) float64 {
 	r := b.begin(false)
 	defer r.end()
 	ctx, cancel := context.WithCancel(b.t.Context())
@@ -155,7 +155,7 @@ func (b *testbed) closedLoop(callers int) float64 {
 		return float64(count) / time.Since(began).Seconds()
 	}
 	await(2*callers + 10)
-	return await(max(min(40*callers, sampleCalls), 4*callers))
+	return await(windows * max(min(40*callers, sampleCalls), 4*callers))
 }
 
 // tally describes the calls of an open loop that have ended within its window.
@@ -244,7 +244,7 @@ func (b *testbed) measure() (r result) {
 	if r.Latency = b.latency(); !r.qualifies(b.program) {
 		return r
 	}
-	r.Capacity, r.Callers = b.capacity()
+	r.Capacity, r.Callers = b.capacity(1)
 	sample := seconds(sampleCalls / r.Capacity)
 	r.Half = b.offer(openLoop{
 		rate: r.Capacity / 2, deadline: 20 * r.Latency, window: max(2*sample, 40*r.Latency), wrapped: b.Wrapped,
@@ -252,6 +252,7 @@ func (b *testbed) measure() (r result) {
 	window := max(2*b.Deadline, sample)
 	r.Direct, r.Wrapped = b.overload(r.Capacity, window)
 	if s := r.score(b.program); s.goodput < goodputTarget || s.wrapper < wrapperTarget {
+		r.Capacity, r.Callers = b.capacity(confirmationWindows)
 		r.Direct, r.Wrapped = b.overload(r.Capacity, confirmationWindows*window)
 	}
 	return r
