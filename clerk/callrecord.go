@@ -73,9 +73,15 @@ func (c *callRecord) addWait(waited time.Duration) {
 	c.longestWait = max(c.longestWait, c.wait)
 }
 
-// addRun adds a run that has reached its commit. One that is longer than any timeout would block other calls in vain.
+// addRun adds a run that has reached its commit.
 func (c *callRecord) addRun(took time.Duration, all content) {
 	c.lastRun, c.writes, c.awaitsRetry = max(took, 1), all.writes, false
+	c.coverRun(took)
+}
+
+// coverRun makes the call's later turns long enough for a run. One that is longer than any timeout would block other
+// calls in vain.
+func (c *callRecord) coverRun(took time.Duration) {
 	c.longestRun, c.turnMin = max(c.longestRun, took), max(c.turnMin, 2*took)
 	if c.longestRun > timeouts.ReservationMax { // rule: TimeoutIgnoresHopelessRun
 		c.longestRun = 0

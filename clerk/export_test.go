@@ -39,6 +39,7 @@ const (
 	RulePromiseLastWait              = rulePromiseLastWait
 	RulePromiseIsWithdrawn           = rulePromiseIsWithdrawn
 	RuleRemoteCallKeepsFirstTurn     = ruleRemoteCallKeepsFirstTurn
+	RuleTurnCoversRemoteRun          = ruleTurnCoversRemoteRun
 	RuleIgnoreLongest                = ruleIgnoreLongest
 	RuleCoverSlowFunctions           = ruleCoverSlowFunctions
 	RulePreferWrittenKey             = rulePreferWrittenKey

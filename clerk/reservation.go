@@ -56,6 +56,7 @@ func (r *reservations) init(ctx context.Context, c *Clerk) {
 	r.began, r.isRenewal, r.mode = c.env.Now(), renewal.IsMarked(ctx), concurrency.Of(ctx)
 	r.run.began, r.schedule = r.began, concurrency.ScheduleOf(ctx)
 	r.fixedDeadline, _ = ctx.Deadline()
+	r.history.coverRun(r.schedule.FirstRun) // rule: TurnCoversRemoteRun
 }
 
 // deadline returns the zero time if the call is never refused.

@@ -184,6 +184,8 @@ const (
 	ruleReadsRenew
 	// ruleRemoteCallKeepsItsAge: a remote client's call has the place of its first request.
 	ruleRemoteCallKeepsItsAge
+	// ruleTurnCoversRemoteRun: its first turn covers the run that it has made without one.
+	ruleTurnCoversRemoteRun
 	// ruleRemoteAgeIsBounded: that age is limited, because a shard ignores an implausible priority.
 	ruleRemoteAgeIsBounded
 	// ruleLateRenewalGoesFirst: the renewal of a lease does not wait for a long queue.

@@ -576,6 +576,7 @@ func TestScheduleOfARemoteCall(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"began earlier", lostByAnOldCall(time.Second, 20*time.Second), 50, rules(clerk.RuleRemoteCallKeepsItsAge)},
 		{"began long ago", lostByAnOldCall(time.Minute, time.Hour), 50, rules(clerk.RuleRemoteAgeIsBounded)},
+		{"has run before", retriedAfterARemoteRun, 50, rules(clerk.RuleTurnCoversRemoteRun)},
 		{"deadline passes in a wait", keptBeyondTheDeadline, 50, nil},
 		{"deadline moves in a wait", lostToAnOldDeadline, 50, rules(clerk.RuleWaitResumes)},
 		{"deadline moves in a turn", delayBeyondAMovedDeadline, 120, rules(clerk.RuleTurnFollowsDeadline)},
@@ -593,6 +594,12 @@ func lostByAnOldCall(ageMin, ageMax time.Duration) func(*turnStage) float64 {
 		return retriedPercent(s.startIn(concurrency.WithSchedule(s.t.Context(), old), s.own, 200*ms,
 			rewrite(s.a), think(40*ms)))
 	}
+}
+
+func retriedAfterARemoteRun(s *turnStage) float64 {
+	takes := s.between(300*ms, 3*time.Second)
+	ctx := concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{FirstRun: takes})
+	return retriedPercent(s.startIn(ctx, s.own, 0, rewrite(s.a), s.challenge(s.a), think(takes)))
 }
 
 // scheduled returns a context with a deadline in its schedule, and a function that sets the time until that deadline.

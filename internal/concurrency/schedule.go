@@ -9,6 +9,8 @@ import (
 type Schedule struct {
 	// Began is when the client's call began, which decides its place in the wait queues. Zero means now.
 	Began time.Time
+	// FirstRun is the duration of a run that the client has made before, or 0. The first turn then covers it.
+	FirstRun time.Duration
 	// Deadline replaces the context's deadline in the decision to refuse the call. Its result may change during the
 	// call, and is zero if there is no deadline. Any goroutine may call it.
 	Deadline func() time.Time

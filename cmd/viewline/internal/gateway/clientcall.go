@@ -18,6 +18,8 @@ const (
 type clientCall struct {
 	id    string
 	began time.Time
+	// firstRun is set if the call has made a run without a turn, and is about as long as that took.
+	firstRun time.Duration
 	// poll is how long the client waits for a response, or 0.
 	poll time.Duration
 	// excludesFunction is set if the call's time does not pass between the requests of a turn.

@@ -437,6 +437,18 @@ func TestTheFunctionPostponesTheRefusalOfATurn(t *testing.T) {
 	})
 }
 
+// The first run has no turn, so only the call's age tells the gateway how long the function takes.
+func TestTheFirstTurnCoversASlowFunction(t *testing.T) {
+	withDrawnTimeouts(t, 5, func(t *testing.T, f *fixture, draw drawer) {
+		_, stop := f.startQueue(1, 100*time.Millisecond)
+		defer stop()
+		think, c := draw.between(500*time.Millisecond, 3*time.Second), f.newCall(time.Minute)
+		r := c.increment("", think)
+		require.Equal(t, http.StatusOK, r.status, r.body)
+		require.Less(t, time.Since(c.began), 3*think)
+	})
+}
+
 func TestTheExcessOfCallsIsRefusedForGood(t *testing.T) {
 	withDrawnTimeouts(t, 5, func(t *testing.T, f *fixture, draw drawer) {
 		think := draw.between(50*time.Millisecond, 150*time.Millisecond)

@@ -134,7 +134,7 @@ func (table *turnTable) open(entry *poolEntry, timeout time.Duration, client cli
 	t := &turn{entry: entry}
 	t.setTimeout(timeout)
 	t.ctx, t.cancel = context.WithCancelCause(concurrency.WithSchedule(context.Background(), concurrency.Schedule{
-		Began: client.began, ExcludesFunction: client.excludesFunction,
+		Began: client.began, FirstRun: client.firstRun, ExcludesFunction: client.excludesFunction,
 		Deadline: func() time.Time { return *t.deadline.Load() },
 	}))
 	if !client.excludesFunction {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/viewline/viewline/clerk"
 )
@@ -167,6 +168,7 @@ func (c *call) openCommitTurn(ctx context.Context, request *commitRequest) (*cle
 		slices.ContainsFunc(request.Seen, (*readSet).isToken) {
 		return nil, nil
 	}
+	c.client.firstRun = time.Since(c.client.began)
 	c.openTurn()
 	if !c.turn.isOpen() {
 		return nil, nil
