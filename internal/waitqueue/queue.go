@@ -126,6 +126,7 @@ type search struct {
 	// overtakenOnly restricts the writers that block a read to the overtaken ones.
 	overtakenOnly bool
 	reader        *Reservation // nil for a commit or a snapshot
+	passed        int          // the conflicting entries of the current queue that it has ignored
 }
 
 func readBy(r *Reservation) search { return search{priority: r.owner.Priority, reader: r} }
@@ -149,9 +150,13 @@ func (s search) conflicts(own access, q *queue, e entry) bool {
 func (t *Table) keyBlocker(s search, key string, own access) Blocker {
 	if q := t.queues[key]; q != nil {
 		for _, e := range slices.Backward(q.entries[:q.position(s.priority)]) {
-			if s.conflicts(own, q, e) && s.yieldsTo(e.reservation) && !s.passes(own, q, e) {
+			if !s.conflicts(own, q, e) || !s.yieldsTo(e.reservation) {
+				continue
+			}
+			if !s.passes(own, q, e) {
 				return Blocker{e.reservation, key}
 			}
+			s.passed++
 		}
 		if r := s.youngerWriter(q); r != nil { // rule: AwaitYoungerWriter
 			return Blocker{r, key}

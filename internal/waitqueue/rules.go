@@ -22,6 +22,8 @@ const (
 	RuleSameKeyKeepsOrder
 	// RuleNextIsNotPassed: it does not pass a transaction that waits only for keys in use, which could otherwise starve.
 	RuleNextIsNotPassed
+	// RuleFewArePassed: a read passes only a few transactions, so that a handover costs the same in a long queue.
+	RuleFewArePassed
 	// RuleAwaitYoungerWriter: a read waits for a younger writer that uses the key, instead of wasting that one's run.
 	RuleAwaitYoungerWriter
 	// RuleBlockedIsNotAwaited: it does not if the writer is blocked, because that could be a deadlock.

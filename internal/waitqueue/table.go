@@ -294,7 +294,9 @@ func (t *Table) Observe(r *Reservation, commit *txn.Transaction) {
 		_, written := slices.BinarySearchFunc(commit.Writes, q.key, func(w txn.WriteEntry, key string) int { return strings.Compare(w.OID, key) })
 		if !written && !q.readOnly {
 			for _, e := range q.entries {
-				t.wake(e.reservation)
+				if e.access&predicted != 0 { // no other entry has changed
+					t.wake(e.reservation)
+				}
 			}
 		}
 		q.readOnly = !written

@@ -9,8 +9,13 @@ import (
 // A strict order of age would leave keys idle: a transaction that waits for one key would block all its others. This
 // file has the exceptions, by which a reservation blocks a key only while it uses it.
 
-// youngerTurnsMax is the number of younger transactions for which a run waits.
-const youngerTurnsMax = 3
+const (
+	// youngerTurnsMax is the number of younger transactions for which a run waits.
+	youngerTurnsMax = 3
+	// passedMax is the number of transactions that a read may pass at one key. Without a limit, many reads of a long
+	// queue would wait for its head, and each would search the whole queue again at every handover.
+	passedMax = 32
+)
 
 // Run describes the current run of a transaction. The zero value gives it the most protection.
 type Run struct {
@@ -100,6 +105,8 @@ func (s search) passes(own access, q *queue, e entry) bool {
 		return false
 	case s.reader == nil: // a write cannot invalidate what has not been read
 		return own&writes != 0 // rule: CommitIgnoresUnused
+	case s.passed == passedMax: // rule: FewArePassed
+		return false
 	// rule: OptimisticReadPasses, ReaderAwaitsIntent
 	case s.reader.run.Optimistic && own&(writes|predicted) == 0 && e.access&intent == 0:
 		return true
