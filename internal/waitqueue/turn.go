@@ -148,6 +148,9 @@ func (s search) youngerWriter(q *queue) *Reservation {
 		return nil
 	}
 	for _, e := range q.entries[own+1:] {
+		if e.reservation.Priority() == s.priority { // the same transaction, on an earlier stream
+			continue
+		}
 		// rule: BlockedIsNotAwaited
 		if r := e.reservation; e.inUse && q.accessOf(e)&writes != 0 && r.run.LastWait && !r.suspended && !r.isBlocked {
 			return r
