@@ -18,6 +18,7 @@ type readRound struct {
 	first    [2]readPart // initial storage of parts
 	missing  atomic.Int64
 	answered chan struct{} // receives a value when no response is missing
+	onHeld   func()        // see route.Call
 }
 
 // readPart is the request and response of one read at one shard.
@@ -41,6 +42,13 @@ func (p *readPart) Complete(response *pb.Response, err error) {
 // readAll sends a read to all shards of the keys in parallel and passes each response to handle, on the caller's
 // goroutine. After a failover or a change of the map it retries until ctx ends. The router may retain oids.
 func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]string) *pb.Request, take func(*readPart) error) error {
+	return c.readAllNotifying(ctx, oids, nil, request, take)
+}
+
+// readAllNotifying is readAll with a route.Call.OnHeld.
+func (c *Clerk) readAllNotifying(
+	ctx context.Context, oids []string, onHeld func(), request func([]string) *pb.Request, take func(*readPart) error,
+) error {
 	pause := c.options.BackoffMin
 	for len(oids) > 0 {
 		if c.closed.Load() {
@@ -49,6 +57,7 @@ func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]strin
 		var again []string
 		var reason error
 		round := c.split(oids)
+		round.onHeld = onHeld
 		c.sendAll(ctx, round, request)
 		for i := range round.parts {
 			switch p := &round.parts[i]; {
@@ -109,7 +118,7 @@ func (c *Clerk) sendAll(ctx context.Context, round *readRound, request func([]st
 		p.round = round
 		p.sent = c.router.Start(route.Call{
 			Group: uint32(p.shard), Request: request(p.oids), Keys: p.oids,
-			Deadline: deadline, Resend: true, Paced: true,
+			Deadline: deadline, Resend: true, Paced: true, OnHeld: round.onHeld,
 		}, p)
 	}
 	if _, inTime := env.Receive(ctx, c.env, round.answered); !inTime {

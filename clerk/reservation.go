@@ -274,7 +274,7 @@ func (r *reservations) awaitUnblocked(ctx context.Context, watch *stopwatch) err
 	r.beginWait()
 	for ctx.Err() == nil {
 		shards, limited, stop := r.responsiveShards(ctx, r.shardsRenewedBefore(0))
-		round := &readRound{}
+		round := &readRound{onHeld: r.onHeld()}
 		for _, shard := range shards {
 			round.parts = append(round.parts, readPart{shard: shard})
 		}

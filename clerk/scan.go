@@ -284,7 +284,7 @@ func (s *shardScan) requestPage(ctx context.Context) {
 	next := &pageRequest{result: make(chan pageResult, 1)}
 	deadline, _ := ctx.Deadline()
 	next.sent = s.clerk.router.Send(route.Call{
-		Group: uint32(s.shard), Deadline: deadline, Resend: true, Paced: true,
+		Group: uint32(s.shard), Deadline: deadline, Resend: true, Paced: true, OnHeld: s.reservations.onHeld(),
 		Request: s.reservations.annotate(&pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
 			Timestamp: uint64(s.timestamp), From: []byte(s.rest.From), To: []byte(s.rest.To),
 			Reverse: s.options.Reverse, NamesOnly: s.options.KeysOnly, Limit: uint32(limit),

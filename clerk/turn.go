@@ -125,6 +125,31 @@ func (r *reservations) updatePromise(shards []txn.ShardID) {
 	}
 }
 
+// onHeld returns the route.Call.OnHeld of a request, which is nil unless older transactions may be waiting for the run.
+func (r *reservations) onHeld() func() {
+	if r == nil {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.promisedTo == 0 || len(r.shards) == 0 {
+		return nil
+	}
+	return r.suspendPromise
+}
+
+// suspendPromise withdraws the promise while a request is held back in the clerk. The shard cannot see that wait, and
+// the reads ahead of the request may be waiting for the run. The request restores the promise if it has the flag.
+func (r *reservations) suspendPromise() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.promisedTo != 0 && len(r.shards) > 0 {
+		request := r.annotateLocked(r.request(pb.ReserveAction_RESERVE_ACTION_RENEW))
+		request.RunFlags &^= wire.RunLastWait
+		r.notify(r.promisedTo, request)
+	}
+}
+
 // resumeFunction is called when the caller's code continues. It starts the timer that ends the turn.
 func (r *reservations) resumeFunction() {
 	if r == nil {

@@ -264,7 +264,11 @@ func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error
 func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (blocked bool, err error) {
 	sent, queued, longestWait := t.clerk.env.Now(), false, time.Duration(0)
 	var wait blockage
-	err = t.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
+	var onHeld func()
+	if t.reads.len()+len(t.local.known) > 0 { // otherwise the run uses no key yet
+		onHeld = t.reservations().onHeld()
+	}
+	err = t.clerk.readAllNotifying(ctx, oids, onHeld, func(part []string) *pb.Request {
 		request := wire.ReadRequest(pb.ReadMode_READ_MODE_UPDATE, part)
 		read := request.GetRead()
 		read.Claim, read.WriteIntent = t.reservations().id(), intent == writeIntent

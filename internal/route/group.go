@@ -37,6 +37,8 @@ type group struct {
 	reading map[readTarget]int
 	held    map[lane]*queue
 	heldAt  string // the address of the node that has those reads
+	// onHeld has the Call.OnHeld functions that are due.
+	onHeld []func()
 	// node has been the destination of the queued requests since the time moved. It is nil if the queues are empty.
 	node  *node
 	moved int64
@@ -304,6 +306,9 @@ func (g *group) hold(q *request, crowded lane) {
 	}
 	if g.held[crowded] == nil {
 		g.held[crowded] = &queue{}
+	}
+	if q.onHeld != nil {
+		g.onHeld, q.onHeld = append(g.onHeld, q.onHeld), nil
 	}
 	q.held = true
 	g.held[crowded].insertByPriority(q)

@@ -283,6 +283,10 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 			n.addInFlight(q)
 			frame = append(frame, q.takeMessage(now))
 		}
+		for _, onHeld := range g.onHeld {
+			r.work.Go(r.env, onHeld)
+		}
+		g.onHeld = nil
 	}
 	n.groups = slices.DeleteFunc(n.groups, func(g *group) bool {
 		if !g.hasQueued() {

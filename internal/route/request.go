@@ -64,6 +64,7 @@ type request struct {
 	// held is set from group.hold until the request is sent, and heldFor is the total delay of such attempts.
 	held    bool
 	heldFor int64
+	onHeld  func() // nil once it has been held
 	// node is where the request is in flight, or nil; id is its number there, and written the time of the write. It is
 	// retried after timeout, which doubles with each attempt during which the group did not respond at all.
 	node             *node
@@ -81,7 +82,7 @@ func newRequest(call Call, deadline int64, done Receiver) *request {
 	q := &request{
 		body: call.Request, done: done, paced: call.Paced, size: wire.RequestBytes(call.Request), endsTxn: endsTransaction(call.Request),
 		deadline: deadline, retry: retryState{resend: call.Resend}, slot: -1, anywhere: servedAnywhere(call.Request),
-		watch: call.Request.GetWatch() != nil, queueUntil: never,
+		watch: call.Request.GetWatch() != nil, queueUntil: never, onHeld: call.OnHeld,
 	}
 	if q.keys = call.Keys; len(q.keys) == 0 || len(q.keys) > manyKeys {
 		q.keys = appendKeys(nil, call.Request)

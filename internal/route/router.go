@@ -35,6 +35,8 @@ type Call struct {
 	// Keys are the keys that the request reads, which must never change. Without them, the Router copies its own from
 	// the request.
 	Keys []string
+	// OnHeld, if set, is called on another goroutine when the request is first held back behind other reads of its keys.
+	OnHeld func()
 }
 
 // Primary is a group's primary, as far as known.
