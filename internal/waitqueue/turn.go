@@ -10,8 +10,8 @@ import (
 // file has the exceptions, by which a reservation blocks a key only while it uses it.
 
 const (
-	// youngerTurnsMax is the number of younger transactions for which a run waits.
-	youngerTurnsMax = 3
+	// youngerTurnsMax limits the younger transactions for which a run waits.
+	youngerTurnsMax = 4
 	// passedMax is the number of transactions that a read may pass at one key. Without a limit, many reads of a long
 	// queue would wait for its head, and each would search the whole queue again at every handover.
 	passedMax = 32
@@ -140,7 +140,7 @@ func (s search) youngerWriter(q *queue) *Reservation {
 		return nil
 	case s.reader.run.Urgent: // rule: UrgentDoesNotWait
 		return nil
-	case s.reader.youngerTurns > youngerTurnsMax: // rule: FewYoungerTurns
+	case s.reader.youngerTurns >= youngerTurnsMax: // rule: FewYoungerTurns
 		return nil
 	}
 	own := q.indexOf(s.reader)
