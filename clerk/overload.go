@@ -34,10 +34,11 @@ type refusalError struct {
 }
 
 func (e refusalError) Error() string {
+	text := fmt.Sprintf("%v: %v; try again later, or allow more time", ErrOverloaded, e.reason)
 	if e.unavailable {
-		return fmt.Sprintf("%v: %v: %v", ErrUnavailable, ErrOverloaded, e.reason)
+		return fmt.Sprintf("%v: %v", ErrUnavailable, text)
 	}
-	return fmt.Sprintf("%v: %v", ErrOverloaded, e.reason)
+	return text
 }
 
 func (e refusalError) Is(target error) bool {
