@@ -17,6 +17,7 @@ func meaning(reason string) string {
 		"needs newer timestamp":  "a transaction with a later timestamp had committed first",
 		"too old":                "the transaction's timestamp was too old",
 		"other lead":             "the shard had a new primary",
+		"lock denied":            "another transaction held a lock that this one needed",
 		"limit":                  "a shard was at one of its limits",
 	}[reason]
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
@@ -20,29 +19,10 @@ const (
 	crossoversMax = 3
 )
 
-// quantityOf returns a knob's value as a number, in milliseconds if it is a duration.
-func quantityOf(value string) (x float64, ok bool) {
-	if x, err := strconv.ParseFloat(value, 64); err == nil {
-		return x, true
-	}
-	duration, err := time.ParseDuration(value)
-	return float64(duration) / float64(time.Millisecond), err == nil
-}
-
-// compareValues orders the values of a knob, with durations by their length.
-func compareValues(a, b string) int {
-	x, okX := quantityOf(a)
-	y, okY := quantityOf(b)
-	if okX && okY {
-		return cmp.Compare(x, y)
-	}
-	return runner.CompareValues(a, b)
-}
-
 // isQuantity reports whether the values of an axis have an order and distances.
 func (a axis) isQuantity() bool {
 	return a.knob != knobSeed && a.knob != knobSweep && !slices.ContainsFunc(a.values, func(value string) bool {
-		_, ok := quantityOf(value)
+		_, ok := runner.Quantity(value)
 		return !ok
 	})
 }

@@ -63,7 +63,7 @@ func newData(runs []sweep.Run) *data {
 	}
 	d.axes = slices.DeleteFunc(d.axes, func(a axis) bool { return len(a.values) < 2 })
 	for _, a := range d.axes {
-		slices.SortFunc(a.values, compareValues)
+		slices.SortFunc(a.values, runner.CompareValues)
 		if a.knob == knobConcurrency {
 			slices.SortStableFunc(a.values, func(x, y string) int { return modeRank(x) - modeRank(y) })
 		}

@@ -36,7 +36,7 @@ func (d *data) facts(header *sweep.Header) []Fact {
 		facts[0].Name = "Clients' machine"
 		facts = append(facts, Fact{Name: "Existing cluster", Value: name})
 	}
-	return slices.Concat(facts, sharedBy(d.all, axes), d.backends(), d.workloadFacts())
+	return slices.Concat(facts, sharedBy(d.all, axes), d.backends(), d.lockingFacts(), d.workloadFacts())
 }
 
 // backends lists the effective log and leases of each backend, if the runs have several backends.

@@ -80,6 +80,7 @@ func flagsOf(setting sweep.Setting) []option {
 		{"any-shards", given(load.AnyShards, true)},
 		{"one-shard", given(keyed && load.OneShard > 0, load.OneShard)},
 		{knobConcurrency, string(cmp.Or(load.Concurrency, bench.Dependencies))},
+		{"backoff", given(load.Backoff > 0, load.Backoff)},
 		{knobCallers, given(load.Offered == 0, load.Callers)},
 		{"clerks", fmt.Sprint(load.Clerks)},
 		{knobTheta, given(keyed && load.Warehouses == 0 || load.YCSB != nil && load.YCSB.Skew != nil, load.Theta)},

@@ -5,28 +5,34 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/concurrency"
 )
 
 // mode describes a value of --concurrency.
-type mode struct{ name, label, note string }
+type mode struct {
+	name        bench.Concurrency
+	label, note string
+}
 
 // modes returns the optimistic modes by their number of mechanisms, and then the locking baselines.
 func modes() []mode {
 	return []mode{
-		{"occ", "plain OCC", "Plain OCC backs off and retries after a conflict."},
-		{"queues", "queues", "With queues, the transactions on a hot key take turns."},
-		{"dependencies", "dependencies", "With dependencies, the default, " +
+		{bench.OCC, "plain OCC", "Plain OCC backs off and retries after a conflict."},
+		{bench.Queues, "queues", "With queues, the transactions on a hot key take turns."},
+		{bench.Dependencies, "dependencies", "With dependencies, the default, " +
 			"a multi-shard transaction also prepares before its predecessor is decided."},
-		{"no-wait", "no-wait locking", "With no-wait locking, a transaction backs off and retries if a lock is taken."},
-		{"wait-die", "wait-die locking", "With wait-die locking, a transaction waits for the locks of younger ones, " +
-			"and otherwise retries."},
+		{bench.NoWait, "no-wait locking", "With no-wait locking, a transaction backs off and retries " +
+			"if a lock is taken."},
+		{bench.WaitDie, "wait-die locking", "With wait-die locking, a transaction waits for the locks of " +
+			"younger ones, and otherwise retries."},
 	}
 }
 
 // modeRank returns a mode's index in modes. An unknown one comes last.
 func modeRank(name string) int {
-	if i := slices.IndexFunc(modes(), func(m mode) bool { return m.name == name }); i >= 0 {
+	if i := slices.IndexFunc(modes(), func(m mode) bool { return string(m.name) == name }); i >= 0 {
 		return i
 	}
 	return len(modes())
@@ -37,7 +43,7 @@ func (d *data) noteModes() []string {
 	varied, _ := d.axis(knobConcurrency)
 	var notes []string
 	for _, m := range modes() {
-		if slices.Contains(varied.values, m.name) {
+		if slices.Contains(varied.values, string(m.name)) {
 			notes = append(notes, m.note)
 		}
 	}
@@ -45,6 +51,25 @@ func (d *data) noteModes() []string {
 		return nil
 	}
 	return []string{strings.Join(notes, " ")}
+}
+
+// lockingFacts gives the terms of the runs with locks, and their stale reads if there are any.
+func (d *data) lockingFacts() (facts []Fact) {
+	usedLocks, stale, affected := false, uint64(0), 0
+	for _, run := range d.all {
+		usedLocks = usedLocks || run.Load.Concurrency.UsesLocks()
+		if n := run.Result.StaleReads; n != nil && *n > 0 {
+			stale, affected = stale+*n, affected+1
+		}
+	}
+	if usedLocks {
+		facts = append(facts, Fact{Name: "Locking", Value: concurrency.LockingTerms})
+	}
+	if stale > 0 {
+		facts = append(facts, Fact{Name: "Stale reads under locks", Value: fmt.Sprintf(
+			"%d in %s; validation has aborted these transactions", stale, count(fmt.Sprint(affected), "run"))})
+	}
+	return facts
 }
 
 // hasModes reports whether the page compares concurrency modes.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 )
 
@@ -47,7 +48,7 @@ func (d *data) lineChart(
 	lines := map[[2]int][]sweep.Point{}
 	lowest, highest := math.Inf(1), 0.0
 	for _, point := range d.points {
-		x, isNumber := quantityOf(point.Knobs[knob])
+		x, isNumber := runner.Quantity(point.Knobs[knob])
 		panel, series, shown := v.locate(point.Knobs)
 		if !isNumber || !shown {
 			continue
@@ -62,7 +63,9 @@ func (d *data) lineChart(
 	}
 	slices.Sort(chart.Ticks)
 	for _, line := range lines {
-		slices.SortFunc(line, func(a, b sweep.Point) int { return compareValues(a.Knobs[knob], b.Knobs[knob]) })
+		slices.SortFunc(line, func(a, b sweep.Point) int {
+			return runner.CompareValues(a.Knobs[knob], b.Knobs[knob])
+		})
 	}
 	chart.YLog = lowest > 0 && highest/lowest > yLogRatio
 	return chart, lines
@@ -247,7 +250,9 @@ func (d *data) saturation(v *view, panel int, thetas axis) string {
 		if len(line) == 0 {
 			continue
 		}
-		slices.SortFunc(line, func(a, b sweep.Point) int { return compareValues(a.Knobs[knobCallers], b.Knobs[knobCallers]) })
+		slices.SortFunc(line, func(a, b sweep.Point) int {
+			return runner.CompareValues(a.Knobs[knobCallers], b.Knobs[knobCallers])
+		})
 		best := slices.MaxFunc(line, func(a, b sweep.Point) int { return cmp.Compare(a.Throughput.Median, b.Throughput.Median) })
 		enough := line[slices.IndexFunc(line, func(p sweep.Point) bool { return overlap(p.Throughput, best.Throughput) })]
 		callers := enough.Knobs[knobCallers]

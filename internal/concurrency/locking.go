@@ -11,6 +11,10 @@ import (
 // ErrUnlockable means that a transaction does something that the locks of its mode would not cover.
 var ErrUnlockable = sentinel.New("two-phase locking does not support this transaction")
 
+// LockingTerms accompanies every result of a mode with locks, because they differ from those of the textbook.
+const LockingTerms = "With two-phase locking, timestamps and validation still run. " +
+	"Locks are not replicated, and expire."
+
 // UsesLocks reports whether the mode is a form of two-phase locking.
 func (m Mode) UsesLocks() bool { return m == NoWait || m == WaitDie }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/perf/benchmath"
 )
@@ -67,16 +68,25 @@ func PairedRatios[R any](pairs [][2]R, figure func(R) float64) (ratios []float64
 	return ratios
 }
 
-// CompareValues orders the values of a parameter: numbers by size, then other text.
+// Quantity returns a parameter's value as a number, in milliseconds if it is a duration.
+func Quantity(value string) (x float64, ok bool) {
+	if x, err := strconv.ParseFloat(value, 64); err == nil {
+		return x, true
+	}
+	duration, err := time.ParseDuration(value)
+	return float64(duration) / float64(time.Millisecond), err == nil
+}
+
+// CompareValues orders the values of a parameter: numbers and durations by size, then other text.
 func CompareValues(a, b string) int {
-	x, errX := strconv.ParseFloat(a, 64)
-	y, errY := strconv.ParseFloat(b, 64)
+	x, okX := Quantity(a)
+	y, okY := Quantity(b)
 	switch {
-	case errX == nil && errY == nil:
+	case okX && okY:
 		return cmp.Or(cmp.Compare(x, y), cmp.Compare(a, b))
-	case errX == nil:
+	case okX:
 		return -1
-	case errY == nil:
+	case okY:
 		return 1
 	}
 	return cmp.Compare(a, b)

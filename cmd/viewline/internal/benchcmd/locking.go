@@ -5,6 +5,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/concurrency"
 )
 
 // lockingNote returns the terms and the stale reads of the runs with locks, or "" if there are none.
@@ -18,8 +19,7 @@ func lockingNote(results []*bench.Result) string {
 	if !usedLocks {
 		return ""
 	}
-	return fmt.Sprintf("With two-phase locking, timestamps and validation still run. "+
-		"Locks are not replicated, and expire.\nStale reads under locks: %d (must be 0 without faults).\n", stale)
+	return fmt.Sprintf("%s\nStale reads under locks: %d (must be 0 without faults).\n", concurrency.LockingTerms, stale)
 }
 
 // sweepLockingNote is lockingNote for the runs of a sweep.

@@ -1,0 +1,77 @@
+package report
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/concurrency"
+)
+
+// backoffSweep measures one mode with each backoff.
+func backoffSweep(t *testing.T, mode bench.Concurrency, backoffs ...string) Sweep {
+	header, runs := modeSweep(t, "backoff", backoffs, map[string][]float64{string(mode): {100, 300, 200}})
+	for i := range runs {
+		backoff, err := time.ParseDuration(runs[i].Knobs["backoff"])
+		require.NoError(t, err)
+		runs[i].Load.Concurrency, runs[i].Load.Backoff = mode, backoff
+		if mode.UsesLocks() {
+			runs[i].Result.StaleReads = new(uint64(0))
+		}
+	}
+	return Sweep{Name: fmt.Sprint(mode, backoffs), Header: header, Runs: runs}
+}
+
+func TestLockingStatesItsTermsAndStaleReads(t *testing.T) {
+	for _, m := range modes() {
+		s, later := backoffSweep(t, m.name, "1ms"), backoffSweep(t, m.name, "1ms")
+		later.Name = "later"
+		requireEverywhere := func(text string, want bool) {
+			page, err := Of(s.Header, s.Runs)
+			require.NoError(t, err)
+			comparison, err := Compare(s, later)
+			require.NoError(t, err)
+			check := require.NotContains
+			if want {
+				check = require.Contains
+			}
+			for _, output := range []any{page.Facts, comparison.Facts, resultsOf(s).Markdown(), resultsOf(s).CSV()} {
+				check(t, fmt.Sprint(output), text, m.name)
+			}
+		}
+		requireEverywhere(concurrency.LockingTerms, m.name.UsesLocks())
+		requireEverywhere("Stale reads", false)
+		if m.name.UsesLocks() {
+			*s.Runs[0].Result.StaleReads, *s.Runs[3].Result.StaleReads = 2, 5
+			requireEverywhere("7 in 2 runs", true)
+		}
+	}
+}
+
+func TestBackoffHasACurve(t *testing.T) {
+	s := backoffSweep(t, bench.NoWait, "100us", "1ms", "10ms")
+	page, _ := pageOf(t, "backoff.html", s.Header, s.Runs)
+	curve := plotOf(t, page, "throughput-by-backoff")
+	require.Equal(t, []float64{0.1, 1, 10}, curve.Chart.Ticks)
+	require.Equal(t, "backoff in ms", curve.Chart.X)
+	require.Contains(t, curve.Answer, "from 100 commits/s with backoff 100us to 200 with backoff 10ms")
+	require.NotContains(t, fmt.Sprint(page.Facts), "--backoff")
+	var order []string
+	for _, point := range sweep.Summarise(s.Runs) {
+		order = append(order, point.Knobs["backoff"])
+	}
+	require.Equal(t, []string{"100us", "1ms", "10ms"}, order, "the rows of the tables")
+}
+
+func TestBackoffIsPartOfTheLoad(t *testing.T) {
+	short, long := backoffSweep(t, bench.WaitDie, "2ms"), backoffSweep(t, bench.WaitDie, "8ms")
+	short.Header.Plan.Axes, long.Header.Plan.Axes = nil, nil
+	require.Contains(t, resultsOf(short).Markdown(), "--concurrency wait-die --backoff 2ms ")
+	_, err := Compare(short, long)
+	require.ErrorIs(t, err, ErrIncomparable)
+	require.ErrorContains(t, err, "--backoff 2ms, and 8ms")
+}
