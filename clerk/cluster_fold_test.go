@@ -37,6 +37,7 @@ type numberOperation struct {
 	n      int64
 	bounds *txn.Bounds
 	ttl    time.Duration
+	reads  bool // loadOneKey reads the key first
 }
 
 func (o numberOperation) do(tx *clerk.Txn, key string) error {
@@ -162,6 +163,11 @@ func loadOneKey(t *testing.T, c *clerk.Clerk, name string, draw func(*rand.Rand)
 		err := c.Update(within(t), func(tx *clerk.Txn) error {
 			last = tx
 			for _, o := range operations {
+				if o.reads {
+					if _, err := tx.Get(t.Context(), key); err != nil && !errors.Is(err, clerk.ErrNotFound) {
+						return err
+					}
+				}
 				_ = o.do(tx, key) // Commit returns the error too
 			}
 			return tx.Put(other, nil)
@@ -207,22 +213,31 @@ func window(start int64) numberOperation {
 	return numberOperation{kind: txn.SetIfAbsent, n: start, ttl: 60 * time.Millisecond}
 }
 
-// Reads would take turns, at a fraction of the rate. The windows roll over twice.
+// Folded operations reach 70 % or more of the rate of one add. Reads would take turns, at a fraction of that. The
+// windows roll over twice in a load. In rare orders a rollover does start a queue, so the test judges the mean of
+// several loads, which stays above the limit even if two of them stall.
 func TestCombinedOperationsKeepTheirRate(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	const loads, limit = 5, 0.4
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
 		connected, take := clustertest.Clerk(t, c), boundedAdd(1, math.MaxInt64)
 		alone := loadOneKey(t, connected, "alone", always(take))
-		for name, operations := range map[string][]numberOperation{
-			"window":    {window(0), take},
-			"countdown": {window(1000), boundedAdd(-1, 1000)},
-			"adds":      {{kind: txn.Add, n: 2}, take, boundedAdd(-1, math.MaxInt64)},
-		} {
+		meanRate := func(name string, loads int, operations ...numberOperation) float64 {
 			var calls int64
-			for try := 0; try < 4 && calls <= alone/2; try++ { // in rare orders, a rollover does start a queue
-				calls = loadOneKey(t, connected, fmt.Sprint(name, try), always(operations...))
+			for i := range loads {
+				calls += loadOneKey(t, connected, fmt.Sprint(name, i), always(operations...))
 			}
-			require.Greater(t, calls, alone/2, name)
+			rate := float64(calls) / float64(loads) / float64(alone)
+			t.Logf("%s: %.2f", name, rate)
+			return rate
 		}
+		require.Greater(t, meanRate("window", loads, window(0), take), limit)
+		require.Greater(t, meanRate("countdown", loads, window(1000), boundedAdd(-1, 1000)), limit)
+		add := numberOperation{kind: txn.Add, n: 2}
+		require.Greater(t, meanRate("adds", 1, add, take, boundedAdd(-1, math.MaxInt64)), limit)
+		add.reads = true
+		require.Less(t, meanRate("reads", 1, window(0), add), limit, "the limit must detect reads")
+
 		once := always(numberOperation{kind: txn.SetIfAbsent, ttl: time.Hour}, boundedAdd(1, 1))
 		refusals := loadOneKey(t, connected, "full", once)
 		require.Greater(t, refusals, alone/4, "a refusal takes more round trips, but no turn")

@@ -5,6 +5,9 @@ const (
 	RuleTolerantReadsOnly = ruleTolerantReadsOnly
 	RuleRenewalsOnly      = ruleRenewalsOnly
 
+	RuleFoldExcludesAbsent  = ruleFoldExcludesAbsent
+	RuleFoldCreatesIfAbsent = ruleFoldCreatesIfAbsent
+
 	RuleTurnEnds                     = ruleTurnEnds
 	RuleTurnAllowsVariation          = ruleTurnAllowsVariation
 	RuleTurnAllowsPause              = ruleTurnAllowsPause

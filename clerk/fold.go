@@ -33,7 +33,7 @@ func foldWrites(writes []txn.WriteEntry) (txn.WriteEntry, bool) {
 		return add, ok
 	}
 	created, err := applyWrites(Value{}, writes[0], writes[1:])
-	if err == nil && created.Lasts == 0 && bytes.Equal(created.Value, add.Value) {
+	if err == nil && created.Lasts == 0 && bytes.Equal(created.Value, add.Value) { // rule: FoldExcludesAbsent
 		return add, true
 	}
 	// An add cannot tell an absent key from 0, so it must fit neither. A number usually keeps its first sign.
@@ -138,7 +138,8 @@ func (t *Txn) fold(all *content, guess foldGuess) {
 			continue
 		}
 		if put, absent := guess.absent[write.OID]; absent {
-			all.writes[i], all.conditions = put, append(all.conditions, txn.Condition{OID: write.OID})
+			all.writes[i] = put
+			all.conditions = append(all.conditions, txn.Condition{OID: write.OID}) // rule: FoldCreatesIfAbsent
 		} else {
 			all.writes[i], _ = foldWrites(t.unmergedWrites(write.OID))
 		}

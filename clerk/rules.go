@@ -13,6 +13,10 @@ const (
 	ruleTolerantReadsOnly
 	// ruleRenewalsOnly: a commit refreshes its reads only if nothing but renewals has changed their values.
 	ruleRenewalsOnly
+	// ruleFoldExcludesAbsent: a folded add fits an absent key only if it creates the key as its writes would.
+	ruleFoldExcludesAbsent
+	// ruleFoldCreatesIfAbsent: the put that creates a folded key commits only if the key is still absent.
+	ruleFoldCreatesIfAbsent
 
 	// When a turn ends.
 
