@@ -219,11 +219,11 @@
 // # Handing over
 //
 // TransferPrimary hands the primary's role to a given replica, or to the most up-to-date backup. Use it before
-// maintenance, to avoid waiting for a timeout. The primary keeps serving until the target has all committed entries. It
-// then briefly refuses new operations (ErrNotPrimary, naming no primary) so that the accepted ones can complete, and
-// starts the view change itself. From then on ErrNotPrimary names the new primary. If the target does not catch up, the
-// transfer fails with ErrBehind and the primary resumes. That happens after four times ViewChangeTimeoutMax, or
-// ViewChangeTimeoutMin after the primary began to refuse operations.
+// maintenance, to avoid waiting for a timeout. The primary keeps serving until the target lags by less than half of
+// ViewChangeTimeoutMin. It then briefly refuses new operations (ErrNotPrimary, naming no primary) so that the accepted
+// ones can complete, and starts the view change itself. From then on ErrNotPrimary names the new primary. If the target
+// does not catch up, the transfer fails with ErrBehind and the primary resumes. That happens after four times
+// ViewChangeTimeoutMax, or ViewChangeTimeoutMin after the primary began to refuse operations.
 //
 // # Changing the members
 //

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -62,6 +63,8 @@ type handoverState struct {
 	// sealed means that new proposals are refused while the accepted ones complete.
 	sealed bool
 	ticks  int // in the current phase: serving or sealed
+	// recentCommit is a recent commit-number, or 0 until one is sampled.
+	recentCommit OpNumber
 	// view is the target's view, or 0 until the view change starts.
 	view ViewNumber
 }
@@ -82,6 +85,14 @@ func (h *handoverState) expires(timeoutMin, timeoutMax int) bool {
 	return h.ticks >= handoverTimeouts*timeoutMax
 }
 
+// sampleCommit records the commit-number twice in timeoutMin. A target that reaches one sample before the next lags by
+// less than half of the time for which the primary may be sealed.
+func (h *handoverState) sampleCommit(commit OpNumber, timeoutMin int) {
+	if !h.sealed && h.ticks%max(timeoutMin/2, 1) == 0 {
+		h.recentCommit = commit
+	}
+}
+
 // chooseTarget returns the active backup to hand over to, or nil if none has responded since the handover began.
 func (h *handoverState) chooseTarget(backups tracker, active []ReplicaID) *progress {
 	return backups.mostCaughtUp(func(b *progress) bool {
@@ -89,10 +100,11 @@ func (h *handoverState) chooseTarget(backups tracker, active []ReplicaID) *progr
 	})
 }
 
-// drain seals the primary once the target has all committed entries, so that only operations in flight remain. It
-// returns true once those are committed, applied by the primary and acknowledged by the target.
+// drain seals the primary once the target has the entries that were committed recently, so that only operations in
+// flight remain. Under load, a target that is slower than the quorum never has all committed entries. drain returns
+// true once all operations are committed, applied by the primary and acknowledged by the target.
 func (h *handoverState) drain(target *progress, applied, commit, last OpNumber) bool {
-	if target == nil || target.match < commit {
+	if target == nil || target.match < cmp.Or(h.recentCommit, commit) {
 		return false
 	}
 	if !h.sealed {
@@ -167,11 +179,15 @@ func (r *Replica) Redirect() (ViewNumber, ReplicaID) {
 
 // tickHandover ends a handover whose target does not catch up in time.
 func (r *Replica) tickHandover() {
-	if h := r.handover; h != nil && h.expires(r.timeoutMin(), r.config.ViewChangeTicksMax) {
+	switch h := r.handover; {
+	case h == nil:
+	case h.expires(r.timeoutMin(), r.config.ViewChangeTicksMax):
 		if h.sealed {
 			r.backoff.raiseTo(r.backoff.doublings + 1) // round trips may be slower than assumed, so give the next attempt more time
 		}
 		r.endHandover(HandoverBehind)
+	default:
+		h.sampleCommit(r.commit, r.timeoutMin())
 	}
 }
 

@@ -187,6 +187,20 @@ func TestHandoverStateSealsAndThenDrains(t *testing.T) {
 	require.True(t, h.drain(target, 9, 9, 9))
 }
 
+// An operation commits in every tick, and the target acknowledges it some ticks later.
+func TestHandoverStateSealsOnlyForATargetThatCanDrainInTime(t *testing.T) {
+	for timeout := 2; timeout <= 30; timeout++ {
+		for lag := range OpNumber(2 * timeout) {
+			h := &handoverState{}
+			for commit := OpNumber(100); !h.isSealed() && !h.expires(timeout, timeout); commit++ {
+				h.sampleCommit(commit, timeout)
+				require.False(t, h.drain(&progress{match: commit - lag}, commit, commit, commit+1))
+			}
+			require.Equal(t, int(lag) < timeout/2, h.isSealed(), "timeout %d, lag %d", timeout, lag)
+		}
+	}
+}
+
 func TestHandoverStateTimesOutEachPhase(t *testing.T) {
 	require.False(t, (&handoverState{ticks: handoverTimeouts*5 - 2}).expires(2, 5))
 	require.True(t, (&handoverState{ticks: handoverTimeouts*5 - 1}).expires(2, 5))
