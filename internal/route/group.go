@@ -68,7 +68,9 @@ type lane struct {
 	prioritized bool
 }
 
-func (r *request) laneOf(key string) lane { return lane{key, r.priority.Start != 0} }
+func (r *request) laneOf(key string) lane {
+	return lane{key, r.priority.Start != 0} // rule: Lanes
+}
 
 // readTarget is a lane at a node. Reads that a hung node has not answered must not hold back those for its successor.
 type readTarget struct {
@@ -274,6 +276,7 @@ func (g *group) pick(n *node, free, open int) *request {
 	for free > 0 && open > 0 && g.others.first != nil {
 		q := g.others.first
 		crowded := slices.IndexFunc(q.keys, func(key string) bool {
+			// rule: LaneWithoutPriorityIsLimited
 			return g.reading[readTarget{n, q.laneOf(key)}] >= open &&
 				(q.priority.Start == 0 || olderReads(n.sent, q, key)+1 >= open)
 		})

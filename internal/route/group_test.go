@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -263,6 +264,28 @@ func TestAReadWithoutAPriorityWaitsOnlyForItsOwnKind(t *testing.T) {
 	g.release(first)
 	require.Same(t, second, g.others.first)
 	require.Equal(t, 1, g.others.length)
+}
+
+// Two reads of a key are in flight, and two slots are open.
+func TestLaneRules(t *testing.T) {
+	holdsReadWithoutPriority := func(inFlight uint64, omitted omit.Set) bool {
+		g, n := &group{}, &node{}
+		omitted.Apply(&g.gate)
+		read := func(priority uint64) *request {
+			q := readOfHot(priority)
+			q.group = g
+			return q
+		}
+		g.countReads(n, read(inFlight), 2)
+		g.others.push(read(0))
+		return g.pick(n, 2, 2) == nil
+	}
+	require.False(t, holdsReadWithoutPriority(5, 0))
+	require.True(t, holdsReadWithoutPriority(0, 0))
+	if omit.Enabled {
+		require.True(t, holdsReadWithoutPriority(5, omit.Of(RuleLanes)))
+		require.False(t, holdsReadWithoutPriority(0, omit.Of(RuleLaneWithoutPriorityIsLimited)))
+	}
 }
 
 func TestWaitsForReservationsLeaveSlotsForOtherRequests(t *testing.T) {

@@ -34,18 +34,19 @@ func (r *Router) overdueAt(q *request, now int64) int64 {
 	if r.options.Local == nil || q.body.GetTimestamps() == nil && q.body.GetCommonTimestamp() == nil {
 		return never
 	}
-	return now + int64(r.options.BackoffMin+2*r.TimestampRTT())
+	return now + int64(r.options.BackoffMin+2*r.TimestampRTT()) // rule: OverdueAllowsRoundTrips
 }
 
 // tryLocal passes a new request to Options.Local if that has the primary and responds, and reports whether it did.
 func (r *Router) tryLocal(q *request, now int64) bool {
 	due := r.overdueAt(q, now)
+	// rule: LocalFirst, LocalOnlyIfPrimary, SkipHungLocal
 	if due == never || !q.group.hasPrimary() || q.group.primary.Address != r.options.Local.Advertise() ||
 		r.local.count > 0 && r.overdueAt(q, r.local.progressAt) <= now {
 		return false
 	}
 	q.timeout = int64(q.group.estimator.timeout(0))
-	r.schedule(q, due)
+	r.schedule(q, due) // rule: OverdueLocalUsesNetwork
 	r.askLocal(q, now)
 	return true
 }
@@ -54,6 +55,7 @@ func (r *Router) tryLocal(q *request, now int64) bool {
 func (r *Router) pollLocal(q *request, now, timeoutAt int64) {
 	due := r.overdueAt(q, now)
 	r.schedule(q, min(due, timeoutAt))
+	// rule: PollLocal, OnePollAtATime, PollOnlyForOtherNodes
 	if due != never && r.local.count == 0 && q.address() != r.options.Local.Advertise() {
 		r.askLocal(q, now)
 	}
@@ -81,18 +83,19 @@ func (r *Router) receiveLocal(q *request, response *pb.Response) {
 	switch refusal := response.GetError(); {
 	case q.slot < 0: // it has completed
 	case response.GetTimestamps() != nil:
-		if g.primary.Address != address {
+		if g.primary.Address != address { // rule: LocalReplacesPrimary
 			g.failed(g.primary.Address)
 		}
 		q.response = response
 		g.noteServed(r.nodeAt(address), now)
 		r.handleEvent(q, event{kind: eventResponse, address: address})
+	// rule: LocalRedirects, LocalRedirectIsNewer
 	case refusal.GetPrimaryAddress() != "" && refusal.GetEpoch() >= g.epoch &&
 		g.compare(refusal.GetEpoch(), refusal.GetView()) < 0:
 		redirect := serverError(refusal)
 		r.handleEvent(q, event{kind: eventRejected, address: address, err: redirect, refusal: redirect})
 	case q.node == nil && q.queue == nil && q.last == nil: // it backs off for tryLocal
-		r.enqueueAt(q, now)
+		r.enqueueAt(q, now) // rule: RefusedLocalUsesNetwork
 	}
 }
 

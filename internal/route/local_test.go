@@ -1,6 +1,7 @@
 package route_test
 
 import (
+	"context"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -8,12 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
-// localNode responds to every request in the same way, once it is released.
+// localNode responds to every request in the same way, but with ascending timestamps, once it is released.
 type localNode struct {
 	address  string
 	response *pb.Response
@@ -24,76 +26,141 @@ type localNode struct {
 func (n *localNode) Advertise() string { return n.address }
 
 func (n *localNode) Handle(_ *pb.Request, _ time.Time, respond func(*pb.Response)) {
-	n.calls.Add(1)
+	earlier := n.calls.Add(1) - 1
 	<-n.released
-	respond(n.response)
+	if issued := n.response.GetTimestamps(); issued != nil {
+		respond(issuedFrom(issued.GetFirst() + uint64(earlier)))
+	} else {
+		respond(n.response)
+	}
 }
 
 func issuedFrom(first uint64) *pb.Response {
 	return &pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{First: first, Count: 1}}}
 }
 
-func TestLocalTimestamps(t *testing.T) {
-	const local, fromC1, fromC2, patience = 1000, 1, 2000, route.DefaultBackoffMin
+// The first timestamp of each node.
+const fromC1, fromLocal, fromC2 = 1, 1000, 2000
+
+// localScenario is a request for a timestamp while c1 is the known primary, of view 5.
+type localScenario struct {
+	address  string // of the local node
+	response *pb.Response
+	hung     bool          // the local node
+	delay    time.Duration // of c1
+	twice    bool          // a second request follows
+	want     localOutcome
+	rules    []omit.Rule // without any one of them, the outcome differs
+}
+
+type localOutcome struct {
+	first txn.Timestamp // 0: the request has failed
+	takes time.Duration // all requests
+	calls int64         // of the local node
+}
+
+func (s localScenario) play(t *testing.T, omitted omit.Set) (outcome localOutcome) {
+	synctest.Test(t, func(t *testing.T) {
+		w, issued := newWorld(t), new(atomic.Uint64)
+		c1 := w.node("c1", func(r received) {
+			time.AfterFunc(s.delay, func() { r.answer(issuedFrom(issued.Add(1))) })
+		})
+		w.node("c2", func(r received) { r.answer(issuedFrom(fromC2)) })
+		primary := &pb.Primary{View: 5, Replica: 1, Address: "c1"}
+		c1.tell(&pb.WatchMapResponse{Map: theMap(1), Primaries: []*pb.Primary{primary}})
+		node := &localNode{address: s.address, response: s.response, released: make(chan struct{})}
+		r := w.router(func(o *route.Options) { o.Local = node })
+		omitted.Apply(r)
+		if s.hung {
+			defer close(node.released)
+		} else {
+			close(node.released)
+		}
+		request := func() txn.Timestamp {
+			synctest.Wait()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			began := time.Now()
+			got, err := r.Timestamp(ctx)
+			require.True(t, err == nil || omitted != 0, "%v", err)
+			require.GreaterOrEqual(t, r.Bound(), got)
+			outcome.takes += time.Since(began)
+			return got
+		}
+		outcome.first = request()
+		if s.twice {
+			time.Sleep(time.Second)
+			request()
+		}
+		synctest.Wait()
+		outcome.calls = node.calls.Load()
+	})
+	return outcome
+}
+
+func localScenarios() map[string]localScenario {
+	const patience, slow, silent = route.DefaultBackoffMin, 12 * time.Millisecond, time.Hour
 	refusal := func(e *pb.Error) *pb.Response { return &pb.Response{Body: &pb.Response_Error{Error: e}} }
-	redirect := func(view uint64) *pb.Response {
-		return refusal(&pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, View: view, PrimaryAddress: "c2"})
+	redirect := func(view uint64, to string) *pb.Response {
+		return refusal(&pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, View: view, PrimaryAddress: to})
 	}
-	for name, c := range map[string]struct {
-		address      string // c1 is the known primary, of view 5
-		response     *pb.Response
-		hung, silent bool // the local node; c1
-		want         txn.Timestamp
-		takes        time.Duration
-		calls        int64
-	}{
-		"the primary":          {address: "c1", response: issuedFrom(local), want: local, calls: 1},
-		"a backup is not used": {address: "c3", response: redirect(5), want: fromC1},
-		"withdrawn or closed": {
-			address: "c1", response: refusal(&pb.Error{Code: pb.Code_CODE_UNAVAILABLE}), want: fromC1, calls: 1,
+	issued, unavailable := issuedFrom(fromLocal), refusal(&pb.Error{Code: pb.Code_CODE_UNAVAILABLE})
+	return map[string]localScenario{
+		"the primary": {
+			address: "c1", response: issued,
+			want: localOutcome{fromLocal, 0, 1}, rules: []omit.Rule{route.RuleLocalFirst},
 		},
-		"deposed": {address: "c1", response: redirect(6), want: fromC2, calls: 1},
-		"hung":    {address: "c1", response: issuedFrom(local), hung: true, want: fromC1, takes: patience, calls: 1},
+		"a backup is not used": {
+			address: "c3", response: redirect(5, "c2"),
+			want: localOutcome{fromC1, 0, 0}, rules: []omit.Rule{route.RuleLocalOnlyIfPrimary},
+		},
+		"withdrawn or closed": {
+			address: "c1", response: unavailable,
+			want: localOutcome{fromC1, 0, 1}, rules: []omit.Rule{route.RuleRefusedLocalUsesNetwork},
+		},
+		"withdrawn and slow": {
+			address: "c1", response: unavailable, delay: slow,
+			want: localOutcome{fromC1, slow, 1}, rules: []omit.Rule{route.RulePollOnlyForOtherNodes},
+		},
+		"deposed": {
+			address: "c1", response: redirect(6, "c2"),
+			want: localOutcome{fromC2, 0, 1}, rules: []omit.Rule{route.RuleLocalRedirects},
+		},
+		"hung": {
+			address: "c1", response: issued, hung: true, twice: true, want: localOutcome{fromC1, patience, 1},
+			rules: []omit.Rule{route.RuleOverdueLocalUsesNetwork, route.RuleSkipHungLocal},
+		},
+		"a hung backup of a slow primary": {
+			address: "c3", response: unavailable, hung: true, delay: slow,
+			want: localOutcome{fromC1, slow, 1}, rules: []omit.Rule{route.RuleOnePollAtATime},
+		},
+		"a backup of a slow primary": {
+			address: "c3", response: redirect(5, "c1"), delay: slow, twice: true,
+			want:  localOutcome{fromC1, 2 * slow, 2},
+			rules: []omit.Rule{route.RuleOverdueAllowsRoundTrips, route.RuleLocalRedirectIsNewer},
+		},
 		"it has replaced a silent primary": {
-			address: "c3", response: issuedFrom(local), silent: true, want: local, takes: patience, calls: 1,
+			address: "c3", response: issued, delay: silent, twice: true, want: localOutcome{fromLocal, patience, 2},
+			rules: []omit.Rule{route.RulePollLocal, route.RuleLocalReplacesPrimary},
 		},
 		"it knows the successor of a silent primary": {
-			address: "c3", response: redirect(6), silent: true, want: fromC2, takes: patience, calls: 1,
+			address: "c3", response: redirect(6, "c2"), delay: silent,
+			want: localOutcome{fromC2, patience, 1}, rules: []omit.Rule{route.RulePollLocal, route.RuleLocalRedirects},
 		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				w, issued := newWorld(t), new(atomic.Uint64)
-				c1 := w.node("c1", func(r received) { r.answer(issuedFrom(issued.Add(1))) })
-				if c.silent {
-					c1.handler(never)
-				}
-				w.node("c2", func(r received) { r.answer(issuedFrom(fromC2)) })
-				primary := &pb.Primary{View: 5, Replica: 1, Address: "c1"}
-				c1.tell(&pb.WatchMapResponse{Map: theMap(1), Primaries: []*pb.Primary{primary}})
-				node := &localNode{address: c.address, response: c.response, released: make(chan struct{})}
-				r := w.router(func(o *route.Options) { o.Local = node })
-				if c.hung {
-					defer close(node.released)
-				} else {
-					close(node.released)
-				}
-				synctest.Wait()
+	}
+}
 
-				began := time.Now()
-				got, err := r.Timestamp(t.Context())
-				require.NoError(t, err)
-				require.Equal(t, c.want, got)
-				require.GreaterOrEqual(t, r.Bound(), got)
-				if c.hung {
-					time.Sleep(time.Second)
-					began = began.Add(time.Second)
-					_, err = r.Timestamp(t.Context())
-					require.NoError(t, err, "without another delay, or another call")
+func TestLocalTimestamps(t *testing.T) {
+	for name, s := range localScenarios() {
+		t.Run(name, func(t *testing.T) {
+			require.Equal(t, s.want, s.play(t, 0))
+			if omit.Enabled {
+				for i, rule := range s.rules {
+					got := s.play(t, omit.Of(rule))
+					t.Logf("%+v instead of %+v", got, s.want)
+					require.NotEqual(t, s.want, got, "without the scenario's rule at index %d", i)
 				}
-				require.Equal(t, c.takes, time.Since(began))
-				require.Equal(t, c.calls, node.calls.Load())
-			})
+			}
 		})
 	}
 }

@@ -96,6 +96,7 @@ type subscription struct {
 // endIfSilent ends the stream if it has been silent since its node got a request that has timed out. If the
 // primaries of a shard and of the coordinator have failed together, only another replica can announce their successors.
 func (s *subscription) endIfSilent(address string, since int64) {
+	// rule: SilenceEndsSubscription, OtherSilenceKeepsSubscription, UpdateKeepsSubscription
 	if s.address == address && s.heard <= since {
 		s.end(errStalled)
 	}

@@ -9,6 +9,14 @@ func (g *gate) SetOmitted(rules omit.Set) {
 	g.omitted, g.reads.omitted, g.commit.omitted = rules, rules, rules
 }
 
+// SetOmitted disables rules other than those of the gates.
+func (r *Router) SetOmitted(rules omit.Set) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.omitted = rules
+}
+
+func (r *Router) omits(rule omit.Rule) bool     { return r.omitted.Has(rule) }
 func (g *gate) omits(rule omit.Rule) bool       { return g.omitted.Has(rule) }
 func (m *delayModel) omits(rule omit.Rule) bool { return m.omitted.Has(rule) }
 func (r *request) omits(rule omit.Rule) bool    { return r.group.gate.omits(rule) }
