@@ -288,7 +288,8 @@ func (t *timestamps) prefetch() {
 	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
 		block, err := fetchBlock(ctx, s.options.Router)
 		return func() {
-			if t.prefetches--; err == nil {
+			t.prefetches--
+			if err == nil {
 				block.requested = requested
 				t.block.replace(block)
 			}

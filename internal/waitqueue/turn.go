@@ -83,7 +83,8 @@ func (t *Table) setTurn(r *Reservation, queues []*queue, blocker Blocker) {
 		e := q.entryOf(r)
 		changed, e.inUse = changed || e.inUse == blocker.Found(), !blocker.Found()
 	}
-	if t.setBlocker(r, blocker); changed {
+	t.setBlocker(r, blocker)
+	if changed {
 		t.wake(r)
 	}
 }
