@@ -43,6 +43,7 @@ const (
 	RulePromiseIsWithdrawn           = rulePromiseIsWithdrawn
 	RuleRemoteCallKeepsFirstTurn     = ruleRemoteCallKeepsFirstTurn
 	RuleTurnCoversRemoteRun          = ruleTurnCoversRemoteRun
+	RuleWriterIsProtected            = ruleWriterIsProtected
 	RuleIgnoreLongest                = ruleIgnoreLongest
 	RuleCoverSlowFunctions           = ruleCoverSlowFunctions
 	RulePreferWrittenKey             = rulePreferWrittenKey

@@ -84,6 +84,8 @@ const (
 	ruleOptimismEnds
 	// ruleOptimismNeedsWrites: so does the retry of a run that has failed before its writes.
 	ruleOptimismNeedsWrites
+	// ruleWriterIsProtected: so does a retry on several shards that writes many of its keys, whose turns it would waste.
+	ruleWriterIsProtected
 	// ruleWasteNeedsTime: a call with time for only a few runs risks none of them.
 	ruleWasteNeedsTime
 	// rulePromiseLastWait: a run on one shard says so, and may then use idle keys ahead of older calls.

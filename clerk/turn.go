@@ -30,6 +30,8 @@ const (
 	unqueuedPriority = 2
 	// optimisticRuns is the number of runs in which writers do not wait for the keys that a call only reads.
 	optimisticRuns = 3
+	// A run on several shards is not optimistic if it writes at least 1/writerShare of its keys.
+	writerShare = 3
 )
 
 func turnFor(usual time.Duration) time.Duration { return turnFactor*usual + turnSlack }
@@ -107,8 +109,9 @@ func (r *reservations) isOptimistic() bool {
 	if !r.run.commitBegan.IsZero() { // a rejection begins the turn of the next run
 		run++
 	}
+	risksTurns := !r.run.lastWait && writerShare*len(r.history.writes) >= len(r.history.keys) // rule: WriterIsProtected
 	// rule: ReadsAreOptimistic, OptimismEnds, OptimismNeedsWrites
-	return run < optimisticRuns && !r.history.endedEarly && r.canWasteRuns()
+	return run < optimisticRuns && !risksTurns && !r.history.endedEarly && r.canWasteRuns()
 }
 
 // updatePromise sets lastWait for a read of some shards. Older transactions may be waiting for a run that has made that

@@ -89,6 +89,7 @@ func TestRunsAreNotWastedInVain(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"reader of a busy key", lostByAReader(40, 4), 50, rules(clerk.RuleOptimismEnds)},
 		{"reader with little time", lostByAReader(3, 1), 50, rules(clerk.RuleWasteNeedsTime)},
+		{"writer on two shards", lostByAWriter, 50, rules(clerk.RuleWriterIsProtected)},
 		{"hot key and keys of its own", retriedWithColdKeys, 50, rules(clerk.RuleOnlyHotKeysAreLearned)},
 		{"remote reads in sequence", retriedRemotely, 50, rules(clerk.RuleRemoteCallKeepsFirstTurn)},
 		{"reader among intents", retriedAmongIntents, 50, rules(clerk.RuleIntentIsNoGuess)},
@@ -105,6 +106,12 @@ func lostByAReader(timeForRuns time.Duration, runsMax int) func(*turnStage) floa
 		call := s.rewriteUntil(s.start(s.own, timeForRuns*takes, read(s.a), work(takes)), s.other, s.a, takes/3)
 		return percentOf([]*turnCall{call}, func(c *turnCall) bool { return c.err != nil || c.runs > runsMax })
 	}
+}
+
+func lostByAWriter(s *turnStage) float64 {
+	call := s.start(s.own, 0, read(s.a, s.b), write(s.b), s.conflictAt(s.a),
+		inRun(2, do(func() { s.start(s.other, 0, write(s.a)) })), think(s.between(10*ms, 40*ms)))
+	return percentOf([]*turnCall{call}, func(c *turnCall) bool { return c.err != nil || c.runs > 2 })
 }
 
 func retriedWithColdKeys(s *turnStage) float64 {

@@ -19,6 +19,11 @@ func uncontended(t *testing.T, _, younger *run) { younger.mustRead(t) }
 
 func reservedByOlder(t *testing.T, older, younger *run) {
 	younger.mustRead(t)
+	older.mustOnlyRead(t)
+}
+
+func turnOfOlder(t *testing.T, older, younger *run) {
+	younger.mustRead(t)
 	older.mustRead(t)
 }
 
@@ -57,6 +62,7 @@ var decideTests = []struct {
 		action: actionFail, code: pb.Code_CODE_OVERLOADED,
 	},
 	{name: "blocked", key: reservedByOlder, action: actionWaitInQueue},
+	{name: "blocked by a writer", key: turnOfOlder, action: actionReject, reason: txn.ConflictWithPrepared},
 	{
 		name: "blocked, several shards", key: reservedByOlder, multiShard: true,
 		action: actionReject, reason: txn.ConflictWithPrepared,

@@ -47,6 +47,16 @@ func (r *run) read() *pending {
 	return r.send(request)
 }
 
+// mustOnlyRead is mustRead for a transaction that says that it will not write the key.
+func (r *run) mustOnlyRead(t *testing.T) *pb.Response {
+	t.Helper()
+	request := readRequest(pb.ReadMode_READ_MODE_UPDATE, r.oid)
+	request.GetRead().Claim, request.GetRead().ReadOnly = r.claim, []byte{1}
+	response := r.send(request).await(t)
+	r.got(response.GetRead())
+	return response
+}
+
 func (r *run) got(response *pb.ReadResponse) {
 	r.value, r.at, r.ts = response.GetValues()[0], response.GetAt(), txn.Timestamp(response.GetTimestamp())
 }
@@ -212,13 +222,14 @@ func TestRejectionOmitsLargeValues(t *testing.T) {
 	})
 }
 
-// An older transaction does not wait for a younger one. The younger one's commit waits, or is rejected if it has several shards.
+// An older transaction does not wait for a younger one. The younger one's commit waits for a reader, or is
+// rejected if it has several shards.
 func TestOlderTransactionGoesFirst(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := newRuns(t, c, 3)
-		for _, r := range slices.Backward(runs) {
-			r.mustRead(t)
-		}
+		runs[2].mustRead(t)
+		runs[1].mustRead(t)
+		runs[0].mustOnlyRead(t)
 		onePhase := runs[1].commit("b")
 		prepare, _ := runs[2].prepare("c")
 		require.False(t, onePhase.done())
@@ -454,7 +465,7 @@ func TestReservationsEndWithTheTerm(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := newRuns(t, c, 3)
 		runs[1].mustRead(t)
-		runs[0].mustRead(t)
+		runs[0].mustOnlyRead(t)
 		commit, read := runs[1].commit("b"), runs[2].read()
 		require.False(t, commit.done() || read.done())
 		group := c.shards[1].group

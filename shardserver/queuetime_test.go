@@ -48,7 +48,11 @@ func TestWaitIsMeasuredAcrossRequests(t *testing.T) {
 					runs, server := newRuns(t, c, 2), c.shards[1].primary()
 					holder, waiter := runs[0], runs[1]
 					holder.timeout = 5 * time.Second
-					waiter.got(holder.mustRead(t).GetRead())
+					read := holder.mustRead
+					if kind == "commit" { // it does not wait for a writer of its reads
+						read = holder.mustOnlyRead
+					}
+					waiter.got(read(t).GetRead())
 					for poll := range polls {
 						sent := request(waiter, poll)
 						time.Sleep(timeouts.Blocked + roundTrip)

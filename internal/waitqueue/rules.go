@@ -8,12 +8,8 @@ const (
 	RuleCommitIgnoresUnused omit.Rule = iota
 	// RuleOptimisticBlocksNobody: writers do not wait for the keys that an optimistic run only reads.
 	RuleOptimisticBlocksNobody
-	// RuleOptimisticReadPasses: such a read waits only for the writers that use the key.
-	RuleOptimisticReadPasses
 	// RuleIntentAwaitsReaders: a write intent does wait for optimistic readers.
 	RuleIntentAwaitsReaders
-	// RuleReaderAwaitsIntent: an optimistic read does wait for a write intent.
-	RuleReaderAwaitsIntent
 	// RuleLastWaitPasses: a read passes the transactions that wait for other keys.
 	RuleLastWaitPasses
 	// RuleOnlyLastWaitPasses: it does not if it may wait at another shard, where it would keep the key idle.

@@ -19,8 +19,7 @@ const (
 
 // Run describes the current run of a transaction. The zero value gives it the most protection.
 type Run struct {
-	// Optimistic is set if the keys that the run only reads block nobody, and wait only for writers that use them.
-	// That does not apply to a write intent, whose purpose is to save runs.
+	// Optimistic is set if writers without a write intent need not wait for the keys that the run only reads.
 	Optimistic bool
 	// LastWait is set if the run does not expect to wait at another shard. It may then pass waiting transactions.
 	LastWait bool
@@ -108,9 +107,6 @@ func (s search) passes(own access, q *queue, e entry) bool {
 		return own&writes != 0 // rule: CommitIgnoresUnused
 	case s.passed == passedMax: // rule: FewArePassed
 		return false
-	// rule: OptimisticReadPasses, ReaderAwaitsIntent
-	case s.reader.run.Optimistic && own&(writes|predicted) == 0 && e.access&intent == 0:
-		return true
 	// rule: OnlyLastWaitPasses, SameKeyKeepsOrder, NextIsNotPassed
 	case !s.reader.run.LastWait || r.awaited == q || r.isNext():
 		return false

@@ -60,16 +60,12 @@ func TestExceptionsToTheOrderOfAge(t *testing.T) {
 	}{
 		{"a commit uses an idle key", RuleCommitIgnoresUnused, func(s stage) bool { return s.queueAtA().mayCommit(4, "b") }},
 		{"a read uses an idle key", RuleLastWaitPasses, func(s stage) bool { return s.queueAtA().read(4, last, "B") }},
-		{"a reader uses an idle key", RuleOptimisticReadPasses, func(s stage) bool { return s.queueAtA().read(4, optimistic, "b") }},
 		{"a read of two shards waits", RuleOnlyLastWaitPasses, func(s stage) bool { return !s.queueAtA().read(4, Run{}, "B") }},
 		{"a writer ignores a reader", RuleOptimisticBlocksNobody, func(s stage) bool {
 			return s.read(1, optimistic, "a") && s.read(2, Run{}, "A") && s.mayCommit(2, "a")
 		}},
 		{"an intent waits for a reader", RuleIntentAwaitsReaders, func(s stage) bool {
 			return s.read(1, optimistic, "a") && !s.intend(2, "a")
-		}},
-		{"a reader waits for an intent", RuleReaderAwaitsIntent, func(s stage) bool {
-			return s.read(1, Run{}, "a") && !s.intend(2, "a") && !s.read(3, optimistic, "a")
 		}},
 		{"a free key goes to its oldest waiter", RuleSameKeyKeepsOrder, func(s stage) bool {
 			s.queueAtA().read(4, last, "C")
