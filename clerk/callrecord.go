@@ -22,6 +22,8 @@ type callRecord struct {
 	lostAt string
 	// writesVary is set if only some calls write one of the keys, and hotKeysFollow if its calls go on to other hot keys.
 	writesVary, hotKeysFollow bool
+	// usesIntents is set once a run has had a write intent.
+	usesIntents bool
 	// endedEarly is set if a run has returned an error, so that it has not shown its writes.
 	endedEarly bool
 	// contended is set once the call has had a reservation. Only such a call adds to the profiles.
@@ -144,7 +146,7 @@ func (r *reservations) recordCall(ctx context.Context, err error) {
 	}
 	followed, writesAreUnknown := c.readsHotKeyLater(r.clerk.profiles), c.lastRun == 0 || c.endedEarly && err != nil
 	for i, key := range c.keys {
-		access := keyAccess{intended: r.run.hasIntent, lost: key == c.lostAt, followed: followed && i < c.firstRound}
+		access := keyAccess{intended: c.usesIntents, lost: key == c.lostAt, followed: followed && i < c.firstRound}
 		_, access.written = slices.BinarySearchFunc(c.writes, key, func(w txn.WriteEntry, key string) int {
 			return strings.Compare(w.OID, key)
 		})

@@ -44,6 +44,7 @@ const (
 	RuleRemoteCallKeepsFirstTurn     = ruleRemoteCallKeepsFirstTurn
 	RuleTurnCoversRemoteRun          = ruleTurnCoversRemoteRun
 	RuleWriterIsProtected            = ruleWriterIsProtected
+	RuleIntentKeepsOrder             = ruleIntentKeepsOrder
 	RuleIgnoreLongest                = ruleIgnoreLongest
 	RuleCoverSlowFunctions           = ruleCoverSlowFunctions
 	RulePreferWrittenKey             = rulePreferWrittenKey

@@ -86,6 +86,8 @@ const (
 	ruleOptimismNeedsWrites
 	// ruleWriterIsProtected: so does a retry on several shards that writes many of its keys, whose turns it would waste.
 	ruleWriterIsProtected
+	// ruleIntentKeepsOrder: a call with a write intent wants to save runs, so it is neither optimistic nor passes others.
+	ruleIntentKeepsOrder
 	// ruleWasteNeedsTime: a call with time for only a few runs risks none of them.
 	ruleWasteNeedsTime
 	// rulePromiseLastWait: a run on one shard says so, and may then use idle keys ahead of older calls.

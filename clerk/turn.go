@@ -73,6 +73,7 @@ func (r *reservations) beginRound(oids []string, intent readIntent) {
 	r.history.firstRound = cmp.Or(r.history.firstRound, len(r.history.keys))
 	if intent == writeIntent {
 		r.run.hasIntent, r.run.unqueued = true, false // rule: IntentRejoins
+		r.history.usesIntents = true
 	}
 	// rule: FirstRunDoesNotWait, RetryWaits, IntentWaits
 	r.run.wontWait = !r.run.isRetry && !r.run.hasIntent && (len(r.shards) > 0 || r.mustLearn())
@@ -94,6 +95,9 @@ func (r *reservations) canWasteRuns() bool {
 
 // runFlags returns pb.Request.RunFlags. The caller holds the lock.
 func (r *reservations) runFlags() (flags uint32) {
+	if r.history.usesIntents { // rule: IntentKeepsOrder
+		return 0
+	}
 	if r.isOptimistic() {
 		flags |= wire.RunOptimistic
 	}

@@ -16,7 +16,7 @@ func TestKeysAreNotKeptIdle(t *testing.T) {
 		{"reader of a key that is often written", delayByAnUnexpectedReader, 170, rules(clerk.RuleLearnWrites)},
 		{"reads in sequence", delayByReadsInSequence, 145, rules(clerk.RuleLearnKeys)},
 		{"waiter for another key", timeAtAnIdleKey, 40, rules(clerk.RulePromiseLastWait)},
-		{"intents in opposite orders", timeInADeadlock, 60, rules(clerk.RulePromiseIsWithdrawn)},
+		{"keys in opposite orders", timeInADeadlock, 60, rules(clerk.RulePromiseIsWithdrawn)},
 	})
 }
 
@@ -78,7 +78,7 @@ func timeAtAnIdleKey(s *turnStage) float64 {
 
 // timeInADeadlock lets an older call hold b and wait for a, while a younger one holds a and waits for b.
 func timeInADeadlock(s *turnStage) float64 {
-	s.start(s.own, 0, intend(s.a), inRun(1, think(s.between(12*ms, 25*ms))), intend(s.b))
+	s.start(s.own, 0, rewrite(s.a), inRun(1, think(s.between(12*ms, 25*ms))), intend(s.b))
 	time.Sleep(4 * ms)
 	older := concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{Began: time.Now().Add(-time.Second)})
 	return millis(s.commit(s.startIn(older, s.other, 0, intend(s.b), intend(s.a))).took)
@@ -90,6 +90,7 @@ func TestRunsAreNotWastedInVain(t *testing.T) {
 		{"reader of a busy key", lostByAReader(40, 4), 50, rules(clerk.RuleOptimismEnds)},
 		{"reader with little time", lostByAReader(3, 1), 50, rules(clerk.RuleWasteNeedsTime)},
 		{"writer on two shards", lostByAWriter, 50, rules(clerk.RuleWriterIsProtected)},
+		{"intent, and a key that is only read", retriedDespiteAnIntent, 50, rules(clerk.RuleIntentKeepsOrder)},
 		{"hot key and keys of its own", retriedWithColdKeys, 50, rules(clerk.RuleOnlyHotKeysAreLearned)},
 		{"remote reads in sequence", retriedRemotely, 50, rules(clerk.RuleRemoteCallKeepsFirstTurn)},
 		{"reader among intents", retriedAmongIntents, 50, rules(clerk.RuleIntentIsNoGuess)},
@@ -112,6 +113,12 @@ func lostByAWriter(s *turnStage) float64 {
 	call := s.start(s.own, 0, read(s.a, s.b), write(s.b), s.conflictAt(s.a),
 		inRun(2, do(func() { s.start(s.other, 0, write(s.a)) })), think(s.between(10*ms, 40*ms)))
 	return percentOf([]*turnCall{call}, func(c *turnCall) bool { return c.err != nil || c.runs > 2 })
+}
+
+func retriedDespiteAnIntent(s *turnStage) float64 {
+	takes := s.between(10*ms, 40*ms)
+	s.teachReads(s.c, takes)
+	return retriedPercent(s.start(s.own, 0, intend(s.a), read(s.c), s.challenge(s.c), think(takes)))
 }
 
 func retriedWithColdKeys(s *turnStage) float64 {
