@@ -70,7 +70,9 @@ func delayByReadsInSequence(s *turnStage) float64 {
 }
 
 func timeAtAnIdleKey(s *turnStage) float64 {
-	s.occupy(s.a, s.between(160*ms, 280*ms))
+	for range 2 {
+		s.occupy(s.a, s.between(80*ms, 140*ms))
+	}
 	s.start(s.other, 0, rewrite(s.a, s.c))
 	time.Sleep(4 * ms)
 	return millis(s.commit(s.start(s.own, 0, rewrite(s.c))).took)

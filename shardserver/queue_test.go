@@ -511,6 +511,7 @@ func commitWithEarlyTimestamp(t *testing.T, c *cluster) (wrong string) {
 	server.loop.Step(server.timestamps.prefetch)
 	pass(time.Millisecond)
 	finished := runs[0].s.put(t, c, 1, c.key(1, 1), "before the function began")
+	server.loop.Step(func() { server.timestamps.prefetches = prefetchesMax }) // so the read cannot replace the block
 	read := runs[1].read()
 	require.False(t, read.done())
 	runs[0].reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE)

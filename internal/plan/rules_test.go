@@ -250,7 +250,7 @@ var scenarios = map[omit.Rule]func(Options) *world{
 	RulePairRespectsOperator: transferCoordinator,
 	RuleTransferGains: func(options Options) *world {
 		w := grownWorld(options, 5, "b", "c")
-		w.groups[1].Load = 10_000
+		w.groups[1].Load, w.groups[2].Load = 10_000, 10_000 // a single hot shard would be paired, and never move
 		w.run(400)
 		before := w.transfers
 		w.run(700)
