@@ -92,7 +92,7 @@ func TestLockingReportsTheStaleReadsOfAFailover(t *testing.T) {
 			Think: 4 * time.Second, Duration: 9 * time.Second,
 		}
 		shard := clustertest.Clerk(t, c).ShardOf("p/00000000")
-		options.Faults = []bench.Fault{{Action: "kill", Group: uint32(shard), At: 100 * time.Millisecond}}
+		options.Faults = []bench.Fault{{Action: "kill", Group: shard, At: 100 * time.Millisecond}}
 		result, err := bench.Run(t.Context(), targetOf(c), options)
 		require.NoError(t, err)
 		require.Positive(t, *result.StaleReads)
