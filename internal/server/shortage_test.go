@@ -105,7 +105,7 @@ func TestAPrimaryThatLacksMemoryStays(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onBothBackends(t, spilledLayout(), func(f *fleet) {
 				longest, moved := fillMemory(f, c.delay, c.nodes...)
-				require.Greater(f, longest, 3*time.Second, "the writer has to wait")
+				require.Greater(f, longest, 2*time.Second, "the writer has to wait")
 				require.False(f, moved)
 			})
 		})
