@@ -103,7 +103,10 @@ class NetworkTest(StoreTest):
             exchange.rfile.read()
 
         def has_arrived():
-            return watch._stream[0]._socket.recv(1 << 16, socket.MSG_PEEK).endswith(b"\nda")
+            try:
+                return watch._stream[0]._socket.recv(1 << 16, socket.MSG_PEEK).endswith(b"\nda")
+            except BlockingIOError:
+                return False
 
         started = threading.Event()
         with self.client(self.proxy(stream).url).watch(self.key) as watch:
