@@ -144,7 +144,8 @@ func (r *reservations) recordCall(ctx context.Context, err error) {
 		}
 		call.total *= 2 // it needed more than it had left, by an unknown amount; rule: LateCallDoubles
 	}
-	followed, writesAreUnknown := c.readsHotKeyLater(r.clerk.profiles), c.lastRun == 0 || c.endedEarly && err != nil
+	followed := c.readsHotKeyLater(r.clerk.profiles)
+	writesAreUnknown := c.lastRun == 0 || c.endedEarly && err != nil && r.isRemote()
 	for i, key := range c.keys {
 		access := keyAccess{intended: c.usesIntents, lost: key == c.lostAt, followed: followed && i < c.firstRound}
 		_, access.written = slices.BinarySearchFunc(c.writes, key, func(w txn.WriteEntry, key string) int {

@@ -71,6 +71,9 @@ func (r *reservations) deadline() time.Time {
 	}
 }
 
+// isRemote reports whether a server makes the call for a client, whose function runs between its requests.
+func (r *reservations) isRemote() bool { return r.schedule.Deadline != nil }
+
 // priorityTime returns the time that decides the call's place in the queues.
 func (r *reservations) priorityTime() time.Time {
 	if r.schedule.Began.IsZero() { // rule: RemoteCallKeepsItsAge

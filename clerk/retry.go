@@ -42,9 +42,10 @@ func (t *Txn) footprint() footprint {
 	return f
 }
 
-// guessWrites completes the footprint of a run that has failed before its end, and so has not shown all its writes.
+// guessWrites completes the footprint of a remote client's run that has failed. A gateway checks the reads first, so the
+// run has not shown its writes.
 func (t *Txn) guessWrites() {
-	if t.call == nil {
+	if t.call == nil || !t.call.reservations.isRemote() {
 		return
 	}
 	for _, oid := range t.call.rejected.reads {

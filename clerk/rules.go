@@ -61,7 +61,7 @@ const (
 	ruleRareNeedsCalls
 	// ruleUnknownWritesAreNoReads: a call that has not reached its commit does not make its keys rarely written.
 	ruleUnknownWritesAreNoReads
-	// ruleGuessUnseenWrites: after a run that has failed early, the retry expects to write the keys that are usually written.
+	// ruleGuessUnseenWrites: after a remote client's failed run, the retry expects to write the keys that usually are.
 	ruleGuessUnseenWrites
 	// ruleRetryExpectsItsWrites: a retry tells the shard which of its keys the previous run wrote.
 	ruleRetryExpectsItsWrites

@@ -82,7 +82,7 @@ func (r *reservations) beginRound(oids []string, intent readIntent) {
 
 // mustLearn reports whether a first run should learn its keys and writes before it waits. The caller holds the lock.
 func (r *reservations) mustLearn() bool {
-	learnsKeys := r.history.hotKeysFollow && r.schedule.Deadline == nil // rule: LearnKeys, RemoteCallKeepsFirstTurn
+	learnsKeys := r.history.hotKeysFollow && !r.isRemote() // rule: LearnKeys, RemoteCallKeepsFirstTurn
 	return (r.history.writesVary || learnsKeys) && r.canWasteRuns()     // rule: LearnWrites
 }
 

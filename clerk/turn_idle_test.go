@@ -147,11 +147,13 @@ func retriedAmongIntents(s *turnStage) float64 {
 	return retriedPercent(s.start(s.own, 0, read(s.a), think(120*ms)))
 }
 
-// failBeforeWrites starts a call whose first run fails on a stale read. During its second run, a younger call rewrites a.
+// failBeforeWrites starts a remote call whose first run fails on a stale read. During its second run, a younger call
+// rewrites a.
 func (s *turnStage) failBeforeWrites(keys ...string) (call, younger *turnCall) {
 	fail := func(r turnRun) error { return fmt.Errorf("run %d has read a stale value", r.number) }
 	challenge := do(func() { younger = s.start(s.other, 0, rewrite(s.a)) })
-	call = s.start(s.own, 0, read(keys...), think(s.between(20*ms, 40*ms)), s.conflictAt(s.a), inRun(1, fail),
+	ctx, _ := s.scheduled(time.Minute, false)
+	call = s.startIn(ctx, s.own, 0, read(keys...), think(s.between(20*ms, 40*ms)), s.conflictAt(s.a), inRun(1, fail),
 		inRun(2, challenge, think(10*ms)), write(s.a))
 	s.commit(call)
 	return call, younger
