@@ -82,8 +82,8 @@ func (r *reservations) beginRound(oids []string, intent readIntent) {
 
 // mustLearn reports whether a first run should learn its keys and writes before it waits. The caller holds the lock.
 func (r *reservations) mustLearn() bool {
-	learnsKeys := r.history.hotKeysFollow && !r.isRemote() // rule: LearnKeys, RemoteCallKeepsFirstTurn
-	return (r.history.writesVary || learnsKeys) && r.canWasteRuns()     // rule: LearnWrites
+	learnsKeys := r.history.hotKeysFollow && !r.isRemote()          // rule: LearnKeys, RemoteCallKeepsFirstTurn
+	return (r.history.writesVary || learnsKeys) && r.canWasteRuns() // rule: LearnWrites
 }
 
 // canWasteRuns reports whether the call has the time for runs that fail. The caller holds the lock.
