@@ -99,7 +99,7 @@ func (s localScenario) play(t *testing.T, omitted omit.Set) (outcome localOutcom
 }
 
 func localScenarios() map[string]localScenario {
-	const patience, slow, silent = route.DefaultBackoffMin, 12 * time.Millisecond, time.Hour
+	const overdue, slow, silent = route.DefaultBackoffMin, 12 * time.Millisecond, time.Hour
 	refusal := func(e *pb.Error) *pb.Response { return &pb.Response{Body: &pb.Response_Error{Error: e}} }
 	redirect := func(view uint64, to string) *pb.Response {
 		return refusal(&pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, View: view, PrimaryAddress: to})
@@ -127,7 +127,7 @@ func localScenarios() map[string]localScenario {
 			want: localOutcome{fromC2, 0, 1}, rules: []omit.Rule{route.RuleLocalRedirects},
 		},
 		"hung": {
-			address: "c1", response: issued, hung: true, twice: true, want: localOutcome{fromC1, patience, 1},
+			address: "c1", response: issued, hung: true, twice: true, want: localOutcome{fromC1, overdue, 1},
 			rules: []omit.Rule{route.RuleOverdueLocalUsesNetwork, route.RuleSkipHungLocal},
 		},
 		"a hung backup of a slow primary": {
@@ -140,12 +140,12 @@ func localScenarios() map[string]localScenario {
 			rules: []omit.Rule{route.RuleOverdueAllowsRoundTrips, route.RuleLocalRedirectIsNewer},
 		},
 		"it has replaced a silent primary": {
-			address: "c3", response: issued, delay: silent, twice: true, want: localOutcome{fromLocal, patience, 2},
+			address: "c3", response: issued, delay: silent, twice: true, want: localOutcome{fromLocal, overdue, 2},
 			rules: []omit.Rule{route.RulePollLocal, route.RuleLocalReplacesPrimary},
 		},
 		"it knows the successor of a silent primary": {
 			address: "c3", response: redirect(6, "c2"), delay: silent,
-			want: localOutcome{fromC2, patience, 1}, rules: []omit.Rule{route.RulePollLocal, route.RuleLocalRedirects},
+			want: localOutcome{fromC2, overdue, 1}, rules: []omit.Rule{route.RulePollLocal, route.RuleLocalRedirects},
 		},
 	}
 }

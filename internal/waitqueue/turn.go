@@ -66,7 +66,7 @@ func (t *Table) TakeRetryTurn(r *Reservation) (blocker Blocker) {
 	return blocker
 }
 
-// EndRun notes that a transaction no longer uses its keys, because it must read them again.
+// EndRun marks the keys of a transaction as unused, because its retry must read them again.
 func (t *Table) EndRun(r *Reservation) {
 	for _, q := range r.queues {
 		q.entryOf(r).inUse = false
