@@ -72,6 +72,7 @@ const (
 	RuleRejectionHasValues           = ruleRejectionHasValues
 	RuleKnownValuesExpire            = ruleKnownValuesExpire
 	RuleOptionalKeyRefusesNothing    = ruleOptionalKeyRefusesNothing
+	RuleRefusalIsPostponed           = ruleRefusalIsPostponed
 	RuleNeededKeyRefuses             = ruleNeededKeyRefuses
 	RuleSkipSilentShard              = ruleSkipSilentShard
 	RuleLeaveSilentShard             = ruleLeaveSilentShard

@@ -2,6 +2,7 @@ package clerk
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -10,7 +11,27 @@ import (
 )
 
 // A retry waits for the keys of the previous run, but its function may no longer need them. So it waits for their shards
-// only while those respond.
+// only while those respond, and is refused only for a key that it asks for again.
+
+// postponeRefusal takes the result of the wait before a retry. If that was refused at a key of the previous run's reads,
+// the function runs once more, and gets the refusal when it reads that key.
+func (u *updateCall) postponeRefusal(err error) error {
+	refusal, refused := errors.AsType[refusalError](err)
+	if !refused || u.refusal.hotKey != "" || !slices.Contains(u.rejected.reads, refusal.hotKey) {
+		return err
+	}
+	if u.reservations.hasTimeForRun() { // rule: RefusalIsPostponed
+		u.refusal, u.rejected.reads, err = refusal, nil, nil
+	}
+	return err
+}
+
+// hasTimeForRun reports whether another run like the last one could commit before the deadline.
+func (r *reservations) hasTimeForRun() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.deadline().Sub(r.clerk.env.Now()) > r.history.lastRun+r.roundTrip
+}
 
 // responsiveShards returns the shards that are responding, and a context that ends when one of them no longer is. The
 // caller must call stop.

@@ -97,13 +97,16 @@ func (u *updateCall) retryValues() localValues {
 	if u.reservations.mode == concurrency.OCC {
 		return localValues{}
 	}
-	return localValues{previous: u.rejected, known: u.newest, knownAt: u.clerk.env.Now()}
+	return localValues{previous: u.rejected, known: u.newest, knownAt: u.clerk.env.Now(), refusal: u.refusal}
 }
 
 // readAhead reads the keys of the previous run together with the first keys that a retry asks for. They enter the read
 // set only when the function reads them. Its only error is a refusal at one of those first keys: after any other
 // failure, the function's own reads may still succeed.
 func (t *Txn) readAhead(ctx context.Context, oids []string) error {
+	if refusal := t.local.refusal; slices.Contains(oids, refusal.hotKey) {
+		return t.clerk.readError(ctx, refusal)
+	}
 	if t.local.known != nil || len(t.local.previous.reads) == 0 || len(oids) == 0 { // rule: ReadAhead
 		return nil
 	}
@@ -139,6 +142,8 @@ type localValues struct {
 	// known has the values from the rejection of the previous run, or from readAhead. They arrived at knownAt.
 	known   map[string]readValue
 	knownAt time.Time
+	// refusal is the error of a read of its hotKey, if it has one.
+	refusal refusalError
 }
 
 // readLocally adds the known and cached values to the reads, and returns the remaining keys. A write intent must

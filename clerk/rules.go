@@ -168,6 +168,8 @@ const (
 	ruleKnownValuesExpire
 	// ruleOptionalKeyRefusesNothing: a retry is not refused for a key that it has only read ahead.
 	ruleOptionalKeyRefusesNothing
+	// ruleRefusalIsPostponed: nor is it refused for a key that it has only waited for before it ran.
+	ruleRefusalIsPostponed
 	// ruleNeededKeyRefuses: a retry is refused at once for a key that it has asked for. After a second read, it would
 	// seem to have had its turn.
 	ruleNeededKeyRefuses

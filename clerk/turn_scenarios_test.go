@@ -473,7 +473,9 @@ func TestRetryNeedsOnlyItsOwnKeys(t *testing.T) {
 	}
 	playTurnScenarios(t, append(scenarios,
 		turnScenario{"shard has been silent", timeAfterASilence, 50, rules(clerk.RuleSkipSilentShard)},
-		turnScenario{"key is busy", lostToAnUnneededKey, 50, rules(clerk.RuleOptionalKeyRefusesNothing)}))
+		turnScenario{"key is busy", lostToAnUnneededKey(false), 50, rules(clerk.RuleOptionalKeyRefusesNothing)},
+		turnScenario{"key is busy before the retry", lostToAnUnneededKey(true), 50, rules(clerk.RuleRefusalIsPostponed)},
+		turnScenario{"busy key is needed again", timeOfAPostponedRefusal, 97, nil}))
 }
 
 func killShard(s *turnStage)  { assert.NoError(s.t, s.cluster.Kill(2, 1)) }
@@ -522,15 +524,26 @@ func timeAfterASilence(s *turnStage) float64 {
 }
 
 // lostToAnUnneededKey returns 100 if the call fails.
-func lostToAnUnneededKey(s *turnStage) float64 {
-	timeout := s.between(200*ms, 400*ms)
+func lostToAnUnneededKey(waits bool) func(*turnStage) float64 {
+	return func(s *turnStage) float64 {
+		return failedPercent(s.followPointer(s.between(200*ms, 400*ms), waits, s.queueOlderCalls))
+	}
+}
+
+// queueOlderCalls occupies the key b for 600 ms.
+func (s *turnStage) queueOlderCalls() {
 	first := concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{Began: time.Now().Add(-time.Second)})
-	return failedPercent(s.followPointer(timeout, false, func() {
-		for range 4 {
-			s.startIn(first, s.other, 0, intend(s.b), think(150*ms))
-		}
-		time.Sleep(4 * ms)
-	}))
+	for range 4 {
+		s.startIn(first, s.other, 0, intend(s.b), think(150*ms))
+	}
+	time.Sleep(4 * ms)
+}
+
+func timeOfAPostponedRefusal(s *turnStage) float64 {
+	timeout := s.between(200*ms, 400*ms)
+	call := s.start(s.own, timeout, read(s.a, s.b), s.conflictAt(s.a), inRun(1, do(s.queueOlderCalls)), write(s.c)).wait()
+	assert.ErrorIs(s.t, call.err, clerk.ErrOverloaded)
+	return 100 * float64(call.took) / float64(timeout)
 }
 
 // The harm is the time of a snapshot's read in milliseconds.

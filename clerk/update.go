@@ -87,6 +87,8 @@ type updateCall struct {
 	boundsConflicts int
 	// rejected describes the last run that a shard has rejected.
 	rejected footprint
+	// refusal has a hotKey if it has been postponed; see postponeRefusal.
+	refusal refusalError
 	// backoffMax limits backoff.
 	backoffMax time.Duration
 	lockAge    locktable.Age // see beginLocking
@@ -166,7 +168,7 @@ func (u *updateCall) awaitRetry(ctx context.Context) error {
 	switch u.chooseRetry() {
 	case retryNow:
 	case retryWhenUnblocked:
-		return u.reservations.awaitUnblocked(ctx, u.watch)
+		return u.postponeRefusal(u.reservations.awaitUnblocked(ctx, u.watch))
 	case retryAfterBackoff:
 		defer u.watch.start(stageBackoff).end()
 		_ = u.clerk.backoff(ctx, u.backoff) // it fails only if ctx has ended
