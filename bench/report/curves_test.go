@@ -113,3 +113,9 @@ func TestMemoryIsComparedOnNewClustersOnly(t *testing.T) {
 	require.Equal(t, "The largest node peaks at 160 MiB at skew 1.2 and 60 MiB at skew 0.",
 		plotOf(t, page, "memory").Answer)
 }
+
+func TestMedianOfInverseRatiosIsTheInverse(t *testing.T) {
+	require.InDelta(t, 1, medianRatio([]float64{2, 0.5}), 1e-9)
+	require.InDelta(t, 2, medianRatio([]float64{9, 0, 2}), 1e-9)
+	require.InDelta(t, 1/medianRatio([]float64{8, 1, 2, 4}), medianRatio([]float64{0.125, 1, 0.5, 0.25}), 1e-9)
+}

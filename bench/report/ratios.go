@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -170,7 +171,7 @@ func answerRatios(names []string, results [][]outcome) string {
 		if len(ratios) == 0 {
 			continue
 		}
-		text := difference(sweep.IntervalOf(ratios).Median) + " " + m.name
+		text := difference(medianRatio(ratios)) + " " + m.name
 		switch {
 		case few:
 		case settings > 1 && wins[0]+wins[1] == 0:
@@ -195,6 +196,12 @@ func answerRatios(names []string, results [][]outcome) string {
 		text += tooFewRepeats
 	}
 	return text
+}
+
+// medianRatio returns the geometric mean of the two middle ratios. With the arithmetic one, both sides could seem better.
+func medianRatio(ratios []float64) float64 {
+	sorted := slices.Sorted(slices.Values(ratios))
+	return math.Sqrt(sorted[(len(sorted)-1)/2] * sorted[len(sorted)/2])
 }
 
 // reversal names the best setting of each value, if each has the higher throughput in some. A median would hide that.
