@@ -31,8 +31,8 @@ Once a shard has spilled to disk, DISK shows the size of its tables, HITS the sh
 that the row cache served, and SLOWED the commits that had to wait, since the replica started.
 In JSON, see the counters disk_bytes, row_cache_hits, row_cache_misses and writes_slowed.
 
-A line names the shards whose commits wait for a coordinator's primary that is at least 5 ms away.
-In JSON, see distant_shards.
+A line names the shards whose commits wait for a coordinator's primary on another host, at least 5 ms
+away. In JSON, see distant_shards.
 
 An administrator also sees the nodes that have no replica because there are too few shards.
 
