@@ -110,7 +110,7 @@ func (r *reservations) recordEarlyEnd() {
 func (r *reservations) beginWait() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.history.wait, r.history.awaitsRetry, r.run.lastWait = 0, true, false
+	r.history.wait, r.history.awaitsRetry, r.run.lastWait = 0, true, false // rule: RetryWaitHasNoPromise
 }
 
 // recordAdmission notes the shard at which the call begins.

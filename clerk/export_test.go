@@ -41,6 +41,8 @@ const (
 	RuleWasteNeedsTime               = ruleWasteNeedsTime
 	RulePromiseLastWait              = rulePromiseLastWait
 	RulePromiseIsWithdrawn           = rulePromiseIsWithdrawn
+	RuleHeldRunIsNotAwaited          = ruleHeldRunIsNotAwaited
+	RuleRetryWaitHasNoPromise        = ruleRetryWaitHasNoPromise
 	RuleRemoteCallKeepsFirstTurn     = ruleRemoteCallKeepsFirstTurn
 	RuleTurnCoversRemoteRun          = ruleTurnCoversRemoteRun
 	RuleWriterIsProtected            = ruleWriterIsProtected

@@ -94,6 +94,10 @@ const (
 	rulePromiseLastWait
 	// rulePromiseIsWithdrawn: it withdraws that before it waits at another shard, which could be a deadlock.
 	rulePromiseIsWithdrawn
+	// ruleHeldRunIsNotAwaited: it also does while the clerk holds back its read, behind reads that may wait for it.
+	ruleHeldRunIsNotAwaited
+	// ruleRetryWaitHasNoPromise: it also does in the wait before a retry, which includes the shards of blind writes.
+	ruleRetryWaitHasNoPromise
 
 	// The estimate of the work.
 

@@ -139,7 +139,7 @@ func (r *reservations) onHeld() func() {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.promisedTo == 0 || len(r.shards) == 0 {
+	if r.promisedTo == 0 || len(r.shards) == 0 { // rule: HeldRunIsNotAwaited
 		return nil
 	}
 	return r.suspendPromise

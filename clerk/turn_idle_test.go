@@ -7,6 +7,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/route"
 )
 
 // The harm is the time of a call, in milliseconds.
@@ -17,6 +18,8 @@ func TestKeysAreNotKeptIdle(t *testing.T) {
 		{"reads in sequence", delayByReadsInSequence, 145, rules(clerk.RuleLearnKeys)},
 		{"waiter for another key", timeAtAnIdleKey, 40, rules(clerk.RulePromiseLastWait)},
 		{"keys in opposite orders", timeInADeadlock, 60, rules(clerk.RulePromiseIsWithdrawn)},
+		{"run that is held back", timeBehindAHeldRun, 70, rules(clerk.RuleHeldRunIsNotAwaited)},
+		{"blind write at another shard", timeBehindAWaitingRetry, 70, rules(clerk.RuleRetryWaitHasNoPromise)},
 	})
 }
 
@@ -84,6 +87,28 @@ func timeInADeadlock(s *turnStage) float64 {
 	time.Sleep(4 * ms)
 	older := concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{Began: time.Now().Add(-time.Second)})
 	return millis(s.commit(s.startIn(older, s.other, 0, intend(s.b), intend(s.a))).took)
+}
+
+// timeBehindAHeldRun lets a run pass an older call at c. Its clerk then holds back its read of a, behind reads that
+// wait for that call.
+func timeBehindAHeldRun(s *turnStage) float64 {
+	s.occupy(s.a, s.between(20*ms, 40*ms))
+	s.start(s.other, 0, intend(s.a))
+	time.Sleep(2 * ms)
+	older := s.start(s.other, 0, rewrite(s.a, s.c))
+	time.Sleep(2 * ms)
+	s.startMany(route.DefaultOutstandingMax/2, s.own, 0, intend(s.a))
+	time.Sleep(4 * ms)
+	s.commit(s.start(s.own, 0, rewrite(s.c), intend(s.a)))
+	return millis(s.commit(older).took)
+}
+
+// timeBehindAWaitingRetry lets an older call hold b and read a, while a rejected one has its turn at a and waits for b.
+func timeBehindAWaitingRetry(s *turnStage) float64 {
+	older := s.start(s.other, 0, intend(s.b), think(s.between(25*ms, 45*ms)), intend(s.a))
+	time.Sleep(4 * ms)
+	s.start(s.own, time.Second, rewrite(s.a), write(s.b))
+	return millis(s.commit(older).took)
 }
 
 // The harm is the percentage of calls that fail, or need more runs than the scenario allows.
