@@ -92,10 +92,10 @@ func (t *Table) Acquire(r Request) (status Status, deniedKey string) {
 			if !wanted.conflictsWith(other) {
 				continue
 			}
-			if !r.Wait || !owner.age.isOlderThan(other.owner.age) {
+			if !r.Wait || !owner.age.isOlderThan(other.owner.age) { // rule: YoungerDies
 				return Denied, key
 			}
-			waiting = true
+			waiting = true // rule: ConflictWaits
 		}
 		missing, bytes = append(missing, i), bytes+lockBytes+len(key)
 	}
@@ -141,7 +141,7 @@ func (t *Table) isBlocked(owner *ownerState) bool {
 	for _, key := range owner.keys {
 		queue := t.queues[key]
 		for i, own := range queue {
-			if own.owner == owner && slices.ContainsFunc(queue[:i], own.conflictsWith) {
+			if own.owner == owner && slices.ContainsFunc(queue[:i], own.conflictsWith) { // rule: GrantNeedsAllLocks
 				return true
 			}
 		}

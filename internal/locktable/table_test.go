@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/omit"
 )
 
 // transaction is a client in the model. It makes its requests in order, and starts again after a denial.
@@ -115,6 +117,32 @@ func TestRandomSchedules(t *testing.T) {
 		require.Equal(t, [2]*Table{New(1 << 20), New(1 << 20)}, m.tables, "seed %d", seed)
 	}
 	require.Len(t, seen, 3, "granted, waiting and denied")
+}
+
+func TestEachRuleIsNeeded(t *testing.T) {
+	acquire := func(table *Table, start uint64, keys ...string) Status {
+		status, _ := table.Acquire(Request{Owner: Owner{Claim: start}, Age: Age{Start: start}, Wait: true, Keys: keys})
+		return status
+	}
+	// In each scenario, 2 holds a, and 3 holds b.
+	for rule, isViolated := range map[omit.Rule]func(*Table) bool{
+		RuleConflictWaits: func(table *Table) bool { return acquire(table, 1, "a") == Granted },
+		RuleYoungerDies: func(table *Table) bool {
+			return acquire(table, 2, "b") == Waiting && acquire(table, 3, "a") == Waiting
+		},
+		RuleGrantNeedsAllLocks: func(table *Table) bool {
+			acquire(table, 1, "a", "b")
+			return len(table.Release(Owner{Claim: 2})) > 0
+		},
+	} {
+		for _, omitted := range []omit.Set{0, omit.Of(rule)} {
+			table := New(1 << 20)
+			omitted.Apply(table)
+			acquire(table, 2, "a")
+			acquire(table, 3, "b")
+			require.Equal(t, omit.Enabled && omitted != 0, isViolated(table), "rule %d, omitted %b", rule, omitted)
+		}
+	}
 }
 
 func TestSharedLocksAreShared(t *testing.T) {
