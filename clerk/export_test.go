@@ -43,6 +43,7 @@ const (
 	RulePromiseIsWithdrawn           = rulePromiseIsWithdrawn
 	RuleHeldRunIsNotAwaited          = ruleHeldRunIsNotAwaited
 	RuleRetryWaitHasNoPromise        = ruleRetryWaitHasNoPromise
+	RulePromiseFollowsMoves          = rulePromiseFollowsMoves
 	RuleRemoteCallKeepsFirstTurn     = ruleRemoteCallKeepsFirstTurn
 	RuleTurnCoversRemoteRun          = ruleTurnCoversRemoteRun
 	RuleWriterIsProtected            = ruleWriterIsProtected

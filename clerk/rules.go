@@ -98,6 +98,8 @@ const (
 	ruleHeldRunIsNotAwaited
 	// ruleRetryWaitHasNoPromise: it also does in the wait before a retry, which includes the shards of blind writes.
 	ruleRetryWaitHasNoPromise
+	// rulePromiseFollowsMoves: it also does if a move takes a key of a blocked read to another shard.
+	rulePromiseFollowsMoves
 
 	// The estimate of the work.
 

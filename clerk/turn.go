@@ -80,6 +80,16 @@ func (r *reservations) beginRound(oids []string, intent readIntent) {
 	r.updatePromise(shards)
 }
 
+// repeatRound is called before a blocked read is sent again. A move may have spread its keys over several shards.
+func (r *reservations) repeatRound(oids []string) {
+	shards := r.clerk.shardsOf(oids, make([]txn.ShardID, 0, 4))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.run.lastWait { // rule: PromiseFollowsMoves
+		r.updatePromise(shards)
+	}
+}
+
 // mustLearn reports whether a first run should learn its keys and writes before it waits. The caller holds the lock.
 func (r *reservations) mustLearn() bool {
 	learnsKeys := r.history.hotKeysFollow && !r.isRemote()          // rule: LearnKeys, RemoteCallKeepsFirstTurn

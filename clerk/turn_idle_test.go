@@ -7,6 +7,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/route"
 )
 
@@ -20,6 +21,7 @@ func TestKeysAreNotKeptIdle(t *testing.T) {
 		{"keys in opposite orders", timeInADeadlock, 60, rules(clerk.RulePromiseIsWithdrawn)},
 		{"run that is held back", timeBehindAHeldRun, 70, rules(clerk.RuleHeldRunIsNotAwaited)},
 		{"blind write at another shard", timeBehindAWaitingRetry, 70, rules(clerk.RuleRetryWaitHasNoPromise)},
+		{"move during a read", timeBehindASplitRead, 500, rules(clerk.RulePromiseFollowsMoves)},
 	})
 }
 
@@ -109,6 +111,21 @@ func timeBehindAWaitingRetry(s *turnStage) float64 {
 	time.Sleep(4 * ms)
 	s.start(s.own, time.Second, rewrite(s.a), write(s.b))
 	return millis(s.commit(older).took)
+}
+
+// timeBehindASplitRead moves c during a read of a and c. The read then holds a, and waits at c for an older call that
+// only reads a.
+func timeBehindASplitRead(s *turnStage) float64 {
+	s.replaceOwn(2 * ms)
+	older := concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{Began: time.Now().Add(-time.Second)})
+	older = concurrency.WithReadOnly(older, s.a)
+	network := s.cluster.Network().(*memnet.Network)
+	network.Pause("own")
+	s.start(s.own, 5*time.Second, rewrite(s.a, s.c))
+	s.move(s.c)
+	s.put(s.other, s.a, s.c)
+	resume := do(func() { network.Resume("own") })
+	return millis(s.commit(s.startIn(older, s.other, 0, intend(s.c), resume, think(80*ms), read(s.a))).took)
 }
 
 // The harm is the percentage of calls that fail, or need more runs than the scenario allows.

@@ -254,6 +254,7 @@ func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error
 		if err != nil || !blocked {
 			return err
 		}
+		t.reservations().repeatRound(oids)
 		t.prefetch.discard() // it would be too old
 		t.prefetch.request(t.clerk)
 	}
