@@ -1,4 +1,7 @@
-"""The deadline and the age that all requests of one call share."""
+"""The deadline and the age that all requests of one call share.
+
+Every wait ends at the deadline. Only cleanup, which cancels a commit or releases a turn, gets one round trip more.
+"""
 
 import secrets
 import time
@@ -9,6 +12,8 @@ from ._connection import Connection
 # A gateway may use all of a call's time but this share, or these seconds. The rest is for its response to arrive, and
 # for cancelling a commit that it has refused.
 _RESERVE_SHARE, _RESERVE_SECONDS_MAX = 0.1, 2
+# The bounds of a round trip's estimate. The lower one allows for the scheduler, and for a client without measurements.
+_ROUND_TRIP_SECONDS_MIN, _ROUND_TRIP_SECONDS_MAX = 0.05, 2
 
 
 def reserve_of(seconds: float) -> float:
@@ -24,7 +29,7 @@ class Call:
         # The connection to a gateway that has state of the call. A load balancer may send another one elsewhere.
         self.pinned: deque[Connection] = deque()
         self._id = secrets.token_hex(8)
-        self._began = self._function_began = time.monotonic()
+        self._began = self._function_began = self._function_ended = time.monotonic()
         self.deadline = self._began + timeout
 
     def age(self) -> float:
@@ -33,12 +38,18 @@ class Call:
     def time_left(self) -> float:
         return self.deadline - time.monotonic()
 
+    def cleanup_deadline(self, round_trip: float) -> float:
+        """Return when all cleanup must end. If the function has overrun the deadline, its end counts instead."""
+        overtime_max = reserve_of(self.timeout) if self.is_hard else _ROUND_TRIP_SECONDS_MAX
+        return max(self.deadline, self._function_ended) + min(max(round_trip, _ROUND_TRIP_SECONDS_MIN), overtime_max)
+
     def enter_function(self) -> None:
         self._function_began = time.monotonic()
 
     def leave_function(self) -> None:
+        self._function_ended = time.monotonic()
         if not self.is_hard:
-            self.deadline += time.monotonic() - self._function_began
+            self.deadline += self._function_ended - self._function_began
 
     def headers(self, connection: Connection) -> dict[str, str]:
         """Describe the call to a gateway. One before 1.2.0 uses only Viewline-Timeout."""

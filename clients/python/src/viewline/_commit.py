@@ -20,8 +20,6 @@ _KEY_REUSED = "idempotency_key_reused"
 # Every release of the gateway ensures that these results hold for all copies of a request. _KEY_REUSED does not: a
 # proxy may have changed the bytes of a copy that has committed.
 _REJECTIONS = {"conflict", "condition_failed", "operation_failed", "out_of_bounds", "limit_exceeded"}
-# How long a cancellation waits for its response if the call has less time left, unless the deadline is hard.
-_CANCEL_SECONDS = 2
 # A commit that does nothing. Its seen is that of a read of no keys.
 _EMPTY_COMMIT = b'{"seen":["AeOwxEKY_BwUmvv0yJlvuSQnrkHkZJuTTKSVmRt4UrhV"]}'
 
@@ -79,9 +77,15 @@ class Commit:
     def send(self, transport: Transport, call: Call, headers: dict[str, str] | None = None) -> int:
         """Return the commit's timestamp. Raise OutcomeUnknownError, or an error that proves that it had no effect."""
         refusals: dict[Endpoint, Error] = {}  # the latest is last
-        send_copy = functools.partial(self._send_copy, transport, call, headers or {}, refusals)
+        reserve = reserve_of(2 * call.time_left())  # a cancellation may need a connection and several requests
+
+        def send_copy(endpoint: Endpoint, deadline: float) -> int:
+            if refusals:  # a slow retry must not use up the time for the cancellation
+                deadline -= reserve
+            return self._send_copy(transport, call, headers or {}, refusals, endpoint, deadline)
+
         try:
-            return transport.retry(call, send_copy, reserve_of(call.time_left()))
+            return transport.retry(call, send_copy, reserve)
         except Error as error:
             reraise_from_handler(error)
             if error.code == "invalid" and re.search('unknown field "(lower|upper)"', str(error)):
@@ -99,8 +103,7 @@ class Commit:
 
     def _settle(self, transport: Transport, call: Call, first: Endpoint, failure: Error) -> int | None:
         """Cancel the commit and return None. If a copy came first, return its timestamp or raise its rejection."""
-        overtime = reserve_of(call.timeout) if call.is_hard else _CANCEL_SECONDS
-        stop, deadline = call.deadline, max(call.deadline, time.monotonic() + overtime)
+        stop, deadline = call.deadline, call.cleanup_deadline(transport.round_trip())
         try:
             transport.retry_until(stop, deadline, first, functools.partial(_cancel, transport, call, self._headers))
         except Error as error:

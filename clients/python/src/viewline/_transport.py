@@ -29,6 +29,8 @@ _REQUEST_BYTES_MAX = 24 << 20
 _SOCKET_TIMEOUT_DEFAULT = 12
 # The code of a request that is still in a queue, where the next copy finds it.
 _PENDING = "pending"
+_ROUND_TRIP_SAMPLES = 16
+TURN_HEADER = "Viewline-Turn"
 
 
 def attempts(time_left: Callable[[], float], is_urgent: Callable[[], bool] = lambda: False) -> Iterator[None]:
@@ -98,6 +100,7 @@ class Transport:
         self._socket_timeout = socket_timeout
         self._idle: dict[Endpoint, deque[Connection]] = {endpoint: deque() for endpoint in endpoints}
         self._preferred = 0
+        self._round_trips = deque([0.0], maxlen=_ROUND_TRIP_SAMPLES)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle the settings without the connections."""
@@ -108,6 +111,10 @@ class Transport:
             )
         settings = (self.endpoints, self._token, self._context_source, self.timeout, self._socket_timeout)
         return Transport, settings, {"closed": self.closed, "has_access": self.has_access}
+
+    def round_trip(self) -> float:
+        """Return the longest duration of the recent successful requests that could not wait for a turn."""
+        return max(self._round_trips.copy())
 
     def first_endpoint(self, call: Call) -> Endpoint:
         return call.pinned[0].endpoint if call.pinned else self.endpoints[self._preferred]
@@ -187,12 +194,15 @@ class Transport:
     ) -> tuple[int, JSON]:
         """Send a request once, release or pin the connection, and return the response's status and body."""
         common = {"Content-Type": "application/json", **call.headers(connection)}
+        sent = time.monotonic()
         try:
             with connection.request("POST", path, {**common, **self.headers, **headers}, body) as response:
                 result = read_object(response)
         except BaseException as error:
             connection.abandon(error)
             raise
+        if response.status == 200 and path != "/v1/commit" and TURN_HEADER not in headers:
+            self._round_trips.append(time.monotonic() - sent)
         if response.will_close:
             connection.close()
         elif result.get("turn") or result.get("code") == _PENDING:

@@ -3,15 +3,14 @@
 import http.client
 import time
 
-from ._call import Call, reserve_of
+from ._call import Call
 from ._commit import Commit, check_access
 from ._encoding import JSON
 from ._errors import ConflictError, LimitExceededError, UnavailableError, from_code
 from ._hot_keys import HotKeys
 from ._signals import HandlerInterrupt, reraise_from_handler
-from ._transport import Transport
+from ._transport import TURN_HEADER, Transport
 
-_HEADER = "Viewline-Turn"
 _SEEN_MAX = 1000
 _RELEASE_SECONDS_MAX = 1
 # A lost turn blocks keys until it expires. A call that has lost this many asks for no more.
@@ -81,7 +80,7 @@ class Turn:
         return None
 
     def _read_in_turn(self, request: JSON) -> JSON:
-        response = self._transport.read(self._call, request, {_HEADER: self._token or "new"})
+        response = self._transport.read(self._call, request, {TURN_HEADER: self._token or "new"})
         self._receive(response.get("turn"))
         return response
 
@@ -129,7 +128,7 @@ class Turn:
                     raise
         # Without its turn, the transaction can still commit if its reads are valid.
         self.release()
-        headers = {_HEADER: "new"} if reads and self._losses < _LOSSES_MAX else {}
+        headers = {TURN_HEADER: "new"} if reads and self._losses < _LOSSES_MAX else {}
         try:
             return Commit(request, idempotency_ttl).send(self._transport, self._call, headers)
         except ConflictError as error:
@@ -152,10 +151,10 @@ class Turn:
         try:
             if token and not self._transport.closed:
                 # Others are waiting, so this is worth one request even after the deadline.
-                seconds = min(max(call.time_left(), reserve_of(call.timeout)), _RELEASE_SECONDS_MAX)
-                endpoint = self._transport.first_endpoint(call)
-                connection = self._transport.connect(endpoint, time.monotonic() + seconds, call)
-                self._transport.exchange(call, connection, "/v1/release", b"", {_HEADER: token})
+                deadline = call.cleanup_deadline(self._transport.round_trip())
+                deadline = min(deadline, time.monotonic() + _RELEASE_SECONDS_MAX)
+                connection = self._transport.connect(self._transport.first_endpoint(call), deadline, call)
+                self._transport.exchange(call, connection, "/v1/release", b"", {TURN_HEADER: token})
         except HandlerInterrupt as interrupt:
             raise interrupt.error from interrupt.error.__cause__
         except (OSError, http.client.HTTPException) as error:
