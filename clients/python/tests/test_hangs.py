@@ -136,3 +136,8 @@ class HangTest(unittest.TestCase):
             with self.subTest(responses, is_hard=is_hard), Gateway(responses, round_trip=0.18).serve() as gateway:
                 self.assertRaisesRegex(viewline.UnavailableError, "overload", limited_client(is_hard).transact, update)
                 self.assertEqual((gateway.paths[-1], gateway.responses), ("cancel", []))
+
+    def test_late_empty_commit_proves_nothing(self):
+        with Gateway([REUSED, REUSED, REUSED, None, OK]).serve() as gateway:
+            self.assertRaises(viewline.OutcomeUnknownError, viewline.Client(URL, idempotency_ttl=10).delete, "k")
+        self.assertEqual(gateway.responses, [])

@@ -97,9 +97,11 @@ class Commit:
             endpoint, refusal = refusals.popitem()
             failure = error if error.code == refusal.code else refusal
         timestamp = self._settle(transport, call, endpoint, failure)
-        if timestamp is None:
-            raise failure
-        return timestamp
+        if timestamp is not None:
+            return timestamp
+        if self._seconds_left() < -self._idempotency_ttl / 4:  # the record of a copy may have expired
+            raise self._unknown(failure) from failure
+        raise failure
 
     def _settle(self, transport: Transport, call: Call, first: Endpoint, failure: Error) -> int | None:
         """Cancel the commit and return None. If a copy came first, return its timestamp or raise its rejection."""
@@ -113,8 +115,6 @@ class Commit:
             if error.code != _KEY_REUSED:
                 raise self._unknown(failure) from error
         else:
-            if self._seconds_left() < -self._idempotency_ttl / 4:  # the record of a copy may have expired
-                raise self._unknown(failure) from failure
             return None
         try:
             return transport.retry_until(
