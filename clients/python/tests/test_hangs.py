@@ -141,3 +141,17 @@ class HangTest(unittest.TestCase):
         with Gateway([REUSED, REUSED, REUSED, None, OK]).serve() as gateway:
             self.assertRaises(viewline.OutcomeUnknownError, viewline.Client(URL, idempotency_ttl=10).delete, "k")
         self.assertEqual(gateway.responses, [])
+
+    def test_error_names_the_cause_of_a_timeout(self):
+        def slow_delete(tx):
+            gateway.sleep(3)
+            tx.delete("k")
+
+        for db, responses, message in (
+            (limited_client(True), [], "function ran for 3.000 s"),
+            (limited_client(False), [CONFLICT] * 8, "after 8 runs.*function ran for 24.000 s"),
+            (viewline.Client(URL, idempotency_ttl=10), [FINAL, OK], "half of idempotency_ttl"),
+            (viewline.Client(URL), [BUSY, None, None, None, OK], "overloaded$"),
+        ):
+            with self.subTest(message), Gateway(responses).serve() as gateway:
+                self.assertRaisesRegex(viewline.Error, message, db.transact, slow_delete)

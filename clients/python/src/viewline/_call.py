@@ -31,6 +31,7 @@ class Call:
         self._id = secrets.token_hex(8)
         self._began = self._function_began = self._function_ended = time.monotonic()
         self.deadline = self._began + timeout
+        self._function_seconds = 0.0
 
     def age(self) -> float:
         return time.monotonic() - self._began
@@ -48,8 +49,15 @@ class Call:
 
     def leave_function(self) -> None:
         self._function_ended = time.monotonic()
+        self._function_seconds += self._function_ended - self._function_began
         if not self.is_hard:
             self.deadline += self._function_ended - self._function_began
+
+    def timeout_message(self) -> str:
+        message = f"the call's timeout of {self.timeout:g} s has passed"
+        if self._function_seconds > reserve_of(self.timeout) and (self.is_hard or self.time_left() > 0):
+            return f"{message}, and its function ran for {self._function_seconds:.3f} s"
+        return message
 
     def headers(self, connection: Connection) -> dict[str, str]:
         """Describe the call to a gateway. One before 1.2.0 uses only Viewline-Timeout."""

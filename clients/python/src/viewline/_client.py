@@ -143,6 +143,7 @@ class Client(Reader):
                     reraise_from_handler(error)
                     failure = error
                 if runs >= _RUNS_MIN and call.age() >= call.timeout:
+                    failure.args = (f"{failure}; after {runs} runs, {call.timeout_message()}",)
                     break
                 turn.prepare_retry()
         finally:

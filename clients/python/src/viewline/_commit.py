@@ -96,6 +96,8 @@ class Commit:
                 raise self._unknown(error) from error
             endpoint, refusal = refusals.popitem()
             failure = error if error.code == refusal.code else refusal
+        if failure.code == "overloaded" and self._seconds_left() < call.time_left():
+            failure.args = (f"{failure}; a commit may wait for half of idempotency_ttl ({self._idempotency_ttl:g} s)",)
         timestamp = self._settle(transport, call, endpoint, failure)
         if timestamp is not None:
             return timestamp

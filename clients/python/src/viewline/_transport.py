@@ -125,7 +125,7 @@ class Transport:
         No retry begins in the call's last `reserve` seconds.
         """
         if call.time_left() <= 0:
-            raise UnavailableError(f"the call's timeout of {call.timeout:g} s has passed")
+            raise UnavailableError(call.timeout_message())
         return self.retry_until(call.deadline - reserve, call.deadline, self.first_endpoint(call), attempt)
 
     def retry_until(self, stop: float, deadline: float, first: Endpoint, attempt: Callable[[Endpoint, float], T]) -> T:
