@@ -145,7 +145,7 @@ type job struct {
 
 // jobs returns the same sequence for every run of a program. Each function has its exact share of every short stretch,
 // which keeps the noise of a measured rate low.
-func (p program) jobs(prefix string) func() job {
+func (p program) jobs() func() job {
 	d := drawer{rand.New(rand.NewPCG(p.Seed, 1))}
 	var stretch []int
 	return func() job {
@@ -161,7 +161,7 @@ func (p program) jobs(prefix string) func() job {
 		stretch = stretch[1:]
 		for taken := map[int]bool{}; len(taken) < next.Reads; {
 			if key := d.IntN(p.Keys); !taken[key] {
-				taken[key], next.keys = true, append(next.keys, fmt.Sprint(prefix, key))
+				taken[key], next.keys = true, append(next.keys, fmt.Sprint("key", p.Seed, "/", key))
 			}
 		}
 		return next

@@ -23,6 +23,8 @@ import (
 const (
 	nodeLatency = 50 * time.Microsecond
 	callersMax  = 256
+	// gatewayTimeout shortens no deadline, not even that of half the load.
+	gatewayTimeout = 20 * deadlineMax / slackMin
 	// sampleCalls is the least number of calls from which a rate or a share is computed.
 	sampleCalls = 200
 	// Such a rate varies by a tenth or more between runs. If an overload misses a target, it and the capacity are
@@ -30,7 +32,8 @@ const (
 	confirmationWindows = 5
 )
 
-// testbed runs a program on one cluster. Each run has new clients and keys.
+// testbed runs a program on one cluster. Each run has new clients, but the same keys: others would be spread
+// differently over the shards.
 type testbed struct {
 	program
 	t       *testing.T
@@ -66,10 +69,11 @@ func (b *testbed) begin(wrapped bool) *run {
 		return linkConn{conn, shared}, err
 	})}
 	b.runs++
-	r := &run{next: b.jobs(fmt.Sprint("run", b.runs, "/"))}
+	r := &run{next: b.jobs()}
 	for i := range b.Clerks {
 		if i < b.Gateways {
-			r.clients = append(r.clients, httpClient{gateway.New(gateway.Options{Clerk: options}), b.Keys < manyKeys})
+			server := gateway.New(gateway.Options{Clerk: options, Timeout: gatewayTimeout})
+			r.clients = append(r.clients, httpClient{server, b.Keys < manyKeys})
 		} else {
 			connected, err := clerk.Dial(b.t.Context(), options)
 			require.NoError(b.t, err)
