@@ -47,6 +47,9 @@ func (t *Txn) commitWith(ctx context.Context, guess foldGuess) (txn.Timestamp, e
 	if err := t.lockWrites(ctx, all); err != nil {
 		return 0, err
 	}
+	if err := t.skipCommit(all); err != nil {
+		return 0, err
+	}
 	t.fold(&all, guess)
 	call, outcome, err := t.runCommit(ctx, all)
 	if err != nil {

@@ -76,6 +76,7 @@ const (
 	RuleKnownValuesExpire            = ruleKnownValuesExpire
 	RuleOptionalKeyRefusesNothing    = ruleOptionalKeyRefusesNothing
 	RuleRefusalIsPostponed           = ruleRefusalIsPostponed
+	RuleLearnerSkipsCommit           = ruleLearnerSkipsCommit
 	RuleNeededKeyRefuses             = ruleNeededKeyRefuses
 	RuleSkipSilentShard              = ruleSkipSilentShard
 	RuleLeaveSilentShard             = ruleLeaveSilentShard

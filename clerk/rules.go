@@ -74,7 +74,9 @@ const (
 	ruleIntentIsNoGuess
 	// ruleLearnKeys: a first run does not wait for a key whose calls go on to read other hot keys.
 	ruleLearnKeys
-	// ruleOnlyHotKeysAreLearned: it does wait if the later keys have not blocked anybody.
+	// ruleLearnerSkipsCommit: such a run sends no commit if it would leave undecided writes at one of several shards.
+	ruleLearnerSkipsCommit
+	// ruleOnlyHotKeysAreLearned: a first run does wait if the later keys have not blocked anybody.
 	ruleOnlyHotKeysAreLearned
 	// ruleRemoteCallKeepsFirstTurn: so does a remote client, because its retry reads one key after another too.
 	ruleRemoteCallKeepsFirstTurn

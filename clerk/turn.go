@@ -96,6 +96,43 @@ func (r *reservations) mustLearn() bool {
 	return (r.history.writesVary || learnsKeys) && r.canWasteRuns() // rule: LearnWrites
 }
 
+// skipCommit aborts a learning run that has read several shards and writes, without a request. Its commit would
+// probably be rejected at one shard and prepared at another, where it aborts the runs that read its writes. In an
+// overload, the calls that are later refused would waste most turns that way.
+func (t *Txn) skipCommit(all content) error {
+	r := t.reservations()
+	if r == nil || len(all.writes) == 0 {
+		return nil
+	}
+	key := r.keyLostAcrossShards()
+	if key == "" {
+		return nil
+	}
+	r.beginCommit(all)
+	r.mu.Lock()
+	r.granted = true // the retry waits in the queues instead of backing off
+	r.mu.Unlock()
+	t.keepForRetry(nil)
+	verdict := txn.Verdict{Status: txn.StatusRefused, Reason: txn.ConflictWithPrepared, OIDs: []string{key}}
+	verdict.Shard = t.clerk.router.Map().Locate(key)
+	if hook := t.clerk.options.Hooks.Aborted; hook != nil {
+		hook(verdict)
+	}
+	return &AbortedError{Verdict: verdict}
+}
+
+// keyLostAcrossShards returns the key at which a learning run on several shards has given up its turn, if the run has
+// not begun to commit and has time for a retry. Otherwise it returns "".
+func (r *reservations) keyLostAcrossShards() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	isLearning := !r.run.isRetry && r.run.unqueued && r.run.commitBegan.IsZero()
+	if isLearning && r.canWasteRuns() && len(r.clerk.shardsOf(r.history.keys, nil)) > 1 { // rule: LearnerSkipsCommit
+		return r.history.lostAt
+	}
+	return ""
+}
+
 // canWasteRuns reports whether the call has the time for runs that fail. The caller holds the lock.
 func (r *reservations) canWasteRuns() bool {
 	deadline, run := r.deadline(), max(cmp.Or(r.history.usual.run, r.history.usual.total), r.history.lastRun)+2*r.roundTrip

@@ -136,6 +136,7 @@ func TestRunsAreNotWastedInVain(t *testing.T) {
 		{"writer on two shards", lostByAWriter, 50, rules(clerk.RuleWriterIsProtected)},
 		{"intent, and a key that is only read", retriedDespiteAnIntent, 50, rules(clerk.RuleIntentKeepsOrder)},
 		{"hot key and keys of its own", retriedWithColdKeys, 50, rules(clerk.RuleOnlyHotKeysAreLearned)},
+		{"successor of a learning run", retriedBehindALearner, 50, rules(clerk.RuleLearnerSkipsCommit)},
 		{"remote reads in sequence", retriedRemotely, 50, rules(clerk.RuleRemoteCallKeepsFirstTurn)},
 		{"reader among intents", retriedAmongIntents, 50, rules(clerk.RuleIntentIsNoGuess)},
 		{"error before the writes", lostAfterAnError, 50, rules(clerk.RuleOptimismNeedsWrites)},
@@ -173,6 +174,17 @@ func retriedWithColdKeys(s *turnStage) float64 {
 		}
 	}
 	return retriedPercent(calls[3:]...)
+}
+
+// retriedBehindALearner reads a while the commit of a run that has lost its turn at b would be prepared there.
+func retriedBehindALearner(s *turnStage) float64 {
+	roundTrip, ran := s.between(8*ms, 12*ms), make(chan struct{})
+	s.replaceOwn(roundTrip)
+	s.occupy(s.b, s.between(60*ms, 90*ms))
+	s.start(s.own, 0, rewrite(s.a), rewrite(s.b), inRun(1, do(func() { close(ran) })))
+	<-ran
+	time.Sleep(roundTrip + 2*ms)
+	return retriedPercent(s.start(s.other, 0, rewrite(s.a)))
 }
 
 func retriedRemotely(s *turnStage) float64 {
