@@ -13,7 +13,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(go run ./internal/testutil/sized mutants || echo ./...)
 
-.PHONY: small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations sick-nodes fault-pairs blocked-calls call-sites mixed programs sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
+.PHONY: small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations sick-nodes fault-pairs blocked-calls call-sites mixed mixed-versions programs sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
 
 define HELP
 Build
@@ -192,6 +192,9 @@ programs: ## search drawn programs for lost goodput in virtual time: half an hou
 
 mixed: ## all features in one checked workload, with faults, spills, moves and backups, for $(MINUTES) minutes on each backend; resumable
 	scripts/seeds.sh mixed TestMixedWorkload $(MINUTES)
+
+mixed-versions: ## chaos and the mixed workload with nodes and clerks of the latest release: eight cases of $(MINUTES) minutes; needs flock; takes CASES, PARALLEL, PAUSE, KINDS
+	scripts/mixed-versions.sh $(MINUTES) $(RESULTS)/mixed-versions
 
 sustained-state: ## one state machine under ten minutes of load in virtual time: its memory, and outcomes at 100,000 commits/s
 	VIEWLINE_TEST_LONG=1 go test ./txn/history -run '^TestLong' -v -timeout 30m

@@ -14,6 +14,7 @@ forms=(
   "sick-nodes MINUTES=0"
   "fault-pairs MINUTES=0"
   "mixed MINUTES=0"
+  "mixed-versions MINUTES=0 KINDS=kill CASES=chaos-vr-today|model-raft-release"
   "programs PROGRAMS=2"
   "sick-parts CASES=/disk-hang-on-shard HOLD=10s"
   "blocked-calls MINUTES=0 ACTIVITIES=busy CASES=segment HOLD=10s"
