@@ -43,6 +43,8 @@ const (
 	// RuleNoLateBlocked: a request is not reported as blocked shortly before the end of its wait. Its clerk would still
 	// have a place in the queue after that end, and leave the key idle. This rule protects throughput, not safety.
 	RuleNoLateBlocked
+	// ruleHigherBlockStays: a late block of timestamps does not replace a higher one, whose freshness it would inherit.
+	ruleHigherBlockStays
 
 	ruleCount
 )

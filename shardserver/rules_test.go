@@ -40,6 +40,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"Apply waits for a slow fold", RuleApplyAwaitsFold, applyDuringASlowFold},
 		{"slots move only once moves are enabled", RuleMovesEnabled, releaseWithoutEnablingMoves},
 		{"no request is blocked just before its wait ends", RuleNoLateBlocked, idleBehindAnOverdueWaiter},
+		{"a late block of timestamps is ignored", ruleHigherBlockStays, takeFromALateBlock},
 	}
 	require.Len(t, scenarios, int(ruleCount))
 	for _, scenario := range scenarios {
@@ -59,6 +60,19 @@ func TestEachRuleIsNeeded(t *testing.T) {
 			})
 		}
 	}
+}
+
+// takeFromALateBlock delivers a block from before a read after the one that the read has requested.
+func takeFromALateBlock(_ *testing.T, c *cluster) (wrong string) {
+	server, arrived := c.shards[1].primary(), time.Now()
+	source := newTimestamps(server)
+	server.options.Omit.Apply(&source.block)
+	source.block.replace(timestampBlock{next: 200, end: 200 + blockSize, requested: arrived})
+	source.block.replace(timestampBlock{next: 100, end: 100 + blockSize, requested: arrived.Add(-time.Second)})
+	if ts := source.takePrefetched(0, arrived); ts < 200 {
+		return fmt.Sprintf("a read got the timestamp %d, which was issued before it arrived", ts)
+	}
+	return ""
 }
 
 // snapshotTwice reads a key at a timestamp before and after calling between, and describes any difference.

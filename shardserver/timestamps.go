@@ -66,7 +66,7 @@ type timestampBlock struct {
 
 // replace keeps the higher of two blocks, which can arrive in any order. It was issued after both requests.
 func (b *timestampBlock) replace(other timestampBlock) {
-	if other.next >= b.end {
+	if other.next >= b.end { // rule: HigherBlockStays
 		b.next, b.end = other.next, other.end
 	}
 	if other.requested.After(b.requested) {

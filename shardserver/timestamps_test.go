@@ -217,7 +217,7 @@ func TestTimestampBlockWithReorderedResponses(t *testing.T) {
 		for _, i := range random.Perm(len(issued)) {
 			before := block.next
 			first := txn.Timestamp(i * blockSize)
-			block.replace(timestampBlock{first, first + blockSize, requested[i]})
+			block.replace(timestampBlock{next: first, end: first + blockSize, requested: requested[i]})
 			require.GreaterOrEqual(t, block.next, before)
 			require.False(t, issued[block.next/blockSize].Before(block.requested))
 			require.False(t, block.requested.Before(requested[i]))
