@@ -38,7 +38,7 @@ func (a *app) briefTable(results []*bench.Result) error {
 		rows[i] = []any{
 			string(r.Options.Kind), r.Options.Callers, r.Options.Theta, fmt.Sprintf("%.0f", r.CommitsPerSecond),
 			formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P50)), formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P99)),
-			formatMeasured(r.CommitsPerSecond > 0, "%.2f", r.AbortsPerCommit), r.Verdict,
+			formatMeasured(r.Commits > 0, "%.2f", r.AbortsPerCommit), r.Verdict,
 		}
 	}
 	header := []string{"kind", "callers", "theta", "commits/s", "p50 ms", "p99 ms", "aborts/commit", "verdict"}

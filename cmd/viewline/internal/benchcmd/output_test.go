@@ -71,6 +71,11 @@ func TestUnmeasuredValuesAreDashes(t *testing.T) {
 	lines := strings.Split(text.String(), "\n")
 	require.Regexp(t, `0.00 +1000.00 +0.00 +- +- +- *$`, strings.TrimRight(lines[1], " "))
 	require.Regexp(t, `- +- +0\.00 +0\.00 +4\.0 +0\.00 *$`, strings.TrimRight(lines[2], " "))
+
+	noCommits := []*bench.Result{{Options: get, AbortsPerCommit: 43}}
+	require.NoError(t, a.benchTable(noCommits))
+	require.NoError(t, a.briefTable(noCommits))
+	require.NotContains(t, text.String(), "43.00")
 }
 
 func TestRecordingSummary(t *testing.T) {
