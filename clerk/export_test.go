@@ -77,6 +77,7 @@ const (
 	RuleOptionalKeyRefusesNothing    = ruleOptionalKeyRefusesNothing
 	RuleRefusalIsPostponed           = ruleRefusalIsPostponed
 	RuleLearnerSkipsCommit           = ruleLearnerSkipsCommit
+	RuleLoserPauses                  = ruleLoserPauses
 	RuleNeededKeyRefuses             = ruleNeededKeyRefuses
 	RuleSkipSilentShard              = ruleSkipSilentShard
 	RuleLeaveSilentShard             = ruleLeaveSilentShard

@@ -258,7 +258,7 @@ func (r *reservations) renew() {
 	}
 }
 
-// release ends the remaining reservations when Update returns.
+// release ends the remaining reservations when Update returns or pauses.
 func (r *reservations) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -76,6 +76,8 @@ const (
 	ruleLearnKeys
 	// ruleLearnerSkipsCommit: such a run sends no commit if it would leave undecided writes at one of several shards.
 	ruleLearnerSkipsCommit
+	// ruleLoserPauses: a call that keeps losing its turn pauses, instead of running once for each older call.
+	ruleLoserPauses
 	// ruleOnlyHotKeysAreLearned: a first run does wait if the later keys have not blocked anybody.
 	ruleOnlyHotKeysAreLearned
 	// ruleRemoteCallKeepsFirstTurn: so does a remote client, because its retry reads one key after another too.

@@ -32,6 +32,10 @@ const (
 	optimisticRuns = 3
 	// A run on several shards is not optimistic if it writes at least 1/writerShare of its keys.
 	writerShare = 3
+	// After promptRetriesMax retries, a call pauses for 1/pauseShare of its age, and at most pauseMax.
+	promptRetriesMax = 8
+	pauseShare       = 4
+	pauseMax         = time.Second
 )
 
 func turnFor(usual time.Duration) time.Duration { return turnFactor*usual + turnSlack }
@@ -138,6 +142,22 @@ func (r *reservations) canWasteRuns() bool {
 	deadline, run := r.deadline(), max(cmp.Or(r.history.usual.run, r.history.usual.total), r.history.lastRun)+2*r.roundTrip
 	hasTime := deadline.IsZero() || deadline.Sub(r.clerk.env.Now()) > (optimisticRuns+1)*run // rule: WasteNeedsTime
 	return hasTime && !r.isRenewal
+}
+
+// pauseAfterLosses returns how long a call should leave the queues before its retry, or 0. Older calls that wait for
+// another key arrive one by one, and each would waste one of its runs. The call keeps its priority, which a shard
+// accepts again only while it is recent.
+func (r *reservations) pauseAfterLosses() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	age := r.clerk.env.Now().Sub(r.priorityTime())
+	if !r.granted || r.retries < promptRetriesMax || age > timeouts.AgeMax || !r.canWasteRuns() {
+		return 0
+	}
+	if left, limited := r.timeToWait(); limited {
+		age = min(age, left)
+	}
+	return min(age/pauseShare, pauseMax)
 }
 
 // runFlags returns pb.Request.RunFlags. The caller holds the lock.

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/memnet"
@@ -137,6 +139,7 @@ func TestRunsAreNotWastedInVain(t *testing.T) {
 		{"intent, and a key that is only read", retriedDespiteAnIntent, 50, rules(clerk.RuleIntentKeepsOrder)},
 		{"hot key and keys of its own", retriedWithColdKeys, 50, rules(clerk.RuleOnlyHotKeysAreLearned)},
 		{"successor of a learning run", retriedBehindALearner, 50, rules(clerk.RuleLearnerSkipsCommit)},
+		{"older calls queue for another key", lostToLateArrivals, 50, rules(clerk.RuleLoserPauses)},
 		{"remote reads in sequence", retriedRemotely, 50, rules(clerk.RuleRemoteCallKeepsFirstTurn)},
 		{"reader among intents", retriedAmongIntents, 50, rules(clerk.RuleIntentIsNoGuess)},
 		{"error before the writes", lostAfterAnError, 50, rules(clerk.RuleOptimismNeedsWrites)},
@@ -185,6 +188,20 @@ func retriedBehindALearner(s *turnStage) float64 {
 	<-ran
 	time.Sleep(roundTrip + 2*ms)
 	return retriedPercent(s.start(s.other, 0, rewrite(s.a)))
+}
+
+// lostToLateArrivals lets older calls take turns at a. Each then reads c, which the call needs.
+func lostToLateArrivals(s *turnStage) float64 {
+	older := s.startMany(100+s.random.IntN(20), s.other, 0, intend(s.a), think(4*ms), intend(s.c))
+	time.Sleep(4 * ms)
+	call := s.start(s.own, 0, rewrite(s.b, s.c), think(s.between(10*ms, 14*ms))).wait()
+	var longest time.Duration
+	for _, c := range older {
+		longest = max(longest, s.commit(c).took)
+	}
+	assert.Less(s.t, call.took, longest*3/2)
+	s.t.Log(call.runs, "runs")
+	return percentOf([]*turnCall{call}, func(c *turnCall) bool { return c.err != nil || c.runs > 24 })
 }
 
 func retriedRemotely(s *turnStage) float64 {

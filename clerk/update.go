@@ -165,6 +165,15 @@ func (u *updateCall) chooseRetry() retryMode {
 
 // awaitRetry returns when the function should run again, or ctx has ended. Its only error is ErrOverloaded.
 func (u *updateCall) awaitRetry(ctx context.Context) error {
+	// Only gets restore a whole reservation, so other calls must keep theirs.
+	if pause := u.reservations.pauseAfterLosses(); pause > 0 && u.rejected.onlyGets { // rule: LoserPauses
+		defer u.watch.start(stageBackoff).end()
+		u.newest = nil
+		u.reservations.release()
+		_ = env.Sleep(ctx, u.clerk.env, pause) // it fails only if ctx has ended
+		u.reservations.recordWait(pause)
+		return nil
+	}
 	switch u.chooseRetry() {
 	case retryNow:
 	case retryWhenUnblocked:
