@@ -128,3 +128,8 @@ func TestSavedRuns(t *testing.T) {
 	require.Equal(t, "1 run is saved in d", savedRuns(1, "d"))
 	require.Equal(t, "2 runs are saved in d", savedRuns(2, "d"))
 }
+
+func TestHeadingKeepsMicrosecondsApartFromMilliseconds(t *testing.T) {
+	column := ratioColumn{axis: sweep.Axis{Knob: "backoff", Values: []string{"300µs", "3ms"}}}
+	require.Equal(t, "÷ 300us", column.heading())
+}

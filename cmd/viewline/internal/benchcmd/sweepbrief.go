@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/benchcli"
@@ -60,7 +61,7 @@ func (c ratioColumn) heading() string {
 	if c.axis.Numbers() || slices.Contains([]string{"true", "false", sweep.None}, first) {
 		first = c.axis.Knob + "=" + first
 	}
-	return "÷ " + first
+	return "÷ " + strings.ReplaceAll(first, "µs", "us") // in capitals, µs would look like ms
 }
 
 func (c ratioColumn) cell(point sweep.Point) string {
