@@ -42,6 +42,8 @@ const (
 	// A commit is late if less than lateFactor times its latency remains: normally only in the last 1/lateShare of the
 	// timeout.
 	lateShare, lateFactor = 5, 2
+	// lateCommitsMax limits the consecutive commits that are refused as late.
+	lateCommitsMax = 16
 )
 
 // gate admits new calls to one group, in their order of arrival. It does no I/O and has no clock.
@@ -70,6 +72,8 @@ type gate struct {
 	// An overload begins with a refusal. refusedAt is the time of the last one, and refusedTimeout the most time that was
 	// not enough for a call, or 0.
 	refusedAt, refusedTimeout int64
+	// lateCommits counts the refused commits since one was sent.
+	lateCommits int
 	// unreported counts the refused calls, until a request takes the number to the server.
 	unreported uint32
 }
@@ -346,8 +350,14 @@ func (g *gate) isTooLate(timeout, remaining int64, state groupState, now int64) 
 // function, a pause or a failover can be its cause.
 func (g *gate) admitCommit(timeout, remaining int64, state groupState, now int64) bool {
 	late := g.isTooLate(timeout, remaining, state, now)
+	if g.lateCommits == lateCommitsMax { // rule: LateCommitProbes
+		late = false
+	}
 	if late {
 		g.unreported++
+		g.lateCommits++
+	} else {
+		g.lateCommits = 0
 	}
 	return !late
 }

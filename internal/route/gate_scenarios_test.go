@@ -115,6 +115,7 @@ func TestGateKeepsAnOverloadedShardBusy(t *testing.T) {
 	playScenarios(t, []gateScenario{
 		{"tight deadline", unusedCapacity, tight, 20, rules(RuleDelayFillsBatches)},
 		{"slow disk", unusedCapacityOfASlowDisk, heavyLoads(), 50, rules(RuleFirstCommitSetsBase)},
+		{"slow first commits", unusedCapacityAfterSlowFirstCommits, heavyLoads(), 50, rules(RuleLateCommitProbes)},
 		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 37, rules(RuleShortQueueIsNotFull)},
 	})
 }
@@ -303,6 +304,16 @@ func unusedCapacityOfASlowDisk(t *trial) float64 {
 	t.interval = intervalAtCapacity(t.shardSetting, t.kind)
 	t.load(0, 5, t.draw(1.2, 4))
 	return 100 - t.goodput(2.5, 5)
+}
+
+// A new clerk's first commit meets a stall, and an overload of reads has begun before its next one.
+func unusedCapacityAfterSlowFirstCommits(t *trial) float64 {
+	t.kind.reads, t.kind.commits, t.kind.think = 1, 1, 0
+	t.interval = intervalAtCapacity(t.shardSetting, t.kind)
+	t.burst(callKind{commits: 1, delay: t.timeouts(t.draw(0.6, 0.9))}, 0, 1)
+	t.loadOf(callKind{timeout: t.kind.timeout, reads: 1}, 1, 3, 6)
+	t.load(3, 7, t.draw(3, 6))
+	return 100 - t.goodput(4.5, 7)
 }
 
 // The calls of an overload arrive in clumps, as from a ticker.

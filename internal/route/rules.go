@@ -108,6 +108,8 @@ const (
 	RulePaceNeedsCalls
 	// RuleLateCommit: a commit that would probably end after its deadline is not sent, so that its outcome is known.
 	RuleLateCommit
+	// RuleLateCommitProbes: one of many late commits is sent, because only a commit can correct their estimate.
+	RuleLateCommitProbes
 	// RuleLateOnlyIfCallsWait: a commit is late only while calls wait at the gate.
 	RuleLateOnlyIfCallsWait
 	// RuleLateOnlyNearDeadline: a commit is late only near its deadline, because the estimate is too high after a
