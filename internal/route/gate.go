@@ -119,6 +119,9 @@ func (m *delayModel) observe(latency int64, load, lightLoad int, light bool) {
 
 // observe adds the latency of a read or a commit.
 func (g *gate) observe(isCommit bool, latency int64, load int, now int64) {
+	if wave := g.pending / 2; wave > loadMin && g.isOverloaded(now) { // rule: WaveSharesItsDelay
+		load = max(load, wave)
+	}
 	g.measured, g.measuredLoad = now, load
 	limit := g.lightLoad(now)
 	light := load <= limit && (g.pending <= limit || !g.isOverloaded(now)) // rule: Waves, WavesOnlyInOverload

@@ -116,6 +116,7 @@ func TestGateKeepsAnOverloadedShardBusy(t *testing.T) {
 		{"tight deadline", unusedCapacity, tight, 20, rules(RuleDelayFillsBatches)},
 		{"slow disk", unusedCapacityOfASlowDisk, heavyLoads(), 50, rules(RuleFirstCommitSetsBase)},
 		{"slow first commits", unusedCapacityAfterSlowFirstCommits, heavyLoads(), 50, rules(RuleLateCommitProbes)},
+		{"large waves", unusedCapacityOfWaves, heavyLoads(), 26, rules(RuleWaveSharesItsDelay)},
 		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 37, rules(RuleShortQueueIsNotFull)},
 	})
 }
@@ -314,6 +315,28 @@ func unusedCapacityAfterSlowFirstCommits(t *trial) float64 {
 	t.loadOf(callKind{timeout: t.kind.timeout, reads: 1}, 1, 3, 6)
 	t.load(3, 7, t.draw(3, 6))
 	return 100 - t.goodput(4.5, 7)
+}
+
+// A busy process sends all its requests in one frame, and gets all responses in another. Each such wave has a fixed
+// cost, so the capacity is that of the largest wave whose delay is allowed.
+func unusedCapacityOfWaves(t *trial) float64 {
+	g, now, served := &t.clients[0].group.gate, modelStart, int64(0)
+	fixed, cost := t.timeouts(t.draw(0.02, 0.04)), t.timeouts(1/t.draw(500, 1000))
+	g.observe(false, fixed, 1, now)
+	for range 200 {
+		call := &ticket{began: now, deadline: now + t.kind.timeout, reads: 1}
+		for g.recordRefusal(call, now); g.hasRoom(call, now); {
+			g.pending++
+		}
+		latency := fixed + int64(g.pending)*cost
+		now, served = now+latency, served+int64(g.pending)
+		for load := 1; g.pending > 0; load++ {
+			g.observe(false, latency, load, now)
+			g.pending--
+		}
+	}
+	delay := t.timeouts(overloadDelayPercent / 100.0)
+	return 100 - 100*float64(served*cost)/float64(now-modelStart)*float64(fixed+delay)/float64(delay)
 }
 
 // The calls of an overload arrive in clumps, as from a ticker.

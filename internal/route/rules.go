@@ -29,6 +29,9 @@ const (
 	// RuleWaves: a load is light only if it still is at the response. Responses arrive in waves, and the first request
 	// after one only seems to meet a light load.
 	RuleWaves
+	// RuleWaveSharesItsDelay: the first requests of a large wave are answered with the later ones, so they count as
+	// having met its average load. Otherwise the delay of the wave would seem to be that of a few requests.
+	RuleWaveSharesItsDelay
 	// RuleWavesOnlyInOverload: RuleWaves applies only in an overload, because a slower link also raises the load during
 	// a request.
 	RuleWavesOnlyInOverload
