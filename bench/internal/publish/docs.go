@@ -146,26 +146,6 @@ func contentionTable(f resultFile) string {
 	return runner.MarkdownTable(append([]string{"skew", "mode", figureRate}, figures...), rows) + sources(f)
 }
 
-func workloadsTable(r *resultSet) string {
-	var rows [][]string
-	var files []resultFile
-	for _, workload := range [][2]string{
-		{"distant-reads", "12 of 200 keys in sequence, one written, clients 4 ms away"},
-		{"sequential-reads", "16 of 100,000 keys in sequence, half written, skew 0.7"},
-		{"stalls", "2 of 50 keys; one run in 50 stalls for 150 ms"},
-		{"slow-readers", "8 of 10,000 keys, a tenth written, skew 0.9, functions of 20 ms"},
-	} {
-		f := r.read(workload[0])
-		files = append(files, f)
-		rows = append(rows, []string{
-			workload[1], f.median("occ", figureRate), f.median("dependencies", figureRate),
-			f.ratio("occ : dependencies", figureRate), f.median("occ", "p99 ms"), f.median("dependencies", "p99 ms"),
-		})
-	}
-	header := []string{"workload", "occ, commits/s", "default, commits/s", "occ : default", "occ, p99 ms", "default, p99 ms"}
-	return runner.MarkdownTable(header, rows) + sources(files...)
-}
-
 func overloadTable(hot, uniform resultFile) string {
 	row := func(what string, f resultFile) []string {
 		offered := f.settings[0]

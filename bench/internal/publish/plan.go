@@ -44,7 +44,6 @@ func plan(trial bool) []measurement {
 		s, half = time.Second, 500 * time.Millisecond
 		small   = "--clerks 4 --keys 20000 "
 		both    = small + "--vary backend=vr,raft "
-		shape   = "--clerks 4 --any-shards --value-bytes 8 --vary concurrency=occ,dependencies "
 		timely  = "--clerks 4 --value-bytes 8 --deadline 500ms "
 		distant = "--keys 1000 --callers 1 "
 		stale   = "--ycsb b --shards 1 --vary staleness=0s," + publishedStaleness + " "
@@ -62,10 +61,6 @@ func plan(trial bool) []measurement {
 		{"protocols", toolProtocols, "", nil, 1, 0, 0, 13 * time.Minute},
 		{"shards", toolSweep, "--clerks 4 " + varyShards, nil, 6, s, 5 * s, 7 * s},
 		{"contention", toolSweep, small + contention, nil, 6, half, 5 * s, 2 * s},
-		{"distant-reads", toolSweep, shape + "--callers 32 --reads 12 --write-fraction 0.083 --keys 200 --sequential --regions examples/distant-clients.txt", nil, 6, half, 4 * s, 2 * s},
-		{"sequential-reads", toolSweep, shape + "--callers 32 --reads 16 --write-fraction 0.5 --theta 0.7 --keys 100000 --sequential", nil, 6, half, 4 * s, 3 * s},
-		{"stalls", toolSweep, shape + "--callers 32 --keys 50 --stall 150ms --stall-fraction 0.02", nil, 6, half, 4 * s, s},
-		{"slow-readers", toolSweep, shape + "--callers 64 --reads 8 --write-fraction 0.1 --theta 0.9 --keys 10000 --think 20ms", nil, 6, half, 4 * s, s},
 		{"hot-overload", toolSweep, timely + "--reads 1 --writes 1 --keys 1 --shards 1 --think 10ms --vary offered=180", nil, 6, s, 4 * s, s},
 		{"overload", toolSweep, timely + "--keys 100000 --any-shards --vary offered=17000", nil, 6, 0, 20 * s, 4 * s},
 		{"bounded", toolPostgres, "--clients 4 --rows bounded,transfer", nil, 6, half, 3 * s, 4 * s},
@@ -77,6 +72,9 @@ func plan(trial bool) []measurement {
 		{"stale-latency", toolSweep, stale + "--callers 8 --clerks 8 --regions examples/near-backup.txt", nil, 3, s, s, 4 * s},
 		{"stale-failure", toolSweep, stale + "--callers 256 --rate 1000 --read-deadline 100ms", []string{"kill primary at 1s", "restart at 2s", "cut primary at 4s"}, 3, half, 6 * s, 4 * s},
 		{sustained, toolSweep, "--kind put --clerks 4 --vary backend=vr,raft", nil, 1, s, 8 * time.Minute, 15 * s},
+	}
+	for _, w := range comparedWorkloads() {
+		measurements = append(measurements, w.measurement())
 	}
 	for i := 0; trial && i < len(measurements); i++ {
 		measurements[i].shorten()
