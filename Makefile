@@ -185,7 +185,7 @@ sick-nodes: ## hung, slow and failing disks and broken links on real nodes in vi
 fault-pairs: ## search for lost progress under pairs of faults in virtual time, for $(MINUTES) minutes on each backend; resumable
 	scripts/seeds.sh fault-pairs TestFaultPairs $(MINUTES)
 
-programs: ## search drawn programs for lost goodput in virtual time: half an hour, resumable; takes PROGRAMS and SEED
+programs: ## search drawn programs for lost goodput in virtual time: about an hour, resumable; takes PROGRAMS and SEED
 	go test -vet=off ./cmd/viewline/internal/programs -run '^TestSearch$$' -v -count 1 -timeout 0 \
 		-programs $(or $(PROGRAMS),300) -seed $(or $(SEED),1) \
 		-results $(RESULTS)/programs/$(shell { git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin)
