@@ -13,7 +13,7 @@ import (
 // A retry waits for the keys of the previous run, but its function may no longer need them. So it waits for their shards
 // only while those respond, and is refused only for a key that it asks for again.
 
-// postponeRefusal takes the result of the wait before a retry. If that was refused at a key of the previous run's reads,
+// postponeRefusal takes the result of the wait before a retry. If it was refused at a key that the last run has read,
 // the function runs once more, and gets the refusal when it reads that key.
 func (u *updateCall) postponeRefusal(err error) error {
 	refusal, refused := errors.AsType[refusalError](err)

@@ -541,7 +541,8 @@ func (s *turnStage) queueOlderCalls() {
 
 func timeOfAPostponedRefusal(s *turnStage) float64 {
 	timeout := s.between(200*ms, 400*ms)
-	call := s.start(s.own, timeout, read(s.a, s.b), s.conflictAt(s.a), inRun(1, do(s.queueOlderCalls)), write(s.c)).wait()
+	call := s.start(s.own, timeout, read(s.a, s.b), s.conflictAt(s.a),
+		inRun(1, do(s.queueOlderCalls)), write(s.c)).wait()
 	assert.ErrorIs(s.t, call.err, clerk.ErrOverloaded)
 	return 100 * float64(call.took) / float64(timeout)
 }

@@ -198,7 +198,7 @@ func answerRatios(names []string, results [][]outcome) string {
 	return text
 }
 
-// medianRatio returns the geometric mean of the two middle ratios. With the arithmetic one, both sides could seem better.
+// medianRatio returns the geometric mean of the two middle ratios. The arithmetic one favors the first side.
 func medianRatio(ratios []float64) float64 {
 	sorted := slices.Sorted(slices.Values(ratios))
 	return math.Sqrt(sorted[(len(sorted)-1)/2] * sorted[len(sorted)/2])

@@ -141,7 +141,8 @@ func (a *app) benchTable(results []*bench.Result) error {
 		}
 		rows[i] = []any{
 			kind, r.Options.Callers, r.Options.Theta, fmt.Sprintf("%.0f", r.CommitsPerSecond),
-			formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P50)), formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P99)),
+			formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P50)),
+			formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P99)),
 			formatMeasured(r.Commits > 0, "%.2f", r.AbortsPerCommit),
 			formatMeasured(hasCosts(r), "%.2f", r.FsyncsPerCommit), formatMeasured(hasCosts(r), "%.1f", r.FramesPerCommit), formatMeasured(hasCosts(r), "%.2f", r.CPUPerThousand),
 			formatAbortReasons(r.Aborts), r.Verdict,
