@@ -119,7 +119,9 @@ func (m *delayModel) observe(latency int64, load, lightLoad int, light bool) {
 
 // observe adds the latency of a read or a commit.
 func (g *gate) observe(isCommit bool, latency int64, load int, now int64) {
-	if wave := g.pending / 2; wave > loadMin && g.isOverloaded(now) { // rule: WaveSharesItsDelay
+	batchDelay := batchFactor * (g.reads.base + g.commit.base)
+	hasSlack := g.isOverloaded(now) && batchDelay < g.refusedTimeout/100*overloadDelayPercent
+	if wave := g.pending / 2; wave > loadMin && hasSlack { // rule: WaveSharesItsDelay
 		load = max(load, wave)
 	}
 	g.measured, g.measuredLoad = now, load

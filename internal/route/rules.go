@@ -30,7 +30,8 @@ const (
 	// after one only seems to meet a light load.
 	RuleWaves
 	// RuleWaveSharesItsDelay: the first requests of a large wave are answered with the later ones, so they count as
-	// having met its average load. Otherwise the delay of the wave would seem to be that of a few requests.
+	// having met its average load. Otherwise the delay of the wave would seem to be that of a few requests. With a
+	// tight timeout, RuleDelayFillsBatches leaves no margin, so the higher estimate stays.
 	RuleWaveSharesItsDelay
 	// RuleWavesOnlyInOverload: RuleWaves applies only in an overload, because a slower link also raises the load during
 	// a request.
