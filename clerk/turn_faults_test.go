@@ -81,9 +81,15 @@ func startTransferLoad(s *turnStage) *transferLoad {
 	s.t.Cleanup(s.running.Wait)
 	draw := func(count int) []int { return s.random.Perm(len(l.keys))[:count] }
 	l.callers = []*transferCaller{
-		{keys: []int{0, 1}}, {keys: []int{1, 0}}, {keys: []int{2, 3}}, {keys: []int{3, 0}}, {keys: draw(3)},
-		{keys: draw(2), intent: true}, {keys: draw(4), onlyReads: true},
-		{keys: draw(2), cancels: true}, {keys: draw(3), cancels: true},
+		{keys: []int{0, 1}},
+		{keys: []int{1, 0}},
+		{keys: []int{2, 3}},
+		{keys: []int{3, 0}},
+		{keys: draw(3)},
+		{keys: draw(2), intent: true},
+		{keys: draw(4), onlyReads: true},
+		{keys: draw(2), cancels: true},
+		{keys: draw(3), cancels: true},
 	}
 	for i, rank := range s.random.Perm(len(l.callers)) {
 		c, random := l.callers[i], rand.New(rand.NewPCG(s.random.Uint64(), 0))
