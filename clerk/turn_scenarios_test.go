@@ -283,8 +283,8 @@ func runsOfASlowFunction(s *turnStage) float64 {
 }
 
 func runsOnTwoBusyKeys(s *turnStage) float64 {
-	s.occupy(s.b, s.between(200*ms, 400*ms))
-	return float64(s.commit(s.start(s.own, 0, rewrite(s.a), rewrite(s.b))).runs)
+	s.occupy(s.c, s.between(200*ms, 400*ms))
+	return float64(s.commit(s.start(s.own, 0, rewrite(s.a), rewrite(s.c))).runs)
 }
 
 // runsWithALateRead reads a key in its retry after its reservation has expired, and the key has changed again.
