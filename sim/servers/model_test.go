@@ -114,7 +114,7 @@ func runModel(t *testing.T, w *world, seed uint64) {
 		injectFaults(t.Context(), t, w, h, 4*time.Second)
 		w.upgradeShards(h)
 	}
-	injectFaults(t.Context(), t, w, h, *duration)
+	injectFaults(t.Context(), t, w, h, *faultDuration)
 	workload.Stop()
 	for range testutil.Size(12, 30) {
 		time.Sleep(time.Second)

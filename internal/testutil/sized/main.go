@@ -3,7 +3,8 @@
 // rule instead. Run it in the root of the module.
 //
 // A test is selected if it refers, directly or through other declarations in its package's test files, to one of the names
-// in main. References are matched by name, so more tests may be selected than necessary, but none too few.
+// in main. References are matched by name, so more tests may be selected than necessary. An unexported method counts
+// only where a test file calls it.
 package main
 
 import (
@@ -95,7 +96,7 @@ func addReferences(file *ast.File, users map[string][]string) {
 		switch n := node.(type) {
 		case *ast.FuncDecl:
 			add(n, n.Name)
-			if n.Recv != nil { // another package may call the method through an interface
+			if n.Recv != nil && n.Name.IsExported() { // another package may call the method through an interface
 				ast.Inspect(n.Recv.List[0].Type, func(receiver ast.Node) bool {
 					if name, is := receiver.(*ast.Ident); is {
 						add(n, name)

@@ -12,6 +12,7 @@ func TestSelectTests(t *testing.T) {
 	module := fstest.MapFS{
 		"a/one_test.go": file(`var seeds = testutil.Size(1, 9); func helper() { _ = seeds }; func (*world) Run() { testutil.Full() }`),
 		"a/two_test.go": file(`func TestIndirect() { helper() }; func TestMethod() { run(&world{}) }; func TestPlain() { other.Size() }`),
+		"a/use_test.go": file(`func (*site) grow() { testutil.Full() }; func TestOtherMethod() { new(site).stop() }`),
 		"b/one_test.go": file(`func TestSameName() { helper() }`),
 		"c/one_test.go": file(`func TestDirect() { testutil.SkipUnlessFull(t) }`),
 	}
