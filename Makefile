@@ -13,7 +13,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(go run ./internal/testutil/sized mutants || echo ./...)
 
-.PHONY: small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations sick-nodes fault-pairs blocked-calls call-sites mixed mixed-versions programs sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
+.PHONY: full-cluster small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations auto-shards sick-nodes fault-pairs blocked-calls call-sites mixed mixed-versions programs sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
 
 define HELP
 Build
@@ -68,7 +68,7 @@ repeat: ## each test that is new or changed since BASE up to 200 times, within t
 	go run ./internal/testutil/repeat $(BASE)
 
 full: ## the tests that have more seeds and larger sizes, at full size, and those of the logs without io_uring
-	selection=$$(go run ./internal/testutil/sized) && VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 40m $$selection
+	selection=$$(go run ./internal/testutil/sized) && VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 80m $$selection
 	VIEWLINE_PORTABLE_IO=1 go test -tags e2e -vet=off ./replication/internal/wal ./replication/vr/storage
 	VIEWLINE_PORTABLE_IO=1 go test -vet=off ./replication/raft -run 'WAL|Prefix|Damaged'
 
@@ -78,7 +78,7 @@ all-calls: ## inject every fault at every call of the operations of many steps; 
 mutants: ## disable each safety rule, and check that a test detects it; MUTANTS="./sim/group -v" selects packages and flags
 	go run ./internal/mutants $(TOOLS)/mutants
 	: >$(TOOLS)/mutants/disabled
-	VIEWLINE_TEST_DISABLED=$(TOOLS)/mutants/disabled go test -count=1 -vet=off -timeout 20m -overlay $(TOOLS)/mutants/overlay.json $(MUTANTS)
+	VIEWLINE_TEST_DISABLED=$(TOOLS)/mutants/disabled go test -count=1 -vet=off -timeout 60m -overlay $(TOOLS)/mutants/overlay.json $(MUTANTS)
 ifeq ($(origin MUTANTS),file)
 	go test -count=1 ./internal/mutants -run TestEveryRuleWasDisabled -disabled $(TOOLS)/mutants/disabled
 endif
@@ -179,6 +179,9 @@ endef
 operations: ## random operator commands and faults on real nodes in virtual time, for $(MINUTES) minutes on each backend; resumable
 	scripts/seeds.sh operations TestOperations $(MINUTES)
 
+auto-shards: ## the workload of mixed with plan --shards auto, while nodes come and go, for $(MINUTES) minutes on each backend; resumable
+	scripts/seeds.sh auto-shards TestOperationsWithAutoShards $(MINUTES)
+
 sick-nodes: ## hung, slow and failing disks and broken links on real nodes in virtual time, for $(MINUTES) minutes on each backend; resumable
 	scripts/seeds.sh sick-nodes TestSickNodes $(MINUTES)
 
@@ -232,6 +235,9 @@ blocked-test = go test -tags e2e -vet=off ./cmd/viewline/internal/chaos -run '^$
 
 small-volumes: ## fill, restart and free volumes of 128 MiB and 1 GiB: half an hour, resumable; needs root and 12 GB of memory; takes CASES
 	go test -tags e2e -vet=off ./cmd/viewline -run '^TestSmallVolumes$$/$(CASES)' -v -count 1 -timeout 0 -parallel 1 -volumes $(RESULTS)/volumes
+
+full-cluster: ## three nodes with full volumes grow to six by plan --shards auto, on both backends: up to half an hour; needs root
+	go test -tags e2e -vet=off ./cmd/viewline -run '^TestFullClusterGrows$$/$(CASES)' -v -count 1 -timeout 0 -volumes $(RESULTS)/volumes
 
 sick-test = go test -tags e2e -vet=off ./cmd/viewline/internal/chaos -run '^$(1)$$/$(CASES)' -v -count 1 -timeout 0 \
 	-parallel $(or $(PARALLEL),1) -results $(RESULTS)/sick -hold $(or $(HOLD),0) -binary $(abspath $(or $(BINARY),$(TOOLS)/viewline))

@@ -1,13 +1,16 @@
 package coordinator
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/plan/balance"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -22,6 +25,11 @@ func (s *Server) movesResponse() *pb.Response {
 	if s.state.Roster().Version > 0 {
 		response.Planned, response.NextShard = s.state.PlannedShards(), s.state.NextShard()
 		response.EnableOnDemand = s.state.Roster().Policy.MovesOnDemand
+		totals := s.planning().planner.Totals(s.cluster())
+		for _, id := range slices.Sorted(maps.Keys(totals)) {
+			size := &pb.ShardSize{Shard: id, Bytes: uint64(totals[id][balance.Bytes]), Load: uint64(totals[id][balance.Load])}
+			response.Sizes = append(response.Sizes, size)
+		}
 	}
 	if m := s.term.mover; m != nil && s.state.Moves().HasWork() {
 		response.Stage, response.CopiedBytes = validText(m.stage), m.copiedBytes
@@ -33,7 +41,7 @@ func (s *Server) movesResponse() *pb.Response {
 func (s *Server) changeSlots(w *waiter, request *pb.ChangeSlotsRequest) {
 	operation, err := parseChangeSlots(request)
 	if err == nil {
-		err = s.state.CheckMoves(operation)
+		err = cmp.Or(s.state.CheckMoves(operation), s.checkRemoval(request.GetRemoving()))
 	}
 	switch t := s.term; {
 	case t == nil || s.state.Map() == nil:
@@ -54,6 +62,10 @@ func (s *Server) changeSlots(w *waiter, request *pb.ChangeSlotsRequest) {
 					return !slices.Contains(s.state.Moves().Removing, id)
 				})
 				t.forced = slices.Compact(slices.Sorted(slices.Values(t.forced)))
+			}
+			if p := t.planning; applied && p != nil {
+				p.auto.Pause(s.run.Now())
+				p.auto.steps = nil
 			}
 			if w.response = s.movesResponse(); !applied || w.response == nil {
 				w.response = errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: "the coordinator has not confirmed the change of the slots"})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/plan"
+	"github.com/viewline/viewline/internal/plan/balance"
 	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/internal/roster"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -24,6 +25,7 @@ type planning struct {
 	plannedAt time.Time
 	// changing is set while a change of the roster is in flight.
 	changing bool
+	auto     autoShards
 }
 
 // nodeCounts are totals since the start.
@@ -41,6 +43,7 @@ func (s *Server) planning() *planning {
 	}
 	if t.planning == nil {
 		t.planning = &planning{planner: plan.New(plan.Options{}), current: &plan.Plan{}, plannedAt: s.run.Now()}
+		t.planning.auto.Auto = balance.NewAuto(s.options.AutoShards, s.run.Now())
 	}
 	return t.planning
 }
@@ -62,6 +65,7 @@ func (s *Server) replan() {
 		s.announce(event)
 	}
 	s.changeRoster(p, p.current.Change, nil)
+	s.balanceShards(p)
 }
 
 // announce logs and counts a change of a node's health.
@@ -119,7 +123,9 @@ func (s *Server) nodesResponse(c plan.Cluster) *pb.Response {
 	if p == nil {
 		return nil
 	}
-	return &pb.Response{Body: &pb.Response_Nodes{Nodes: planwire.Nodes(p.planner, c)}}
+	nodes := planwire.Nodes(p.planner, c)
+	s.describeAutoShards(p, c, nodes)
+	return &pb.Response{Body: &pb.Response_Nodes{Nodes: nodes}}
 }
 
 // manageNodes runs an operator's command.
@@ -141,6 +147,9 @@ func (s *Server) manageNodes(w *waiter, request *pb.ManageNodesRequest) {
 		w.response = s.nodesResponse(after)
 	default:
 		s.changeRoster(p, change, func(applied bool) {
+			if applied && request.GetPolicy().GetShards() == pb.ShardMode_SHARD_MODE_AUTO {
+				p.auto.Resume()
+			}
 			if w.response = s.nodesResponse(s.cluster()); !applied || w.response == nil {
 				w.response = errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: "the coordinator has not confirmed the change"})
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/nonnegative"
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/plan/balance"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -84,6 +85,8 @@ type Options struct {
 	// PlannerClockRate makes time pass this many times as fast for the failure detector and the planner. It is meant for
 	// simulations; the default is 1.
 	PlannerClockRate int
+	// AutoShards scales the sizes and waits of `viewline plan --shards auto`. It is meant for tests.
+	AutoShards balance.Tuning
 	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set
 }

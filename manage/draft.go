@@ -116,13 +116,18 @@ func (d *draft) remove(shards []uint32) error {
 	if len(d.staying()) == 0 {
 		return errors.New("the last shard cannot be removed")
 	}
+	d.vacate()
+	return d.checkManaged()
+}
+
+// vacate gives the slots of the shards that are being removed to the others.
+func (d *draft) vacate() {
 	for slot, owner := range d.goal {
 		if slices.Contains(d.removing, owner) {
 			d.goal[slot] = 0
 		}
 	}
 	d.assignFree()
-	return d.checkManaged()
 }
 
 func (d *draft) move(slots []int, to uint32) error {
@@ -135,9 +140,13 @@ func (d *draft) move(slots []int, to uint32) error {
 	return d.checkTarget(to)
 }
 
+func (d *draft) isMoving() bool {
+	return !slices.Equal(d.slots, d.goal) || d.current.GetState().GetCurrent() != nil
+}
+
 // changeRanges applies Plan.Split or Plan.Merge.
 func (d *draft) changeRanges(change func(*placement.Plan, string, []uint32) error, key string) error {
-	if !slices.Equal(d.slots, d.goal) || d.current.GetState().GetCurrent() != nil {
+	if d.isMoving() {
 		return errors.New("ranges cannot change while slots move; wait, or run viewline shard cancel")
 	}
 	err := change(&d.plan, key, d.goal)

@@ -22,6 +22,8 @@ type Layout struct {
 	CopiedBytes uint64 `json:"copied_bytes"`
 	// Failure is why the last move was cancelled. While there are Moves, the coordinator retries.
 	Failure string `json:"failure,omitempty"`
+	// Forecast is set in the result of Client.Balance.
+	Forecast *Forecast `json:"forecast,omitempty"`
 }
 
 // Shard describes a shard. With range placement, it counts only the slots that have a range.
@@ -33,6 +35,10 @@ type Shard struct {
 	// Replicas is the size of its group, or 0 until the planner has founded it.
 	Replicas int  `json:"replicas"`
 	Removing bool `json:"removing"`
+	// Bytes is the size of its keys and their newest values, and Load its requests per second. They are nil unless its
+	// primary has reported them to the coordinator, which only joined nodes do.
+	Bytes *uint64 `json:"bytes,omitempty"`
+	Load  *uint64 `json:"load,omitempty"`
 }
 
 // Range is the range of keys of one slot, from From up to the next range.
@@ -74,6 +80,11 @@ func (d *draft) layout() *Layout {
 	}
 	for _, id := range d.shards {
 		l.Shards = append(l.Shards, Shard{ID: id, Slots: now[id], GoalSlots: goal[id], Replicas: replicas[id], Removing: slices.Contains(d.removing, id)})
+	}
+	for _, size := range d.current.GetSizes() {
+		if at, found := slices.BinarySearch(d.shards, size.GetShard()); found {
+			l.Shards[at].Bytes, l.Shards[at].Load = new(size.GetBytes()), new(size.GetLoad())
+		}
 	}
 	return l
 }

@@ -31,7 +31,8 @@ var (
 	ErrRefused = sentinel.New("manage: refused")
 	// ErrNotManaged means that no node of the cluster has registered with the coordinator.
 	ErrNotManaged = sentinel.New("manage: no node of this cluster runs with viewline start --join")
-	// ErrUnavailable means that the coordinator could not be reached, and that the request had no effect.
+	// ErrUnavailable means that the coordinator, or a shard that was to be measured, could not be reached. The request
+	// had no effect.
 	ErrUnavailable = sentinel.New("manage: the coordinator is unavailable")
 	// ErrOutcomeUnknown means that a change may have taken effect. Status shows whether it has.
 	ErrOutcomeUnknown = sentinel.New("manage: the outcome is unknown")

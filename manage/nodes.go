@@ -45,19 +45,44 @@ func (c *Client) withdraw(ctx context.Context, action pb.NodeAction, node string
 	return c.change(ctx, &pb.ManageNodesRequest{Action: action, Node: node}, o)
 }
 
-// SetPolicy changes the fields of the planner's policy that are not zero.
+// SetPolicy changes the fields of the planner's policy that are not zero. AutoShards enables moves as AddShards does.
 func (c *Client) SetPolicy(ctx context.Context, policy Policy, options ChangeOptions) (*Status, error) {
 	mode, known := pb.PlanMode_value["PLAN_MODE_"+strings.ToUpper(string(policy.Mode))]
 	switch {
 	case policy.Mode != "" && (!known || mode == 0):
 		return nil, fmt.Errorf("%w: the mode is %q, need %s, %s or %s", ErrRefused, policy.Mode, On, Repair, Off)
+	case policy.Shards != "" && policy.Shards != ManualShards && policy.Shards != AutoShards:
+		return nil, fmt.Errorf("%w: the mode of the shards is %q, need %s or %s", ErrRefused, policy.Shards, AutoShards, ManualShards)
 	case policy.Replicas < 0 || policy.Replicas > roster.ReplicasMax:
 		return nil, fmt.Errorf("%w: a group needs 1, 3, 5 or 7 replicas, not %d", ErrRefused, policy.Replicas)
 	case policy.DeadAfter != 0 && policy.DeadAfter < time.Second:
 		return nil, fmt.Errorf("%w: a node must be suspect for at least 1s before it is dead, not %v", ErrRefused, policy.DeadAfter)
 	}
 	fields := &pb.RosterPolicy{Mode: pb.PlanMode(mode), Replicas: uint32(policy.Replicas), DeadAfterMillis: uint64(policy.DeadAfter.Milliseconds())}
+	fields.Shards = pb.ShardMode(pb.ShardMode_value["SHARD_MODE_"+strings.ToUpper(string(policy.Shards))])
+	if policy.Shards == AutoShards {
+		if err := c.prepareAutoShards(ctx, fields, options); err != nil {
+			return nil, err
+		}
+	}
 	return c.change(ctx, &pb.ManageNodesRequest{Action: pb.NodeAction_NODE_ACTION_SET_POLICY, Policy: fields}, options)
+}
+
+// prepareAutoShards enables moves, if the coordinator would accept a policy with AutoShards.
+func (c *Client) prepareAutoShards(ctx context.Context, fields *pb.RosterPolicy, options ChangeOptions) error {
+	request := &pb.ManageNodesRequest{Action: pb.NodeAction_NODE_ACTION_SET_POLICY, Policy: fields}
+	after, err := c.change(ctx, request, ChangeOptions{DryRun: true})
+	if err != nil {
+		return err
+	}
+	if after.Policy.Shards != AutoShards {
+		return fmt.Errorf("%w: the coordinator runs a release without --shards auto; upgrade all nodes first", ErrRefused)
+	}
+	if err := c.enableOnDemand(ctx, options, (*draft).checkManaged); err != nil {
+		return err
+	}
+	_, err = c.editDraft(ctx, options)
+	return err
 }
 
 // Drain makes the planner move all primaries and replicas off a node, which is given by its id or address. It is refused if some

@@ -87,16 +87,19 @@ func (c *Client) WaitForMoves(ctx context.Context, progress func(*Layout)) (*Lay
 // later one has created, it first calls EnableMoves if necessary.
 func (c *Client) AddShards(ctx context.Context, count int, options ChangeOptions) (*Layout, error) {
 	add := func(d *draft) error { return d.add(count) }
-	d, err := c.fetchDraft(ctx)
-	if err != nil {
+	if err := c.enableOnDemand(ctx, options, add); err != nil {
 		return nil, err
 	}
-	if !d.current.GetEnabled() && d.current.GetEnableOnDemand() && !options.DryRun && add(d) == nil {
-		if err := c.EnableMoves(ctx, ChangeOptions{}); err != nil {
-			return nil, err
-		}
-	}
 	return c.changeSlots(ctx, options, add)
+}
+
+// enableOnDemand enables moves, if the cluster allows that and nothing else prevents an edit.
+func (c *Client) enableOnDemand(ctx context.Context, options ChangeOptions, edit func(*draft) error) error {
+	d, err := c.fetchDraft(ctx)
+	if err == nil && !d.current.GetEnabled() && d.current.GetEnableOnDemand() && !options.DryRun && edit(d) == nil {
+		return c.EnableMoves(ctx, ChangeOptions{})
+	}
+	return err
 }
 
 // RemoveShards moves the slots of shards to the others. The shards are deleted when their transaction records have expired,
@@ -195,20 +198,30 @@ func (c *Client) fetchDraft(ctx context.Context) (*draft, error) {
 	return newDraft(response.GetMoves())
 }
 
+// editDraft applies edits to the current layout. Enabling moves cannot be undone, so it asks for that only if there is
+// no other obstacle.
+func (c *Client) editDraft(ctx context.Context, options ChangeOptions, edits ...func(*draft) error) (*draft, error) {
+	d, err := c.fetchDraft(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, edit := range edits {
+		if err := edit(d); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrRefused, err)
+		}
+	}
+	if !d.current.GetEnabled() && !options.DryRun {
+		return nil, fmt.Errorf("%w: moves are not enabled; run viewline upgrade --moves first", ErrRefused)
+	}
+	return d, nil
+}
+
 // changeSlots applies edits to the current layout and logs the result. It starts again if another change came first.
 func (c *Client) changeSlots(ctx context.Context, options ChangeOptions, edits ...func(*draft) error) (*Layout, error) {
 	for {
-		d, err := c.fetchDraft(ctx)
+		d, err := c.editDraft(ctx, options, edits...)
 		if err != nil {
 			return nil, err
-		}
-		if !d.current.GetEnabled() && !options.DryRun {
-			return nil, fmt.Errorf("%w: moves are not enabled; run viewline upgrade --moves first", ErrRefused)
-		}
-		for _, edit := range edits {
-			if err := edit(d); err != nil {
-				return nil, fmt.Errorf("%w: %w", ErrRefused, err)
-			}
 		}
 		if options.DryRun {
 			return d.layout(), nil

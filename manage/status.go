@@ -21,6 +21,8 @@ type Status struct {
 	// Incomplete lists the groups that lack a primary, or a healthy member that the policy and the number of nodes allow. The
 	// coordinator is group 0.
 	Incomplete []uint32 `json:"incomplete_groups"`
+	// ShardsNote says, for people, why AutoShards has no step.
+	ShardsNote string `json:"shards_note,omitempty"`
 }
 
 // Mode limits what the planner does.
@@ -36,6 +38,17 @@ const (
 	On Mode = "on"
 )
 
+// ShardMode says who adds shards and moves slots.
+type ShardMode string
+
+// The values of ShardMode.
+const (
+	// ManualShards changes shards only on command.
+	ManualShards ShardMode = "manual"
+	// AutoShards adds shards as nodes join, and keeps their bytes even. It works only in the mode On.
+	AutoShards ShardMode = "auto"
+)
+
 // Policy holds the settings of the planner.
 type Policy struct {
 	Mode Mode `json:"mode"`
@@ -43,6 +56,8 @@ type Policy struct {
 	Replicas int `json:"replicas"`
 	// DeadAfter is how long a node is suspect before its replicas are replaced, from one second to 30 days.
 	DeadAfter time.Duration `json:"dead_after_ns"`
+	// Shards is empty until it is first set, which is like ManualShards.
+	Shards ShardMode `json:"shards,omitempty"`
 }
 
 // Health is what the failure detector believes about a node.
@@ -78,6 +93,8 @@ type Node struct {
 	Primaries int `json:"primaries"`
 	// Load is the requests per second that its primaries serve.
 	Load uint64 `json:"load"`
+	// Bytes is the size of the keys and newest values of its shards, in memory or on disk.
+	Bytes uint64 `json:"bytes"`
 	// DataBytes is the live data of its replicas, and MemoryBytes the memory available to them, or 0 if that is unknown.
 	DataBytes   uint64 `json:"data_bytes"`
 	MemoryBytes uint64 `json:"memory_bytes"`
@@ -135,6 +152,10 @@ func parseStatus(m *pb.NodesResponse) *Status {
 	s := &Status{
 		Policy: Policy{Mode: Mode(word(policy.GetMode())), Replicas: int(policy.GetReplicas()), DeadAfter: time.Duration(policy.GetDeadAfterMillis()) * time.Millisecond},
 		Expect: int(policy.GetExpect()), Nodes: []Node{}, Steps: []Step{}, Incomplete: append([]uint32{}, m.GetIncompleteGroups()...),
+		ShardsNote: m.GetShardsNote(),
+	}
+	if mode := policy.GetShards(); mode != pb.ShardMode_SHARD_MODE_UNSPECIFIED {
+		s.Policy.Shards = ShardMode(word(mode))
 	}
 	for _, summary := range m.GetNodes() {
 		n := summary.GetNode()
@@ -142,7 +163,7 @@ func parseStatus(m *pb.NodesResponse) *Status {
 			ID: roster.NodeID(n.GetId()).String(), Address: n.GetAddress(), Zone: n.GetZone(), Health: Health(word(summary.GetHealth())),
 			Draining: n.GetDraining(), Displaced: n.GetDisplaced(), Removed: n.GetRemoved(), Replicas: int(summary.GetReplicas()),
 			Primaries: int(summary.GetPrimaries()), Load: summary.GetLoad(), DataBytes: summary.GetDataBytes(), MemoryBytes: summary.GetMemoryBytes(),
-			Problem: summary.GetProblem(),
+			Problem: summary.GetProblem(), Bytes: summary.GetLogicalBytes(),
 		}
 		if summary.GetHealth() == pb.NodeHealth_NODE_HEALTH_UNSPECIFIED {
 			node.Health = Unknown

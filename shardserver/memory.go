@@ -68,6 +68,7 @@ func (s *Server) describeRetention(into map[string]uint64) {
 	into["memory_bytes"] = uint64(s.primary.Bytes())
 	into["memory_max_bytes"] = uint64(s.options.MemoryMax)
 	into["data_bytes"] = uint64(s.state.DataBytes())
+	into["logical_bytes"] = s.logicalBytes()
 	into["history_bytes"] = uint64(s.state.HistoryBytes())
 	into["history_milliseconds"] = uint64(s.retention(s.state.VersionHorizon(), s.options.VersionHorizonLag).Milliseconds())
 	into["history_shortened"] = counterOf(s.isHistoryShortened() && (s.term == nil || !s.term.shortenedForDisk))

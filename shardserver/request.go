@@ -43,6 +43,7 @@ func (s *Server) HandleFrom(
 			c.fail(err)
 			return
 		}
+		s.recordRequest(work)
 		s.locks.holdForCommit(work)
 		switch {
 		case s.disk.store == nil:
@@ -56,7 +57,7 @@ func (s *Server) HandleFrom(
 }
 
 // handler serves a parsed request. It is a readCall, watchCall, termsCall, prepareCall, decisionCall, reserveCall,
-// lockCall or moveCall.
+// lockCall, moveCall or sampleCall.
 type handler interface{ begin() }
 
 // parse decodes and checks a request. It runs outside the event loop.
@@ -82,6 +83,8 @@ func (c *call) parse(request *pb.Request) (handler, error) {
 		return c.parseOnePhase(body.CommitNow, true)
 	case *pb.Request_Move:
 		return c.parseMove(body.Move)
+	case *pb.Request_Sample:
+		return c.parseSample(body.Sample)
 	case *pb.Request_Reserve:
 		return c.parseReserve(body.Reserve)
 	case *pb.Request_Lock:

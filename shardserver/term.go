@@ -53,6 +53,8 @@ type term struct {
 	// The first is the term's floor. sampling is set while the next one is being fetched.
 	samples  []timestampSample
 	sampling bool
+	// recording is nil unless an operator has asked for a sample of the requests.
+	recording *recording
 }
 
 // onEvent handles a change of this replica's role in the group.

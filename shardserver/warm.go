@@ -93,6 +93,8 @@ func (s *Server) coldReads(work handler) warming {
 		}
 	case *moveCall:
 		w.scan = work.nextPage()
+	case *sampleCall:
+		w.scan = work.page
 	}
 	return w
 }

@@ -47,7 +47,9 @@ func testShardCommands(t *testing.T) {
 	}
 	keys := run("export -")
 
-	const even = "SHARD  REPLICAS  SLOTS  GOAL  STATE\n    1         1    512   512  serving\n    2         1    512   512  serving\n"
+	const even = "SHARD  REPLICAS  SLOTS  GOAL  STATE    BYTES     LOAD\n" +
+		"    1         1    512   512  serving  10 bytes  -\n" +
+		"    2         1    512   512  serving  6 bytes   -\n"
 	require.Equal(t, even+"Slots cannot move until you run: viewline upgrade --moves\n"+
 		"In a new cluster of joined nodes, viewline shard add does that.\n", run("shard"))
 	requireRefused(t, "shard move --slots 0-63 --to 2", "run viewline upgrade --moves first")
@@ -61,7 +63,9 @@ func testShardCommands(t *testing.T) {
 	require.Regexp(t, `^Dry run; nothing was changed.\n(?s:.*)\n +1 +2 +0-63,100 +- +queued\n$`, run("shard move --slots 100,0-63,1000 --to 2 --dry-run"))
 	require.Equal(t, []manage.Move{{Source: 1, Target: 2, Slots: []int{7}}}, layout("shard move --slots 7 --to 2 --dry-run").Moves)
 	require.Equal(t, even, run("shard list"))
-	require.Equal(t, []manage.Shard{{ID: 1, Replicas: 1}, {ID: 2, Replicas: 1, Slots: 1024, GoalSlots: 1024}}, layout("shard move --slots 0-1023 --to 2").Shards)
+	require.Equal(t, []manage.Shard{
+		{ID: 1, Replicas: 1, Bytes: new(uint64(0))}, {ID: 2, Replicas: 1, Slots: 1024, GoalSlots: 1024, Bytes: new(uint64(16))},
+	}, layout("shard move --slots 0-1023 --to 2").Shards)
 	require.Equal(t, keys, run("export -"))
 	require.Equal(t, even, run("shard rebalance"))
 
@@ -76,8 +80,9 @@ func testShardCommands(t *testing.T) {
 	run("shard move --slots 0-1023 --to 2 --no-wait")
 	time.Sleep(3 * time.Second)
 	require.Contains(t, layout("shard").Stage, "waiting for shard 1")
-	require.Equal(t, even, run("shard cancel"), "no move has begun")
+	require.Regexp(t, `^SHARD.*\n +1 +1 +512 +512 +serving +- +-\n +2 +1 +512 +512 .*\n$`, run("shard cancel"), "no move has begun")
 	require.NoError(t, c.Restart(1, 1))
+	require.Equal(t, keys, run("export -"))
 
 	requireRefused(t, "shard move --slots 1 --to 9", "there is no shard 9")
 	requireRefused(t, "shard remove 9", "there is no shard 9")
@@ -89,6 +94,29 @@ func testShardCommands(t *testing.T) {
 	requireRefused(t, "shard merge m", "no range begins at")
 	require.Equal(t, even, run("shard list"))
 	require.Equal(t, keys, run("export -"))
+}
+
+func TestShardsAreMeasuredAndEvenedOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		startThree(t, t.TempDir(), "--shards", "2", "--placement", "range", "--splits", "z")
+		run := func(line string) string { return succeed(t, "", strings.Fields(line)...) }
+		for _, key := range "abcdef" {
+			succeed(t, strings.Repeat("v", 999), "put", string(key), "-")
+		}
+		require.Regexp(t, `^Shard 1 has 6.0 kB and 0 requests a second. Median key: d\n\nLARGEST .*\nslot 0 +6.0 kB +0\n$`,
+			run("shard top 1"))
+		require.Regexp(t, ` BYTES\n.* 6.0 kB\n`, run("nodes"))
+		requireRefused(t, "shard top 3", "there is no shard 3")
+		require.Regexp(t, `\n +1 +6.0 kB +3.0 kB\n +2 +0 bytes +3.0 kB\nThe moves copy 3.0 kB.\n`,
+			run("shard rebalance --by bytes --dry-run"))
+		require.Regexp(t, `(.* serving +2.0 kB .*\n){3}`, run("shard add --by bytes"))
+		require.Contains(t, run("shard rebalance --by bytes"), "The shards are even without copying any data.")
+		require.Contains(t, run("shard rebalance --by load"), "too few to measure")
+		require.Regexp(t, `(.* serving +3.0 kB .*\n){2}`, run("shard remove 1 --by bytes"))
+		require.Contains(t, run("plan --shards auto"), "Shards: auto; nothing to move with 2 shards")
+		require.Contains(t, run("plan repair"), "Shards: auto; paused until viewline plan on.")
+		require.NotContains(t, run("plan --shards manual"), "Shards")
+	})
 }
 
 func TestAnAbandonedMoveListsTheShards(t *testing.T) {
@@ -118,7 +146,7 @@ func testAnAbandonedMoveListsTheShards(t *testing.T) {
 	got := execute(t, "", strings.Fields("shard move --slots 0-1023 --to 2")...)
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "slots that have moved stay: shard 2 is full")
-	require.Regexp(t, `\n +1 +1 +512 +512 +serving\n`, got.out)
+	require.Regexp(t, `\n +1 +1 +512 +512 +serving `, got.out)
 }
 
 func TestShardCommandsWarnOfDurabilityMemory(t *testing.T) {
@@ -146,6 +174,8 @@ func testOnlyAdministratorsMoveSlots(t *testing.T) {
 	succeed(t, "", "upgrade", "--moves")
 	before := succeed(t, "", strings.Fields("shard"+asAnn)...)
 	requireRefused(t, "shard move --slots 0-63 --to 2"+asAnn, "administer")
+	requireRefused(t, "shard top 1"+asAnn, "may not measure the shards")
+	requireRefused(t, "shard rebalance --by load --dry-run"+asAnn, "administer")
 	require.Equal(t, before, succeed(t, "", "shard"))
 	require.Contains(t, succeed(t, "", "shard", "move", "--slots", "0-63", "--to", "2"), " 576 ")
 }
@@ -181,6 +211,9 @@ func TestShardUsageErrors(t *testing.T) {
 		{"shard move --to 1", "--slots"},
 		{"shard remove", "wrong number of arguments"},
 		{"shard remove one", "one"},
+		{"shard top one", "one"},
+		{"shard rebalance --by size", "slots, bytes or load"},
+		{"plan --shards 4", "auto or manual"},
 		{"shard merge m --no-wait", "no-wait"},
 	}
 	for _, slots := range []string{"x", "1024", "-1", "5-3", "1,,2", "1-2-3", "0-99999999999999999999"} {

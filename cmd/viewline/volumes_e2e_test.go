@@ -22,6 +22,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/manage"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -67,13 +68,20 @@ func TestSmallVolumes(t *testing.T) {
 	}
 }
 
+// addOnVolume adds a machine with a file system of its own.
+func (f *fleet) addOnVolume(mebibytes int, flags ...string) *startedStore {
+	volume := f.TempDir()
+	require.NoError(f, syscall.Mount("viewline", volume, "tmpfs", 0, fmt.Sprintf("size=%dm", mebibytes)), "it needs root")
+	f.Cleanup(func() { require.NoError(f, syscall.Unmount(volume, syscall.MNT_DETACH)) })
+	s := f.add(flags...)
+	s.Directory = filepath.Join(volume, "data")
+	return s
+}
+
 func (c volumeCase) run(t *testing.T, backend string) string {
 	f := &fleet{TB: t}
 	for _, size := range c.sizes {
-		volume := t.TempDir()
-		require.NoError(t, syscall.Mount("viewline", volume, "tmpfs", 0, fmt.Sprintf("size=%dm", size)), "it needs root")
-		t.Cleanup(func() { require.NoError(t, syscall.Unmount(volume, syscall.MNT_DETACH)) })
-		f.add("--memory", c.memory).Directory = filepath.Join(volume, "data")
+		f.addOnVolume(size, "--memory", c.memory)
 	}
 	flags := []string{"--backend", backend, "--shards", fmt.Sprint(c.shards)}
 	if len(c.sizes) == 1 {
@@ -180,4 +188,62 @@ func (v *volumeData) deleteHalf() {
 	}
 	require.NoError(v, err)
 	v.keys = v.keys[:len(v.keys)/2]
+}
+
+// Three full nodes grow to six, with no command after viewline plan --shards auto. A writer keeps trying throughout.
+func TestFullClusterGrows(t *testing.T) {
+	if *volumeResults == "" {
+		t.Skip("run make full-cluster")
+	}
+	for _, backend := range []string{"vr", "raft"} {
+		t.Run(backend, func(t *testing.T) {
+			t.Parallel()
+			f := &fleet{TB: t}
+			for range 3 {
+				f.addOnVolume(512)
+			}
+			f.startTogether("--backend", backend)
+			f.settle(f.node(0))
+			f.run("plan", "--shards", "auto")
+			v := &volumeData{fleet: f, clerk: f.dial(clerk.Hooks{})}
+			t.Log(v.fill())
+			for range 3 {
+				f.start(f.addOnVolume(512))
+			}
+			v.writeUntilSpread()
+			v.restart()
+		})
+	}
+}
+
+// writeUntilSpread writes until writes succeed and the plan has ended. No node may then have over 60 % of the data.
+func (v *volumeData) writeUntilSpread() {
+	began, accepted, last := time.Now(), 0, ""
+	for ; ; time.Sleep(2 * time.Second) {
+		require.Less(v, time.Since(began), 40*time.Minute)
+		key := v.next.Add(1)
+		ctx, cancel := context.WithTimeout(v.Context(), time.Minute)
+		err := v.clerk.Put(ctx, fmt.Sprint(key), volumeValue(key))
+		cancel()
+		if err == nil {
+			v.keys, accepted = append(v.keys, key), accepted+1
+		} else {
+			require.ErrorIs(v, err, txn.ErrDiskFull)
+			accepted = 0
+		}
+		status, largest := decode[manage.Status](v.fleet, "nodes"), 0
+		for _, node := range status.Nodes {
+			largest = max(largest, 100*int(node.Bytes)/(len(v.keys)*volumeValueBytes))
+		}
+		if state := fmt.Sprintf("a node has %d %%, writable: %t, steps: %d", largest/5*5, err == nil, len(status.Steps)); state != last {
+			v.Logf("%v: %s %v", time.Since(began).Round(time.Second), state, status.Steps)
+			last = state
+		}
+		if accepted >= 20 && status.Settled() {
+			v.Log(v.run("nodes"), v.run("shard"), v.run("plan"))
+			require.Less(v, largest, 60)
+			require.Len(v, decode[manage.Layout](v.fleet, "shard").Shards, len(status.Nodes))
+			return
+		}
+	}
 }

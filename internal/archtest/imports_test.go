@@ -30,7 +30,7 @@ var layers = [][]string{
 		"internal/textfile", "internal/undecided", "internal/waitqueue",
 	},
 	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/filelink", "internal/repair", "internal/rows"},
-	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/planwire", "internal/trace", "internal/health/local"},
+	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/measure", "internal/plan/planwire", "internal/trace", "internal/health/local"},
 	{"clerk", "coordinator", "shardserver", "manage"},
 	{"internal/server", "internal/memnet", "internal/openfiles", "cluster"},
 	{

@@ -29,6 +29,10 @@ type Shard struct {
 	Waits, Overloads, WrongShard, SnapshotsTooOld uint64
 	TerminatedCommits, TerminatedAborts           uint64 // of transactions in doubt
 
+	// LogicalBytes is the size of the keys and their newest values, if HasLogicalBytes is set.
+	LogicalBytes    uint64
+	HasLogicalBytes bool
+
 	MemoryBytes, MemoryMaxBytes uint64
 	DataBytes                   uint64 // live data in memory
 	// LimitedBytes count against MemoryMaxBytes. They are DataBytes, except in releases that also counted history.
@@ -70,6 +74,7 @@ func OfShard(values map[string]uint64) Shard {
 		spare, writable = math.MaxInt64, math.MaxInt64
 	}
 	_, canForbidDependencies := values["queued_milliseconds"] // both came in the same release
+	logicalBytes, hasLogicalBytes := values["logical_bytes"]
 	return Shard{
 		Term:               values["lead_number"],
 		InTermWithoutSlots: values["in_term"] > 0,
@@ -85,6 +90,8 @@ func OfShard(values map[string]uint64) Shard {
 		Waits: values["waits"], Overloads: values["overloaded"],
 		WrongShard: values["wrong_shard"], SnapshotsTooOld: values["snapshots_too_old"],
 		TerminatedCommits: values["terminations.committed"], TerminatedAborts: values["terminations.aborted"],
+
+		LogicalBytes: logicalBytes, HasLogicalBytes: hasLogicalBytes,
 
 		MemoryBytes: values["memory_bytes"], MemoryMaxBytes: values["memory_max_bytes"],
 		DataBytes: values["data_bytes"], LimitedBytes: limited,

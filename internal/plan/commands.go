@@ -75,6 +75,13 @@ func (r *round) changePolicy(fields roster.Policy) (*roster.Policy, error) {
 			return nil, fmt.Errorf("the durability of %s needs at least %d replicas", groupname.Phrase(g.ID), g.report.MembersMin)
 		}
 	}
+	policy.Shards = cmp.Or(fields.Shards, policy.Shards)
+	switch {
+	case fields.Shards > roster.AutoShards:
+		return nil, fmt.Errorf("unknown mode %d of the shards", fields.Shards)
+	case fields.Shards == roster.AutoShards:
+		return &policy, r.checkAutoShards(policy)
+	}
 	return &policy, nil
 }
 
@@ -246,6 +253,7 @@ type Summary struct {
 	// Replicas counts those that are or may become members, or are not deleted yet.
 	Replicas, Primaries          int
 	Load, DataBytes, MemoryBytes uint64
+	LogicalBytes                 uint64
 	Problem                      string
 	// Sequence is that of its last heartbeat, or 0.
 	Sequence uint64
@@ -255,13 +263,14 @@ type Summary struct {
 // that are no longer members.
 func (p *Planner) Describe(c Cluster) (nodes []Summary, incomplete []uint32) {
 	r := p.survey(c)
+	logicalBytes := r.logicalBytes()
 	for _, h := range r.hosts {
 		summary := Summary{Node: h.Node, Health: h.health, Replicas: h.replicas + h.leftovers, Primaries: h.primaries, Load: h.load, DataBytes: h.bytes}
 		if h.report != nil {
 			summary.MemoryBytes, summary.Problem = h.report.MemoryBytes, h.report.Problem
 			summary.Sequence = h.report.Sequence
 		}
-		summary.Problem = cmp.Or(h.sickness(), summary.Problem)
+		summary.LogicalBytes, summary.Problem = logicalBytes[h], cmp.Or(h.sickness(), summary.Problem)
 		if h.HeldUntilMillis <= p.unixMillis {
 			summary.HeldUntilMillis = 0
 		}

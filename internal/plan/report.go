@@ -22,6 +22,8 @@ type Report struct {
 	DiskBytes, DiskFreeBytes uint64
 	// ShardFormat and CoordinatorFormat are the newest formats that the node's release supports.
 	ShardFormat, CoordinatorFormat uint32
+	// MeasuresShards is set if its release reports LogicalBytes, and knows roster.ShardMode.
+	MeasuresShards bool
 	// Replicas has the last replica that the node has created of each group, ascending by group.
 	Replicas []Replica
 	// InitialPolicy applies if this is the first node to register.
@@ -62,6 +64,8 @@ type GroupReport struct {
 	Format uint32
 	// DataBytes is the live data in memory, and TableBytes the data that have spilled to disk.
 	DataBytes, TableBytes uint64
+	// LogicalBytes is the size of the keys and their newest values, wherever they are.
+	LogicalBytes uint64
 	// SpillableBytes is the part of DataBytes that is old enough to spill while a new replica loads it.
 	SpillableBytes uint64
 	// CanSpill is set if its replicas move their data to disk when their memory is full.

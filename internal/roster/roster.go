@@ -52,6 +52,15 @@ const (
 	On
 )
 
+// ShardMode says who adds and balances shards. The zero value is like ManualShards.
+type ShardMode uint8
+
+// The modes, with their values in the format.
+const (
+	ManualShards ShardMode = iota + 1
+	AutoShards
+)
+
 // Policy holds the operator's settings for the planner.
 type Policy struct {
 	Mode Mode
@@ -63,6 +72,8 @@ type Policy struct {
 	Expect uint32
 	// MovesOnDemand lets the first new shard enable moves. Older releases drop it, so it is not part of Append.
 	MovesOnDemand bool
+	// Shards is dropped by older releases too. So it must not influence whether a change is valid.
+	Shards ShardMode
 }
 
 // Validate returns an error for the first invalid field, or nil.

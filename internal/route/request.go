@@ -187,7 +187,7 @@ func (r *request) failure(err error, address string) error {
 func isReadOnly(request *pb.Request) bool {
 	switch request.GetBody().(type) {
 	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch, *pb.Request_Timestamps, *pb.Request_CommonTimestamp,
-		*pb.Request_Bound, *pb.Request_Terms, *pb.Request_Lock:
+		*pb.Request_Bound, *pb.Request_Terms, *pb.Request_Lock, *pb.Request_Sample:
 		return true
 	default:
 		return false

@@ -92,6 +92,8 @@ type Status struct {
 	UnfoldedBytes int64
 	// FileBytes is the disk space for writing the live data in memory again.
 	FileBytes int64
+	// LogicalBytes is the size of the keys and newest values in memory, including the rows that wait for a fold.
+	LogicalBytes int64
 	// PendingRows is the number of changed keys that wait for a freeze.
 	PendingRows int
 }

@@ -93,6 +93,8 @@ type mixedSettings struct {
 	commitDelay time.Duration
 	copiers     int           // the number of concurrent backups, and that of concurrent exports
 	stallMax    time.Duration // the longest time for which a copy is held up at once
+	// autoShards replaces the random moves by changes of the nodes, under viewline plan --shards auto.
+	autoShards bool
 }
 
 func choose[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
@@ -130,6 +132,9 @@ func (s mixedSettings) goals() []string {
 	if s.spills {
 		goals = append(goals, "replicas with spilled")
 	}
+	if s.autoShards {
+		goals = append(goals, "data on automatic shards")
+	}
 	if s.history < s.stallMax {
 		goals = append(goals, "backups of several snapshots")
 	}
@@ -149,8 +154,8 @@ func runMixed(t *testing.T, settings mixedSettings) eventCounts {
 	backend, m := settings.layout.Backend, &mixedSite{settings: settings}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("%+v\nto repeat: go test ./internal/server -run TestMixedWorkload/%s -seed %d -seeds 1 -count 10",
-				settings, backend, settings.model.Seed)
+			t.Logf("%+v\nto repeat: go test ./internal/server -run %s -seed %d -seeds 1 -count 10",
+				settings, t.Name(), settings.model.Seed)
 		}
 	})
 	for range settings.copiers {
@@ -179,7 +184,7 @@ func (m *mixedSite) start(t *testing.T) {
 	m.random = rand.New(rand.NewPCG(m.settings.model.Seed, 1))
 	m.history, m.records = m.settings.history, 10*time.Minute // outcomes are resolved at the end
 	m.adjust = func(o *NodeOptions) {
-		o.pageBytes = m.settings.pageBytes
+		o.pageBytes, o.autoShards = m.settings.pageBytes, quickAutoShards()
 		if m.settings.spills {
 			o.memoryBudget = 384 << 10
 		}
@@ -270,6 +275,10 @@ func (m *mixedSite) isOver(elapsed time.Duration) bool {
 
 // move starts to move some slots. The cluster may refuse that.
 func (m *mixedSite) move() {
+	if m.settings.autoShards {
+		m.unbalance()
+		return
+	}
 	ctx, cancel := context.WithTimeout(m.ctx, time.Second)
 	defer cancel()
 	var err error
@@ -289,7 +298,9 @@ func (m *mixedSite) move() {
 // fail crashes, pauses, isolates or sickens the node of a primary for a while, or crashes all nodes.
 func (m *mixedSite) fail(last mixedSurvey) {
 	primary := last.primaries[uint32(m.random.IntN(3))]
-	i := 1 + max(slices.Index(m.addresses(1, 2, 3), primary), 0)
+	nodes := m.running()
+	at := max(slices.Index(m.addresses(nodes...), primary), 0)
+	i, others := nodes[at], slices.Concat(nodes[at+1:], nodes[:at])
 	duration := m.span(500*time.Millisecond, 4*time.Second)
 	m.lastFault = time.Now().Add(duration)
 	switch m.random.IntN(9) {
@@ -308,11 +319,12 @@ func (m *mixedSite) fail(last mixedSurvey) {
 	case 5, 6:
 		fault := choose(m.random, sicknesses()...)
 		m.note("%s: node %d, for %v", fault.name, i, duration)
-		defer fault.begin(m.site, i, i%3+1)()
+		defer fault.begin(m.site, i, others[0])()
 	default:
 		m.note("isolate %d for %v", i, duration)
-		m.network.Partition(m.address(i), m.address(i%3+1))
-		m.network.Partition(m.address(i), m.address((i+1)%3+1))
+		for _, other := range others {
+			m.network.Partition(m.address(i), m.address(other))
+		}
 		defer m.network.Heal()
 	}
 	m.pass(duration)

@@ -19,6 +19,7 @@ import (
 	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/logqueue"
 	"github.com/viewline/viewline/internal/openfiles"
+	"github.com/viewline/viewline/internal/plan/balance"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
@@ -63,6 +64,8 @@ type NodeOptions struct {
 	withoutTap bool // for the baseline of BenchmarkTrace
 	// In tests, memoryBudget replaces the budget of MemoryAuto, and movePartBytes the default of coordinator.Options.
 	memoryBudget, movePartBytes int64
+	// autoShards scales viewline plan --shards auto in tests.
+	autoShards balance.Tuning
 	// openFilesMax replaces the process's limit of open files in tests.
 	openFilesMax uint64
 	// tableBytes replaces the size of a spilled shard's tables in tests.

@@ -293,7 +293,8 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 				clocks.pollNow()
 				r.auditPrimary(view)
 			},
-			CallShard: r.shardCaller(id), MovePartBytes: r.node.options.movePartBytes, Trace: r.probe, Backlog: &r.backlog,
+			AutoShards: r.node.options.autoShards,
+			CallShard:  r.shardCaller(id), MovePartBytes: r.node.options.movePartBytes, Trace: r.probe, Backlog: &r.backlog,
 		})
 		if err != nil {
 			return nil, nil, fmt.Errorf("cluster: %w", err)

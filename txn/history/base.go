@@ -53,6 +53,7 @@ type rowSet struct {
 	data, expiries opaque.Tree[row]
 	hint           btree.PathHint // for keys that arrive in order
 	bytes          int64
+	logicalBytes   int64
 	// replayBytes is the size of the versions that were compacted into these rows. A restart must replay them.
 	replayBytes int64
 	hasDeletes  bool
@@ -68,11 +69,13 @@ func (s *rowSet) set(oid string, v version) {
 	next := row{oid, v}
 	if old, replaced := opaque.Unwrap(s.data).SetHint(next, &s.hint); replaced {
 		s.bytes -= old.bytes()
+		s.logicalBytes -= old.logicalBytes()
 		if old.expiry() != 0 {
 			opaque.Unwrap(s.expiries).Delete(old.expiryEntry())
 		}
 	}
 	s.bytes += next.bytes()
+	s.logicalBytes += next.logicalBytes()
 	if v.expiry() != 0 {
 		opaque.Unwrap(s.expiries).Set(next.expiryEntry())
 	}
@@ -92,6 +95,14 @@ func (r *row) bytes() int64 {
 		return int64(2*(entryBytes+len(r.key)) + versionMetaBytes + len(r.value))
 	}
 	return int64(entryBytes + len(r.key) + len(r.value))
+}
+
+// logicalBytes returns the size of the key and its value, or 0 for a delete.
+func (r *row) logicalBytes() int64 {
+	if r.ts == 0 {
+		return 0
+	}
+	return int64(len(r.key) + len(r.value))
 }
 
 func (r *row) existsAt(horizon txn.Timestamp) bool {

@@ -141,12 +141,16 @@ func checkVersions(t testing.TB, s *State) {
 	})
 	require.Empty(t, recent)
 	checkArchive(t, s)
-	var live, liveKeys int64
+	var live, liveKeys, logicalBytes int64
 	for _, number := range numbersOf(s.objects) {
 		live += s.versions.liveBytesOf(s.objects.pages.at(number))
 		liveKeys += min(s.versions.liveBytesOf(s.objects.pages.at(number)), 1)
+		if o := s.objects.pages.at(number); s.versions.liveBytesOf(o) > 0 {
+			logicalBytes += int64(len(o.oid) + len(o.current.value))
+		}
 	}
 	require.Equal(t, live, s.DataBytes())
+	require.Equal(t, logicalBytes, s.versions.logicalBytes)
 	slices.SortFunc(expiries, timeEntry.compare)
 	require.Equal(t, expiries, slices.Concat(s.versions.expiries.blocks...))
 	require.Equal(t, count, s.versions.count)

@@ -100,6 +100,7 @@ func (s *versionStore) liveBytesOf(o *object) int64 {
 func (s *versionStore) countLive(o *object, sign int64) {
 	if bytes := s.liveBytesOf(o); bytes > 0 {
 		s.liveBytes, s.liveKeys = s.liveBytes+sign*bytes, s.liveKeys+sign
+		s.logicalBytes += sign * int64(len(o.oid)+len(o.current.value))
 	}
 }
 

@@ -26,6 +26,7 @@ func (p *Primary) SpillStatus() rows.Status {
 		outgrown := limit > 0 && p.outgrown || isOutgrown(s.DataBytes(), limit)
 		return rows.Status{
 			SpillDue: outgrown && p.diskState() == rows.DiskAvailable, Saturated: p.isSaturated(), FileBytes: fileBytes,
+			LogicalBytes: s.versions.logicalBytes,
 		}
 	}
 	foldBytes := int64(foldBytesMax)
@@ -39,6 +40,7 @@ func (p *Primary) SpillStatus() rows.Status {
 		FreezeDue:   max(b.pending.bytes, b.pending.replayBytes) > foldBytes || unfinished,
 		Reclaimable: b.pending.hasDeletes || b.stored.hasExpiryUpTo(s.versions.horizon),
 		PendingRows: opaque.Unwrap(b.pending.data).Len(), FileBytes: fileBytes + b.bytes(),
+		LogicalBytes: s.versions.logicalBytes + b.logicalBytes(),
 	}
 }
 
@@ -54,6 +56,18 @@ func (b *base) bytes() int64 {
 		return b.pending.bytes
 	default:
 		return b.pending.bytes + b.frozen.bytes
+	}
+}
+
+// logicalBytes returns the size of the keys and values that have left the object table, and are not in the store yet.
+func (b *base) logicalBytes() int64 {
+	switch {
+	case !b.spilled:
+		return 0
+	case b.frozen == nil:
+		return b.pending.logicalBytes
+	default:
+		return b.pending.logicalBytes + b.frozen.logicalBytes
 	}
 }
 

@@ -32,9 +32,10 @@ type versionStore struct {
 	expiries timeIndex // of key numbers, by the timestamp of the expiry
 	absent   version   // a delete, returned for a key without a version
 
-	liveKeys    int64
-	liveBytes   int64 // of the keys that exist and have not expired by expiredUpTo; see State.DataBytes
-	expiredUpTo txn.Timestamp
+	liveKeys     int64
+	liveBytes    int64 // of the keys that exist and have not expired by expiredUpTo; see State.DataBytes
+	logicalBytes int64 // of the same keys and their values, without overhead
+	expiredUpTo  txn.Timestamp
 }
 
 type recentVersion struct {

@@ -63,6 +63,8 @@ func administrativeAction(request *pb.Request) string {
 		return "see or change the users"
 	case *pb.Request_ChangeSlots:
 		return "change the shards"
+	case *pb.Request_Sample:
+		return "measure the shards"
 	default:
 		return "see or change the nodes and their tokens"
 	}

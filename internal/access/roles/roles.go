@@ -90,7 +90,8 @@ func OfRequest(request *pb.Request) Role {
 		return Granted
 	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes, *pb.Request_Settings, *pb.Request_Moves, *pb.Request_Terms:
 		return Known
-	case *pb.Request_Users, *pb.Request_ChangeUser, *pb.Request_Nodes, *pb.Request_ManageNodes, *pb.Request_ChangeSlots, *pb.Request_JoinTokens:
+	case *pb.Request_Users, *pb.Request_ChangeUser, *pb.Request_Nodes, *pb.Request_ManageNodes, *pb.Request_ChangeSlots, *pb.Request_JoinTokens,
+		*pb.Request_Sample:
 		return Administrator
 	case *pb.Request_ReportPrimary, *pb.Request_CommonTimestamp, *pb.Request_RecordSettings, *pb.Request_Heartbeat, *pb.Request_Move, *pb.Request_JoinKey:
 		return OnlyNode

@@ -31,7 +31,7 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 	return &pb.HeartbeatRequest{
 		Node: uint64(r.Node), Process: r.Process, Sequence: r.Sequence, Address: r.Address, Zone: r.Zone, MemoryBytes: r.MemoryBytes,
 		NewestShardFormat: r.ShardFormat, NewestCoordinatorFormat: r.CoordinatorFormat, InitialPolicy: wire.Policy(r.InitialPolicy), Problem: r.Problem,
-		DiskBytes: r.DiskBytes, DiskFreeBytes: r.DiskFreeBytes,
+		DiskBytes: r.DiskBytes, DiskFreeBytes: r.DiskFreeBytes, MeasuresShards: r.MeasuresShards,
 		PossibleAddresses: r.History.Possible, PossibleSince: r.History.Since,
 		Replicas: wire.Each(r.Replicas, func(r plan.Replica) *pb.HostedReplica {
 			m := &pb.HostedReplica{
@@ -43,7 +43,7 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 					Epoch: g.Epoch, View: g.View, LargestReplica: g.LargestReplica, Settled: g.Settled, Members: wire.Each(g.Members, member),
 					MembersMin: g.MembersMin, Format: g.Format, DataBytes: g.DataBytes,
 					TableBytes: g.TableBytes, CanSpill: g.CanSpill, SpillableBytes: g.SpillableBytes,
-					Load: g.Load, Obstacle: shorten(g.Obstacle),
+					Load: g.Load, Obstacle: shorten(g.Obstacle), LogicalBytes: g.LogicalBytes,
 				}
 			}
 			return m
@@ -60,7 +60,7 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 		Node: roster.NodeID(m.GetNode()), Process: m.GetProcess(), Sequence: m.GetSequence(), Address: m.GetAddress(), Zone: m.GetZone(),
 		MemoryBytes: m.GetMemoryBytes(), ShardFormat: m.GetNewestShardFormat(), CoordinatorFormat: m.GetNewestCoordinatorFormat(),
 		InitialPolicy: wire.ParsePolicy(m.GetInitialPolicy()), Problem: m.GetProblem(),
-		DiskBytes: m.GetDiskBytes(), DiskFreeBytes: m.GetDiskFreeBytes(),
+		DiskBytes: m.GetDiskBytes(), DiskFreeBytes: m.GetDiskFreeBytes(), MeasuresShards: m.GetMeasuresShards(),
 		History: roster.AddressHistory{Possible: m.GetPossibleAddresses(), Since: m.GetPossibleSince()},
 	}
 	for i, hosted := range m.GetReplicas() {
@@ -81,6 +81,7 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 				Members: wire.Each(g.GetMembers(), parseMember), MembersMin: g.GetMembersMin(), Format: g.GetFormat(),
 				DataBytes: min(g.GetDataBytes(), quantityMax), Load: min(g.GetLoad(), quantityMax),
 				TableBytes: min(g.GetTableBytes(), quantityMax), CanSpill: g.GetCanSpill(),
+				LogicalBytes:   min(g.GetLogicalBytes(), quantityMax),
 				SpillableBytes: min(g.GetSpillableBytes(), g.GetDataBytes(), quantityMax),
 				Obstacle:       shorten(g.GetObstacle()), ObstructingLearner: obstructingLearner(g.GetObstacle()),
 			}
@@ -136,7 +137,7 @@ func Nodes(p *plan.Planner, c plan.Cluster) *pb.NodesResponse {
 			return &pb.NodeSummary{
 				Node: wire.RosterNode(n.Node), Health: pb.NodeHealth(n.Health), Replicas: uint32(n.Replicas), Primaries: uint32(n.Primaries),
 				Load: n.Load, DataBytes: n.DataBytes, MemoryBytes: n.MemoryBytes, Problem: n.Problem,
-				Sequence: n.Sequence,
+				Sequence: n.Sequence, LogicalBytes: n.LogicalBytes,
 			}
 		}),
 		Steps: wire.Each(p.Next(c).Steps, func(s plan.Step) *pb.PlanStep {

@@ -17,10 +17,11 @@ import (
 func sampleReport() *plan.Report {
 	return &plan.Report{
 		Node: 1, Process: 2, Sequence: 3, Address: "a:1", Zone: "z", MemoryBytes: 4, ShardFormat: 6, CoordinatorFormat: 7, Problem: "none",
-		InitialPolicy: roster.Policy{Mode: roster.On, Replicas: 3, DeadAfterMillis: 1000, Expect: 2},
+		InitialPolicy:  roster.Policy{Mode: roster.On, Replicas: 3, DeadAfterMillis: 1000, Expect: 2, Shards: roster.AutoShards},
+		MeasuresShards: true,
 		Replicas: []plan.Replica{{Replica: 1, Incarnation: 1, Present: true, Failed: true}, {Group: 1, Replica: 1, Incarnation: 1, Present: true, Report: &plan.GroupReport{
 			Epoch: 8, View: 9, LargestReplica: 10, Settled: true, MembersMin: 3, Format: 5, DataBytes: 11, Load: 12,
-			TableBytes: 13, CanSpill: true, SpillableBytes: 2,
+			TableBytes: 13, CanSpill: true, SpillableBytes: 2, LogicalBytes: 14,
 			Members: []plan.Member{{Replica: 1, Incarnation: 1, Address: "b:1", Heard: true, Current: true}},
 		}}},
 	}

@@ -185,6 +185,7 @@ func shardMetrics() []metric {
 		gauge("shard_memory_bytes", "memory_bytes", "Estimated memory used by keys, versions and transactions, without decisions."),
 		gauge("shard_memory_max_bytes", "memory_max_bytes", "Memory limit; 0 if there is none. History is shortened to fit, and live data in memory cannot exceed it."),
 		gauge("shard_data_bytes", "data_bytes", "Estimated memory used by live data: the newest value of each key in memory."),
+		gauge("shard_logical_bytes", "logical_bytes", "Size of all keys and their newest values, without overhead or compression. An estimate after a spill."),
 		gauge("shard_history_bytes", "history_bytes", "Size of the old versions retained for historical reads and watches."),
 		secondsGauge("shard_history_seconds", "history_milliseconds", "Age of the oldest snapshot that can be read."),
 		gauge("shard_history_shortened", "history_shortened", "1 if the memory limit makes the history shorter than configured."),

@@ -118,7 +118,7 @@ func (r *Reconciler) groupReport(
 		Epoch: membership.Epoch, View: uint64(status.View), LargestReplica: uint32(membership.LargestID), Settled: settled && status.Commit >= history.settledAt,
 		MembersMin: replica.MembersMin, Format: replica.Formats.Directory(),
 		DataBytes: shard.DataBytes, Load: history.measureLoad(shard.Requests+coordinator.Requests, r.env.Now()),
-		TableBytes: shard.DiskBytes, CanSpill: shard.CanSpill,
+		TableBytes: shard.DiskBytes, CanSpill: shard.CanSpill, LogicalBytes: shard.LogicalBytes,
 		SpillableBytes: history.measureSpillable(&shard, r.env.Now()),
 	}
 	r.update(replica.Group, func(g *groupState) {

@@ -1841,6 +1841,7 @@ type MovesResponse struct {
 	Planned        []uint32               `protobuf:"varint,6,rep,packed,name=planned,proto3" json:"planned,omitempty"`                                // shards that were added and are not in the map yet, ascending
 	NextShard      uint32                 `protobuf:"varint,7,opt,name=next_shard,json=nextShard,proto3" json:"next_shard,omitempty"`                  // the smallest id that a new shard may have; 0: the cluster has no roster, and cannot add any
 	EnableOnDemand bool                   `protobuf:"varint,8,opt,name=enable_on_demand,json=enableOnDemand,proto3" json:"enable_on_demand,omitempty"` // see RosterPolicy.moves_on_demand
+	Sizes          []*ShardSize           `protobuf:"bytes,9,rep,name=sizes,proto3" json:"sizes,omitempty"`                                            // of the shards whose primaries have reported them in a heartbeat
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1931,6 +1932,73 @@ func (x *MovesResponse) GetEnableOnDemand() bool {
 	return false
 }
 
+func (x *MovesResponse) GetSizes() []*ShardSize {
+	if x != nil {
+		return x.Sizes
+	}
+	return nil
+}
+
+type ShardSize struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"` // as in SampleResponse
+	Load          uint64                 `protobuf:"varint,3,opt,name=load,proto3" json:"load,omitempty"`   // requests per second
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardSize) Reset() {
+	*x = ShardSize{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardSize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardSize) ProtoMessage() {}
+
+func (x *ShardSize) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardSize.ProtoReflect.Descriptor instead.
+func (*ShardSize) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ShardSize) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ShardSize) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *ShardSize) GetLoad() uint64 {
+	if x != nil {
+		return x.Load
+	}
+	return 0
+}
+
 // ChangeSlotsRequest sets the goal, or splits and merges ranges. Only administrators may send it. CODE_STALE: the state
 // has changed since `seen`. CODE_VERSION: moves are not enabled.
 type ChangeSlotsRequest struct {
@@ -1950,7 +2018,7 @@ type ChangeSlotsRequest struct {
 
 func (x *ChangeSlotsRequest) Reset() {
 	*x = ChangeSlotsRequest{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[30]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2030,7 @@ func (x *ChangeSlotsRequest) String() string {
 func (*ChangeSlotsRequest) ProtoMessage() {}
 
 func (x *ChangeSlotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[30]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2043,7 @@ func (x *ChangeSlotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSlotsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeSlotsRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{30}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ChangeSlotsRequest) GetSeen() uint64 {
@@ -2031,7 +2099,7 @@ type RemoveUnusedShard struct {
 
 func (x *RemoveUnusedShard) Reset() {
 	*x = RemoveUnusedShard{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[31]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2111,7 @@ func (x *RemoveUnusedShard) String() string {
 func (*RemoveUnusedShard) ProtoMessage() {}
 
 func (x *RemoveUnusedShard) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[31]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2124,7 @@ func (x *RemoveUnusedShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveUnusedShard.ProtoReflect.Descriptor instead.
 func (*RemoveUnusedShard) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{31}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RemoveUnusedShard) GetSeen() uint64 {
@@ -2086,7 +2154,7 @@ type DecideMove struct {
 
 func (x *DecideMove) Reset() {
 	*x = DecideMove{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[32]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2098,7 +2166,7 @@ func (x *DecideMove) String() string {
 func (*DecideMove) ProtoMessage() {}
 
 func (x *DecideMove) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[32]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2111,7 +2179,7 @@ func (x *DecideMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideMove.ProtoReflect.Descriptor instead.
 func (*DecideMove) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{32}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DecideMove) GetNumber() uint64 {
@@ -2167,7 +2235,7 @@ type CoordinatorOperation struct {
 
 func (x *CoordinatorOperation) Reset() {
 	*x = CoordinatorOperation{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[33]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2247,7 @@ func (x *CoordinatorOperation) String() string {
 func (*CoordinatorOperation) ProtoMessage() {}
 
 func (x *CoordinatorOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[33]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2260,7 @@ func (x *CoordinatorOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorOperation.ProtoReflect.Descriptor instead.
 func (*CoordinatorOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{33}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CoordinatorOperation) GetVersion() uint32 {
@@ -2403,7 +2471,7 @@ type RaiseLogFormat struct {
 
 func (x *RaiseLogFormat) Reset() {
 	*x = RaiseLogFormat{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[34]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2415,7 +2483,7 @@ func (x *RaiseLogFormat) String() string {
 func (*RaiseLogFormat) ProtoMessage() {}
 
 func (x *RaiseLogFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[34]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2428,7 +2496,7 @@ func (x *RaiseLogFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLogFormat.ProtoReflect.Descriptor instead.
 func (*RaiseLogFormat) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{34}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{35}
 }
 
 // RaiseMark raises the high-water mark of timestamps. The primary of that view may issue timestamps up to it.
@@ -2441,7 +2509,7 @@ type RaiseMark struct {
 
 func (x *RaiseMark) Reset() {
 	*x = RaiseMark{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[35]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2521,7 @@ func (x *RaiseMark) String() string {
 func (*RaiseMark) ProtoMessage() {}
 
 func (x *RaiseMark) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[35]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2534,7 @@ func (x *RaiseMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMark.ProtoReflect.Descriptor instead.
 func (*RaiseMark) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{35}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RaiseMark) GetMark() uint64 {
@@ -2493,7 +2561,7 @@ type CoordinatorCheckpoint struct {
 
 func (x *CoordinatorCheckpoint) Reset() {
 	*x = CoordinatorCheckpoint{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[36]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2505,7 +2573,7 @@ func (x *CoordinatorCheckpoint) String() string {
 func (*CoordinatorCheckpoint) ProtoMessage() {}
 
 func (x *CoordinatorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[36]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2518,7 +2586,7 @@ func (x *CoordinatorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorCheckpoint.ProtoReflect.Descriptor instead.
 func (*CoordinatorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{36}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CoordinatorCheckpoint) GetVersion() uint32 {
@@ -2687,7 +2755,7 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\bremoving\x18\x03 \x03(\rR\bremoving\x12/\n" +
 	"\acurrent\x18\x04 \x01(\v2\x15.viewline.v1.SlotMoveR\acurrent\x12\x18\n" +
 	"\afailure\x18\x05 \x01(\tR\afailure\"\x0e\n" +
-	"\fMovesRequest\"\x9c\x02\n" +
+	"\fMovesRequest\"\xca\x02\n" +
 	"\rMovesResponse\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12'\n" +
 	"\x03map\x18\x02 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x12,\n" +
@@ -2697,7 +2765,12 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\aplanned\x18\x06 \x03(\rR\aplanned\x12\x1d\n" +
 	"\n" +
 	"next_shard\x18\a \x01(\rR\tnextShard\x12(\n" +
-	"\x10enable_on_demand\x18\b \x01(\bR\x0eenableOnDemand\"\xc0\x01\n" +
+	"\x10enable_on_demand\x18\b \x01(\bR\x0eenableOnDemand\x12,\n" +
+	"\x05sizes\x18\t \x03(\v2\x16.viewline.v1.ShardSizeR\x05sizes\"K\n" +
+	"\tShardSize\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x12\n" +
+	"\x04load\x18\x03 \x01(\x04R\x04load\"\xc0\x01\n" +
 	"\x12ChangeSlotsRequest\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\x04R\x04seen\x12\x14\n" +
 	"\x05slots\x18\x02 \x03(\rR\x05slots\x12\x1a\n" +
@@ -2778,7 +2851,7 @@ func file_viewline_v1_coordinator_proto_rawDescGZIP() []byte {
 }
 
 var file_viewline_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_viewline_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_viewline_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_viewline_v1_coordinator_proto_goTypes = []any{
 	(Technique)(0),                 // 0: viewline.v1.Technique
 	(UserRight)(0),                 // 1: viewline.v1.UserRight
@@ -2813,17 +2886,18 @@ var file_viewline_v1_coordinator_proto_goTypes = []any{
 	(*MoveState)(nil),              // 30: viewline.v1.MoveState
 	(*MovesRequest)(nil),           // 31: viewline.v1.MovesRequest
 	(*MovesResponse)(nil),          // 32: viewline.v1.MovesResponse
-	(*ChangeSlotsRequest)(nil),     // 33: viewline.v1.ChangeSlotsRequest
-	(*RemoveUnusedShard)(nil),      // 34: viewline.v1.RemoveUnusedShard
-	(*DecideMove)(nil),             // 35: viewline.v1.DecideMove
-	(*CoordinatorOperation)(nil),   // 36: viewline.v1.CoordinatorOperation
-	(*RaiseLogFormat)(nil),         // 37: viewline.v1.RaiseLogFormat
-	(*RaiseMark)(nil),              // 38: viewline.v1.RaiseMark
-	(*CoordinatorCheckpoint)(nil),  // 39: viewline.v1.CoordinatorCheckpoint
-	(*Placement)(nil),              // 40: viewline.v1.Placement
-	(*TxnID)(nil),                  // 41: viewline.v1.TxnID
-	(*RosterChange)(nil),           // 42: viewline.v1.RosterChange
-	(*Roster)(nil),                 // 43: viewline.v1.Roster
+	(*ShardSize)(nil),              // 33: viewline.v1.ShardSize
+	(*ChangeSlotsRequest)(nil),     // 34: viewline.v1.ChangeSlotsRequest
+	(*RemoveUnusedShard)(nil),      // 35: viewline.v1.RemoveUnusedShard
+	(*DecideMove)(nil),             // 36: viewline.v1.DecideMove
+	(*CoordinatorOperation)(nil),   // 37: viewline.v1.CoordinatorOperation
+	(*RaiseLogFormat)(nil),         // 38: viewline.v1.RaiseLogFormat
+	(*RaiseMark)(nil),              // 39: viewline.v1.RaiseMark
+	(*CoordinatorCheckpoint)(nil),  // 40: viewline.v1.CoordinatorCheckpoint
+	(*Placement)(nil),              // 41: viewline.v1.Placement
+	(*TxnID)(nil),                  // 42: viewline.v1.TxnID
+	(*RosterChange)(nil),           // 43: viewline.v1.RosterChange
+	(*Roster)(nil),                 // 44: viewline.v1.Roster
 }
 var file_viewline_v1_coordinator_proto_depIdxs = []int32{
 	7,  // 0: viewline.v1.WatchMapResponse.map:type_name -> viewline.v1.ShardMap
@@ -2833,8 +2907,8 @@ var file_viewline_v1_coordinator_proto_depIdxs = []int32{
 	0,  // 4: viewline.v1.ShardMap.technique:type_name -> viewline.v1.Technique
 	6,  // 5: viewline.v1.ShardMap.coordinator:type_name -> viewline.v1.Group
 	6,  // 6: viewline.v1.ShardMap.shards:type_name -> viewline.v1.Group
-	40, // 7: viewline.v1.ShardMap.placement:type_name -> viewline.v1.Placement
-	41, // 8: viewline.v1.CommonTimestampRequest.id:type_name -> viewline.v1.TxnID
+	41, // 7: viewline.v1.ShardMap.placement:type_name -> viewline.v1.Placement
+	42, // 8: viewline.v1.CommonTimestampRequest.id:type_name -> viewline.v1.TxnID
 	6,  // 9: viewline.v1.WhoServesResponse.groups:type_name -> viewline.v1.Group
 	8,  // 10: viewline.v1.WhoServesResponse.primaries:type_name -> viewline.v1.Primary
 	8,  // 11: viewline.v1.ReportPrimaryRequest.primary:type_name -> viewline.v1.Primary
@@ -2850,30 +2924,31 @@ var file_viewline_v1_coordinator_proto_depIdxs = []int32{
 	29, // 21: viewline.v1.MoveState.current:type_name -> viewline.v1.SlotMove
 	7,  // 22: viewline.v1.MovesResponse.map:type_name -> viewline.v1.ShardMap
 	30, // 23: viewline.v1.MovesResponse.state:type_name -> viewline.v1.MoveState
-	40, // 24: viewline.v1.ChangeSlotsRequest.placement:type_name -> viewline.v1.Placement
-	7,  // 25: viewline.v1.CoordinatorOperation.bootstrap:type_name -> viewline.v1.ShardMap
-	38, // 26: viewline.v1.CoordinatorOperation.raise_mark:type_name -> viewline.v1.RaiseMark
-	6,  // 27: viewline.v1.CoordinatorOperation.change_group:type_name -> viewline.v1.Group
-	23, // 28: viewline.v1.CoordinatorOperation.change_user:type_name -> viewline.v1.ChangeUserRequest
-	37, // 29: viewline.v1.CoordinatorOperation.raise_format:type_name -> viewline.v1.RaiseLogFormat
-	26, // 30: viewline.v1.CoordinatorOperation.record_settings:type_name -> viewline.v1.GroupSettings
-	42, // 31: viewline.v1.CoordinatorOperation.change_roster:type_name -> viewline.v1.RosterChange
-	33, // 32: viewline.v1.CoordinatorOperation.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
-	29, // 33: viewline.v1.CoordinatorOperation.begin_move:type_name -> viewline.v1.SlotMove
-	35, // 34: viewline.v1.CoordinatorOperation.decide_move:type_name -> viewline.v1.DecideMove
-	34, // 35: viewline.v1.CoordinatorOperation.remove_unused_shard:type_name -> viewline.v1.RemoveUnusedShard
-	7,  // 36: viewline.v1.CoordinatorCheckpoint.map:type_name -> viewline.v1.ShardMap
-	22, // 37: viewline.v1.CoordinatorCheckpoint.users:type_name -> viewline.v1.UsersResponse
-	26, // 38: viewline.v1.CoordinatorCheckpoint.settings:type_name -> viewline.v1.GroupSettings
-	43, // 39: viewline.v1.CoordinatorCheckpoint.roster:type_name -> viewline.v1.Roster
-	30, // 40: viewline.v1.CoordinatorCheckpoint.moves:type_name -> viewline.v1.MoveState
-	3,  // 41: viewline.v1.MapService.WatchMap:input_type -> viewline.v1.WatchMapRequest
-	4,  // 42: viewline.v1.MapService.WatchMap:output_type -> viewline.v1.WatchMapResponse
-	42, // [42:43] is the sub-list for method output_type
-	41, // [41:42] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	33, // 24: viewline.v1.MovesResponse.sizes:type_name -> viewline.v1.ShardSize
+	41, // 25: viewline.v1.ChangeSlotsRequest.placement:type_name -> viewline.v1.Placement
+	7,  // 26: viewline.v1.CoordinatorOperation.bootstrap:type_name -> viewline.v1.ShardMap
+	39, // 27: viewline.v1.CoordinatorOperation.raise_mark:type_name -> viewline.v1.RaiseMark
+	6,  // 28: viewline.v1.CoordinatorOperation.change_group:type_name -> viewline.v1.Group
+	23, // 29: viewline.v1.CoordinatorOperation.change_user:type_name -> viewline.v1.ChangeUserRequest
+	38, // 30: viewline.v1.CoordinatorOperation.raise_format:type_name -> viewline.v1.RaiseLogFormat
+	26, // 31: viewline.v1.CoordinatorOperation.record_settings:type_name -> viewline.v1.GroupSettings
+	43, // 32: viewline.v1.CoordinatorOperation.change_roster:type_name -> viewline.v1.RosterChange
+	34, // 33: viewline.v1.CoordinatorOperation.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
+	29, // 34: viewline.v1.CoordinatorOperation.begin_move:type_name -> viewline.v1.SlotMove
+	36, // 35: viewline.v1.CoordinatorOperation.decide_move:type_name -> viewline.v1.DecideMove
+	35, // 36: viewline.v1.CoordinatorOperation.remove_unused_shard:type_name -> viewline.v1.RemoveUnusedShard
+	7,  // 37: viewline.v1.CoordinatorCheckpoint.map:type_name -> viewline.v1.ShardMap
+	22, // 38: viewline.v1.CoordinatorCheckpoint.users:type_name -> viewline.v1.UsersResponse
+	26, // 39: viewline.v1.CoordinatorCheckpoint.settings:type_name -> viewline.v1.GroupSettings
+	44, // 40: viewline.v1.CoordinatorCheckpoint.roster:type_name -> viewline.v1.Roster
+	30, // 41: viewline.v1.CoordinatorCheckpoint.moves:type_name -> viewline.v1.MoveState
+	3,  // 42: viewline.v1.MapService.WatchMap:input_type -> viewline.v1.WatchMapRequest
+	4,  // 43: viewline.v1.MapService.WatchMap:output_type -> viewline.v1.WatchMapResponse
+	43, // [43:44] is the sub-list for method output_type
+	42, // [42:43] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_coordinator_proto_init() }
@@ -2884,7 +2959,7 @@ func file_viewline_v1_coordinator_proto_init() {
 	file_viewline_v1_nodes_proto_init()
 	file_viewline_v1_types_proto_init()
 	file_viewline_v1_coordinator_proto_msgTypes[18].OneofWrappers = []any{}
-	file_viewline_v1_coordinator_proto_msgTypes[33].OneofWrappers = []any{
+	file_viewline_v1_coordinator_proto_msgTypes[34].OneofWrappers = []any{
 		(*CoordinatorOperation_Bootstrap)(nil),
 		(*CoordinatorOperation_RaiseMark)(nil),
 		(*CoordinatorOperation_ChangeGroup)(nil),
@@ -2904,7 +2979,7 @@ func file_viewline_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_coordinator_proto_rawDesc), len(file_viewline_v1_coordinator_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

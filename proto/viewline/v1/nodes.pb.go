@@ -73,6 +73,55 @@ func (PlanMode) EnumDescriptor() ([]byte, []int) {
 	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{0}
 }
 
+type ShardMode int32
+
+const (
+	ShardMode_SHARD_MODE_UNSPECIFIED ShardMode = 0 // like manual
+	ShardMode_SHARD_MODE_MANUAL      ShardMode = 1
+	ShardMode_SHARD_MODE_AUTO        ShardMode = 2 // the coordinator adds shards, and keeps their bytes even
+)
+
+// Enum value maps for ShardMode.
+var (
+	ShardMode_name = map[int32]string{
+		0: "SHARD_MODE_UNSPECIFIED",
+		1: "SHARD_MODE_MANUAL",
+		2: "SHARD_MODE_AUTO",
+	}
+	ShardMode_value = map[string]int32{
+		"SHARD_MODE_UNSPECIFIED": 0,
+		"SHARD_MODE_MANUAL":      1,
+		"SHARD_MODE_AUTO":        2,
+	}
+)
+
+func (x ShardMode) Enum() *ShardMode {
+	p := new(ShardMode)
+	*p = x
+	return p
+}
+
+func (x ShardMode) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ShardMode) Descriptor() protoreflect.EnumDescriptor {
+	return file_viewline_v1_nodes_proto_enumTypes[1].Descriptor()
+}
+
+func (ShardMode) Type() protoreflect.EnumType {
+	return &file_viewline_v1_nodes_proto_enumTypes[1]
+}
+
+func (x ShardMode) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ShardMode.Descriptor instead.
+func (ShardMode) EnumDescriptor() ([]byte, []int) {
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{1}
+}
+
 type NodeHealth int32
 
 const (
@@ -109,11 +158,11 @@ func (x NodeHealth) String() string {
 }
 
 func (NodeHealth) Descriptor() protoreflect.EnumDescriptor {
-	return file_viewline_v1_nodes_proto_enumTypes[1].Descriptor()
+	return file_viewline_v1_nodes_proto_enumTypes[2].Descriptor()
 }
 
 func (NodeHealth) Type() protoreflect.EnumType {
-	return &file_viewline_v1_nodes_proto_enumTypes[1]
+	return &file_viewline_v1_nodes_proto_enumTypes[2]
 }
 
 func (x NodeHealth) Number() protoreflect.EnumNumber {
@@ -122,7 +171,7 @@ func (x NodeHealth) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeHealth.Descriptor instead.
 func (NodeHealth) EnumDescriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{1}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{2}
 }
 
 type StepState int32
@@ -161,11 +210,11 @@ func (x StepState) String() string {
 }
 
 func (StepState) Descriptor() protoreflect.EnumDescriptor {
-	return file_viewline_v1_nodes_proto_enumTypes[2].Descriptor()
+	return file_viewline_v1_nodes_proto_enumTypes[3].Descriptor()
 }
 
 func (StepState) Type() protoreflect.EnumType {
-	return &file_viewline_v1_nodes_proto_enumTypes[2]
+	return &file_viewline_v1_nodes_proto_enumTypes[3]
 }
 
 func (x StepState) Number() protoreflect.EnumNumber {
@@ -174,7 +223,7 @@ func (x StepState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StepState.Descriptor instead.
 func (StepState) EnumDescriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{2}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{3}
 }
 
 type NodeAction int32
@@ -222,11 +271,11 @@ func (x NodeAction) String() string {
 }
 
 func (NodeAction) Descriptor() protoreflect.EnumDescriptor {
-	return file_viewline_v1_nodes_proto_enumTypes[3].Descriptor()
+	return file_viewline_v1_nodes_proto_enumTypes[4].Descriptor()
 }
 
 func (NodeAction) Type() protoreflect.EnumType {
-	return &file_viewline_v1_nodes_proto_enumTypes[3]
+	return &file_viewline_v1_nodes_proto_enumTypes[4]
 }
 
 func (x NodeAction) Number() protoreflect.EnumNumber {
@@ -235,7 +284,7 @@ func (x NodeAction) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeAction.Descriptor instead.
 func (NodeAction) EnumDescriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{3}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{4}
 }
 
 type ProbeRequest struct {
@@ -709,7 +758,8 @@ type RosterPolicy struct {
 	DeadAfterMillis uint64                 `protobuf:"varint,3,opt,name=dead_after_millis,json=deadAfterMillis,proto3" json:"dead_after_millis,omitempty"`
 	Expect          uint32                 `protobuf:"varint,4,opt,name=expect,proto3" json:"expect,omitempty"` // the cluster refuses clients until it has this many nodes; 0 once it has formed
 	// The first `viewline shard add` may enable moves. It is only a hint: no hash covers it, and older releases drop it.
-	MovesOnDemand bool `protobuf:"varint,5,opt,name=moves_on_demand,json=movesOnDemand,proto3" json:"moves_on_demand,omitempty"`
+	MovesOnDemand bool      `protobuf:"varint,5,opt,name=moves_on_demand,json=movesOnDemand,proto3" json:"moves_on_demand,omitempty"`
+	Shards        ShardMode `protobuf:"varint,6,opt,name=shards,proto3,enum=viewline.v1.ShardMode" json:"shards,omitempty"` // likewise a hint; it becomes auto only if all nodes report measures_shards
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -777,6 +827,13 @@ func (x *RosterPolicy) GetMovesOnDemand() bool {
 		return x.MovesOnDemand
 	}
 	return false
+}
+
+func (x *RosterPolicy) GetShards() ShardMode {
+	if x != nil {
+		return x.Shards
+	}
+	return ShardMode_SHARD_MODE_UNSPECIFIED
 }
 
 type RosterNode struct {
@@ -1130,6 +1187,7 @@ type HeartbeatRequest struct {
 	// Empty: unknown.
 	PossibleAddresses []string `protobuf:"bytes,22,rep,name=possible_addresses,json=possibleAddresses,proto3" json:"possible_addresses,omitempty"`
 	PossibleSince     uint64   `protobuf:"varint,23,opt,name=possible_since,json=possibleSince,proto3" json:"possible_since,omitempty"`
+	MeasuresShards    bool     `protobuf:"varint,24,opt,name=measures_shards,json=measuresShards,proto3" json:"measures_shards,omitempty"` // its release knows logical_bytes, SampleRequest and RosterPolicy.shards
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1269,6 +1327,13 @@ func (x *HeartbeatRequest) GetPossibleSince() uint64 {
 	return 0
 }
 
+func (x *HeartbeatRequest) GetMeasuresShards() bool {
+	if x != nil {
+		return x.MeasuresShards
+	}
+	return false
+}
+
 type HostedReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1401,6 +1466,7 @@ type GroupReport struct {
 	CanSpill       bool                   `protobuf:"varint,11,opt,name=can_spill,json=canSpill,proto3" json:"can_spill,omitempty"`                   // its replicas move their data to disk when their memory is full
 	TableBytes     uint64                 `protobuf:"varint,12,opt,name=table_bytes,json=tableBytes,proto3" json:"table_bytes,omitempty"`             // data that have moved to disk
 	SpillableBytes uint64                 `protobuf:"varint,13,opt,name=spillable_bytes,json=spillableBytes,proto3" json:"spillable_bytes,omitempty"` // the part of data_bytes that is old enough to move to disk while a replica loads it
+	LogicalBytes   uint64                 `protobuf:"varint,14,opt,name=logical_bytes,json=logicalBytes,proto3" json:"logical_bytes,omitempty"`       // as SampleResponse.bytes
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1522,6 +1588,13 @@ func (x *GroupReport) GetTableBytes() uint64 {
 func (x *GroupReport) GetSpillableBytes() uint64 {
 	if x != nil {
 		return x.SpillableBytes
+	}
+	return 0
+}
+
+func (x *GroupReport) GetLogicalBytes() uint64 {
+	if x != nil {
+		return x.LogicalBytes
 	}
 	return 0
 }
@@ -1848,6 +1921,7 @@ type NodesResponse struct {
 	Nodes            []*NodeSummary         `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"` // ascending by address
 	Steps            []*PlanStep            `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
 	IncompleteGroups []uint32               `protobuf:"varint,4,rep,packed,name=incomplete_groups,json=incompleteGroups,proto3" json:"incomplete_groups,omitempty"` // lacking a primary, or a healthy member that they could have; ascending
+	ShardsNote       string                 `protobuf:"bytes,5,opt,name=shards_note,json=shardsNote,proto3" json:"shards_note,omitempty"`                           // with SHARD_MODE_AUTO: why that has no step
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1910,6 +1984,13 @@ func (x *NodesResponse) GetIncompleteGroups() []uint32 {
 	return nil
 }
 
+func (x *NodesResponse) GetShardsNote() string {
+	if x != nil {
+		return x.ShardsNote
+	}
+	return ""
+}
+
 type NodeSummary struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          *RosterNode            `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // held_until_millis is 0 once the hold has expired
@@ -1920,7 +2001,8 @@ type NodeSummary struct {
 	DataBytes     uint64                 `protobuf:"varint,6,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
 	MemoryBytes   uint64                 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	Problem       string                 `protobuf:"bytes,8,opt,name=problem,proto3" json:"problem,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,9,opt,name=sequence,proto3" json:"sequence,omitempty"` // of its last heartbeat; 0 without one, and from older releases
+	Sequence      uint64                 `protobuf:"varint,9,opt,name=sequence,proto3" json:"sequence,omitempty"`                              // of its last heartbeat; 0 without one, and from older releases
+	LogicalBytes  uint64                 `protobuf:"varint,10,opt,name=logical_bytes,json=logicalBytes,proto3" json:"logical_bytes,omitempty"` // of the shards of which it has a member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2014,6 +2096,13 @@ func (x *NodeSummary) GetProblem() string {
 func (x *NodeSummary) GetSequence() uint64 {
 	if x != nil {
 		return x.Sequence
+	}
+	return 0
+}
+
+func (x *NodeSummary) GetLogicalBytes() uint64 {
+	if x != nil {
+		return x.LogicalBytes
 	}
 	return 0
 }
@@ -2209,13 +2298,14 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x05nodes\x18\x03 \x03(\v2\x17.viewline.v1.RosterNodeR\x05nodes\x120\n" +
 	"\x06groups\x18\x04 \x03(\v2\x18.viewline.v1.RosterGroupR\x06groups\x129\n" +
 	"\vassignments\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\vassignments\x12.\n" +
-	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xc1\x01\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xf1\x01\n" +
 	"\fRosterPolicy\x12)\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x15.viewline.v1.PlanModeR\x04mode\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12*\n" +
 	"\x11dead_after_millis\x18\x03 \x01(\x04R\x0fdeadAfterMillis\x12\x16\n" +
 	"\x06expect\x18\x04 \x01(\rR\x06expect\x12&\n" +
-	"\x0fmoves_on_demand\x18\x05 \x01(\bR\rmovesOnDemand\"\xde\x01\n" +
+	"\x0fmoves_on_demand\x18\x05 \x01(\bR\rmovesOnDemand\x12.\n" +
+	"\x06shards\x18\x06 \x01(\x0e2\x16.viewline.v1.ShardModeR\x06shards\"\xde\x01\n" +
 	"\n" +
 	"RosterNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
@@ -2244,7 +2334,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06assign\x18\x04 \x03(\v2\x17.viewline.v1.AssignmentR\x06assign\x12/\n" +
 	"\x06retire\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\x06retire\x12+\n" +
 	"\x04drop\x18\x06 \x03(\v2\x17.viewline.v1.AssignmentR\x04drop\x12.\n" +
-	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xca\x04\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xf3\x04\n" +
 	"\x10HeartbeatRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\x06R\aprocess\x12\x1a\n" +
@@ -2262,7 +2352,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"disk_bytes\x18\x14 \x01(\x04R\tdiskBytes\x12&\n" +
 	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\x12-\n" +
 	"\x12possible_addresses\x18\x16 \x03(\tR\x11possibleAddresses\x12%\n" +
-	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\"\xb6\x02\n" +
+	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\x12'\n" +
+	"\x0fmeasures_shards\x18\x18 \x01(\bR\x0emeasuresShards\"\xb6\x02\n" +
 	"\rHostedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +
@@ -2273,7 +2364,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\aproblem\x18\x14 \x01(\tR\aproblem\x12\x18\n" +
 	"\adamaged\x18\x15 \x01(\bR\adamaged\x12\x14\n" +
 	"\x05cause\x18\x16 \x01(\tR\x05cause\x12%\n" +
-	"\x0eprimary_chosen\x18\x17 \x01(\bR\rprimaryChosen\"\x9e\x03\n" +
+	"\x0eprimary_chosen\x18\x17 \x01(\bR\rprimaryChosen\"\xc3\x03\n" +
 	"\vGroupReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12'\n" +
@@ -2291,7 +2382,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\tcan_spill\x18\v \x01(\bR\bcanSpill\x12\x1f\n" +
 	"\vtable_bytes\x18\f \x01(\x04R\n" +
 	"tableBytes\x12'\n" +
-	"\x0fspillable_bytes\x18\r \x01(\x04R\x0espillableBytes\"\x94\x01\n" +
+	"\x0fspillable_bytes\x18\r \x01(\x04R\x0espillableBytes\x12#\n" +
+	"\rlogical_bytes\x18\x0e \x01(\x04R\flogicalBytes\"\x94\x01\n" +
 	"\fMemberReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
@@ -2318,12 +2410,14 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\amembers\x18\x03 \x03(\v2\x19.viewline.v1.MemberReportR\amembers\x12\x1f\n" +
 	"\vtransfer_to\x18\x04 \x01(\rR\n" +
 	"transferTo\"\x0e\n" +
-	"\fNodesRequest\"\xcc\x01\n" +
+	"\fNodesRequest\"\xed\x01\n" +
 	"\rNodesResponse\x121\n" +
 	"\x06policy\x18\x01 \x01(\v2\x19.viewline.v1.RosterPolicyR\x06policy\x12.\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x18.viewline.v1.NodeSummaryR\x05nodes\x12+\n" +
 	"\x05steps\x18\x03 \x03(\v2\x15.viewline.v1.PlanStepR\x05steps\x12+\n" +
-	"\x11incomplete_groups\x18\x04 \x03(\rR\x10incompleteGroups\"\xb1\x02\n" +
+	"\x11incomplete_groups\x18\x04 \x03(\rR\x10incompleteGroups\x12\x1f\n" +
+	"\vshards_note\x18\x05 \x01(\tR\n" +
+	"shardsNote\"\xd6\x02\n" +
 	"\vNodeSummary\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.viewline.v1.RosterNodeR\x04node\x12/\n" +
 	"\x06health\x18\x02 \x01(\x0e2\x17.viewline.v1.NodeHealthR\x06health\x12\x1a\n" +
@@ -2334,7 +2428,9 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"data_bytes\x18\x06 \x01(\x04R\tdataBytes\x12!\n" +
 	"\fmemory_bytes\x18\a \x01(\x04R\vmemoryBytes\x12\x18\n" +
 	"\aproblem\x18\b \x01(\tR\aproblem\x12\x1a\n" +
-	"\bsequence\x18\t \x01(\x04R\bsequence\"z\n" +
+	"\bsequence\x18\t \x01(\x04R\bsequence\x12#\n" +
+	"\rlogical_bytes\x18\n" +
+	" \x01(\x04R\flogicalBytes\"z\n" +
 	"\bPlanStep\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x12\n" +
 	"\x04goal\x18\x02 \x01(\tR\x04goal\x12,\n" +
@@ -2352,7 +2448,11 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x15PLAN_MODE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rPLAN_MODE_OFF\x10\x01\x12\x14\n" +
 	"\x10PLAN_MODE_REPAIR\x10\x02\x12\x10\n" +
-	"\fPLAN_MODE_ON\x10\x03*l\n" +
+	"\fPLAN_MODE_ON\x10\x03*S\n" +
+	"\tShardMode\x12\x1a\n" +
+	"\x16SHARD_MODE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11SHARD_MODE_MANUAL\x10\x01\x12\x13\n" +
+	"\x0fSHARD_MODE_AUTO\x10\x02*l\n" +
 	"\n" +
 	"NodeHealth\x12\x1b\n" +
 	"\x17NODE_HEALTH_UNSPECIFIED\x10\x00\x12\x12\n" +
@@ -2389,80 +2489,82 @@ func file_viewline_v1_nodes_proto_rawDescGZIP() []byte {
 	return file_viewline_v1_nodes_proto_rawDescData
 }
 
-var file_viewline_v1_nodes_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_viewline_v1_nodes_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
 var file_viewline_v1_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_viewline_v1_nodes_proto_goTypes = []any{
 	(PlanMode)(0),              // 0: viewline.v1.PlanMode
-	(NodeHealth)(0),            // 1: viewline.v1.NodeHealth
-	(StepState)(0),             // 2: viewline.v1.StepState
-	(NodeAction)(0),            // 3: viewline.v1.NodeAction
-	(*ProbeRequest)(nil),       // 4: viewline.v1.ProbeRequest
-	(*ProbeResponse)(nil),      // 5: viewline.v1.ProbeResponse
-	(*ReplicaLocation)(nil),    // 6: viewline.v1.ReplicaLocation
-	(*AddressChange)(nil),      // 7: viewline.v1.AddressChange
-	(*StopNodeRequest)(nil),    // 8: viewline.v1.StopNodeRequest
-	(*StopNodeResponse)(nil),   // 9: viewline.v1.StopNodeResponse
-	(*Roster)(nil),             // 10: viewline.v1.Roster
-	(*RosterPolicy)(nil),       // 11: viewline.v1.RosterPolicy
-	(*RosterNode)(nil),         // 12: viewline.v1.RosterNode
-	(*RosterGroup)(nil),        // 13: viewline.v1.RosterGroup
-	(*Assignment)(nil),         // 14: viewline.v1.Assignment
-	(*RosterChange)(nil),       // 15: viewline.v1.RosterChange
-	(*HeartbeatRequest)(nil),   // 16: viewline.v1.HeartbeatRequest
-	(*HostedReplica)(nil),      // 17: viewline.v1.HostedReplica
-	(*GroupReport)(nil),        // 18: viewline.v1.GroupReport
-	(*MemberReport)(nil),       // 19: viewline.v1.MemberReport
-	(*HeartbeatResponse)(nil),  // 20: viewline.v1.HeartbeatResponse
-	(*GroupOrder)(nil),         // 21: viewline.v1.GroupOrder
-	(*NodesRequest)(nil),       // 22: viewline.v1.NodesRequest
-	(*NodesResponse)(nil),      // 23: viewline.v1.NodesResponse
-	(*NodeSummary)(nil),        // 24: viewline.v1.NodeSummary
-	(*PlanStep)(nil),           // 25: viewline.v1.PlanStep
-	(*ManageNodesRequest)(nil), // 26: viewline.v1.ManageNodesRequest
-	(*JoinToken)(nil),          // 27: viewline.v1.JoinToken
+	(ShardMode)(0),             // 1: viewline.v1.ShardMode
+	(NodeHealth)(0),            // 2: viewline.v1.NodeHealth
+	(StepState)(0),             // 3: viewline.v1.StepState
+	(NodeAction)(0),            // 4: viewline.v1.NodeAction
+	(*ProbeRequest)(nil),       // 5: viewline.v1.ProbeRequest
+	(*ProbeResponse)(nil),      // 6: viewline.v1.ProbeResponse
+	(*ReplicaLocation)(nil),    // 7: viewline.v1.ReplicaLocation
+	(*AddressChange)(nil),      // 8: viewline.v1.AddressChange
+	(*StopNodeRequest)(nil),    // 9: viewline.v1.StopNodeRequest
+	(*StopNodeResponse)(nil),   // 10: viewline.v1.StopNodeResponse
+	(*Roster)(nil),             // 11: viewline.v1.Roster
+	(*RosterPolicy)(nil),       // 12: viewline.v1.RosterPolicy
+	(*RosterNode)(nil),         // 13: viewline.v1.RosterNode
+	(*RosterGroup)(nil),        // 14: viewline.v1.RosterGroup
+	(*Assignment)(nil),         // 15: viewline.v1.Assignment
+	(*RosterChange)(nil),       // 16: viewline.v1.RosterChange
+	(*HeartbeatRequest)(nil),   // 17: viewline.v1.HeartbeatRequest
+	(*HostedReplica)(nil),      // 18: viewline.v1.HostedReplica
+	(*GroupReport)(nil),        // 19: viewline.v1.GroupReport
+	(*MemberReport)(nil),       // 20: viewline.v1.MemberReport
+	(*HeartbeatResponse)(nil),  // 21: viewline.v1.HeartbeatResponse
+	(*GroupOrder)(nil),         // 22: viewline.v1.GroupOrder
+	(*NodesRequest)(nil),       // 23: viewline.v1.NodesRequest
+	(*NodesResponse)(nil),      // 24: viewline.v1.NodesResponse
+	(*NodeSummary)(nil),        // 25: viewline.v1.NodeSummary
+	(*PlanStep)(nil),           // 26: viewline.v1.PlanStep
+	(*ManageNodesRequest)(nil), // 27: viewline.v1.ManageNodesRequest
+	(*JoinToken)(nil),          // 28: viewline.v1.JoinToken
 }
 var file_viewline_v1_nodes_proto_depIdxs = []int32{
-	7,  // 0: viewline.v1.ProbeResponse.moves:type_name -> viewline.v1.AddressChange
-	6,  // 1: viewline.v1.ProbeResponse.locations:type_name -> viewline.v1.ReplicaLocation
-	11, // 2: viewline.v1.Roster.policy:type_name -> viewline.v1.RosterPolicy
-	12, // 3: viewline.v1.Roster.nodes:type_name -> viewline.v1.RosterNode
-	13, // 4: viewline.v1.Roster.groups:type_name -> viewline.v1.RosterGroup
-	14, // 5: viewline.v1.Roster.assignments:type_name -> viewline.v1.Assignment
-	27, // 6: viewline.v1.Roster.tokens:type_name -> viewline.v1.JoinToken
+	8,  // 0: viewline.v1.ProbeResponse.moves:type_name -> viewline.v1.AddressChange
+	7,  // 1: viewline.v1.ProbeResponse.locations:type_name -> viewline.v1.ReplicaLocation
+	12, // 2: viewline.v1.Roster.policy:type_name -> viewline.v1.RosterPolicy
+	13, // 3: viewline.v1.Roster.nodes:type_name -> viewline.v1.RosterNode
+	14, // 4: viewline.v1.Roster.groups:type_name -> viewline.v1.RosterGroup
+	15, // 5: viewline.v1.Roster.assignments:type_name -> viewline.v1.Assignment
+	28, // 6: viewline.v1.Roster.tokens:type_name -> viewline.v1.JoinToken
 	0,  // 7: viewline.v1.RosterPolicy.mode:type_name -> viewline.v1.PlanMode
-	11, // 8: viewline.v1.RosterChange.policy:type_name -> viewline.v1.RosterPolicy
-	12, // 9: viewline.v1.RosterChange.nodes:type_name -> viewline.v1.RosterNode
-	14, // 10: viewline.v1.RosterChange.assign:type_name -> viewline.v1.Assignment
-	14, // 11: viewline.v1.RosterChange.retire:type_name -> viewline.v1.Assignment
-	14, // 12: viewline.v1.RosterChange.drop:type_name -> viewline.v1.Assignment
-	27, // 13: viewline.v1.RosterChange.tokens:type_name -> viewline.v1.JoinToken
-	17, // 14: viewline.v1.HeartbeatRequest.replicas:type_name -> viewline.v1.HostedReplica
-	11, // 15: viewline.v1.HeartbeatRequest.initial_policy:type_name -> viewline.v1.RosterPolicy
-	18, // 16: viewline.v1.HostedReplica.report:type_name -> viewline.v1.GroupReport
-	19, // 17: viewline.v1.GroupReport.members:type_name -> viewline.v1.MemberReport
-	14, // 18: viewline.v1.HeartbeatResponse.assignments:type_name -> viewline.v1.Assignment
-	21, // 19: viewline.v1.HeartbeatResponse.orders:type_name -> viewline.v1.GroupOrder
-	7,  // 20: viewline.v1.HeartbeatResponse.moves:type_name -> viewline.v1.AddressChange
-	11, // 21: viewline.v1.HeartbeatResponse.policy:type_name -> viewline.v1.RosterPolicy
-	6,  // 22: viewline.v1.HeartbeatResponse.locations:type_name -> viewline.v1.ReplicaLocation
-	19, // 23: viewline.v1.GroupOrder.members:type_name -> viewline.v1.MemberReport
-	11, // 24: viewline.v1.NodesResponse.policy:type_name -> viewline.v1.RosterPolicy
-	24, // 25: viewline.v1.NodesResponse.nodes:type_name -> viewline.v1.NodeSummary
-	25, // 26: viewline.v1.NodesResponse.steps:type_name -> viewline.v1.PlanStep
-	12, // 27: viewline.v1.NodeSummary.node:type_name -> viewline.v1.RosterNode
-	1,  // 28: viewline.v1.NodeSummary.health:type_name -> viewline.v1.NodeHealth
-	2,  // 29: viewline.v1.PlanStep.state:type_name -> viewline.v1.StepState
-	3,  // 30: viewline.v1.ManageNodesRequest.action:type_name -> viewline.v1.NodeAction
-	11, // 31: viewline.v1.ManageNodesRequest.policy:type_name -> viewline.v1.RosterPolicy
-	4,  // 32: viewline.v1.NodeService.Probe:input_type -> viewline.v1.ProbeRequest
-	8,  // 33: viewline.v1.NodeService.StopNode:input_type -> viewline.v1.StopNodeRequest
-	5,  // 34: viewline.v1.NodeService.Probe:output_type -> viewline.v1.ProbeResponse
-	9,  // 35: viewline.v1.NodeService.StopNode:output_type -> viewline.v1.StopNodeResponse
-	34, // [34:36] is the sub-list for method output_type
-	32, // [32:34] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	1,  // 8: viewline.v1.RosterPolicy.shards:type_name -> viewline.v1.ShardMode
+	12, // 9: viewline.v1.RosterChange.policy:type_name -> viewline.v1.RosterPolicy
+	13, // 10: viewline.v1.RosterChange.nodes:type_name -> viewline.v1.RosterNode
+	15, // 11: viewline.v1.RosterChange.assign:type_name -> viewline.v1.Assignment
+	15, // 12: viewline.v1.RosterChange.retire:type_name -> viewline.v1.Assignment
+	15, // 13: viewline.v1.RosterChange.drop:type_name -> viewline.v1.Assignment
+	28, // 14: viewline.v1.RosterChange.tokens:type_name -> viewline.v1.JoinToken
+	18, // 15: viewline.v1.HeartbeatRequest.replicas:type_name -> viewline.v1.HostedReplica
+	12, // 16: viewline.v1.HeartbeatRequest.initial_policy:type_name -> viewline.v1.RosterPolicy
+	19, // 17: viewline.v1.HostedReplica.report:type_name -> viewline.v1.GroupReport
+	20, // 18: viewline.v1.GroupReport.members:type_name -> viewline.v1.MemberReport
+	15, // 19: viewline.v1.HeartbeatResponse.assignments:type_name -> viewline.v1.Assignment
+	22, // 20: viewline.v1.HeartbeatResponse.orders:type_name -> viewline.v1.GroupOrder
+	8,  // 21: viewline.v1.HeartbeatResponse.moves:type_name -> viewline.v1.AddressChange
+	12, // 22: viewline.v1.HeartbeatResponse.policy:type_name -> viewline.v1.RosterPolicy
+	7,  // 23: viewline.v1.HeartbeatResponse.locations:type_name -> viewline.v1.ReplicaLocation
+	20, // 24: viewline.v1.GroupOrder.members:type_name -> viewline.v1.MemberReport
+	12, // 25: viewline.v1.NodesResponse.policy:type_name -> viewline.v1.RosterPolicy
+	25, // 26: viewline.v1.NodesResponse.nodes:type_name -> viewline.v1.NodeSummary
+	26, // 27: viewline.v1.NodesResponse.steps:type_name -> viewline.v1.PlanStep
+	13, // 28: viewline.v1.NodeSummary.node:type_name -> viewline.v1.RosterNode
+	2,  // 29: viewline.v1.NodeSummary.health:type_name -> viewline.v1.NodeHealth
+	3,  // 30: viewline.v1.PlanStep.state:type_name -> viewline.v1.StepState
+	4,  // 31: viewline.v1.ManageNodesRequest.action:type_name -> viewline.v1.NodeAction
+	12, // 32: viewline.v1.ManageNodesRequest.policy:type_name -> viewline.v1.RosterPolicy
+	5,  // 33: viewline.v1.NodeService.Probe:input_type -> viewline.v1.ProbeRequest
+	9,  // 34: viewline.v1.NodeService.StopNode:input_type -> viewline.v1.StopNodeRequest
+	6,  // 35: viewline.v1.NodeService.Probe:output_type -> viewline.v1.ProbeResponse
+	10, // 36: viewline.v1.NodeService.StopNode:output_type -> viewline.v1.StopNodeResponse
+	35, // [35:37] is the sub-list for method output_type
+	33, // [33:35] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_nodes_proto_init() }
@@ -2476,7 +2578,7 @@ func file_viewline_v1_nodes_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_nodes_proto_rawDesc), len(file_viewline_v1_nodes_proto_rawDesc)),
-			NumEnums:      4,
+			NumEnums:      5,
 			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -205,6 +205,7 @@ type Request struct {
 	//	*Request_Moves
 	//	*Request_ChangeSlots
 	//	*Request_Lock
+	//	*Request_Sample
 	//	*Request_JoinTokens
 	//	*Request_JoinKey
 	Body          isRequest_Body `protobuf_oneof:"body"`
@@ -582,6 +583,15 @@ func (x *Request) GetLock() *LockRequest {
 	return nil
 }
 
+func (x *Request) GetSample() *SampleRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_Sample); ok {
+			return x.Sample
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetJoinTokens() *JoinTokensRequest {
 	if x != nil {
 		if x, ok := x.Body.(*Request_JoinTokens); ok {
@@ -727,6 +737,10 @@ type Request_Lock struct {
 	Lock *LockRequest `protobuf:"bytes,63,opt,name=lock,proto3,oneof"` // the response is read
 }
 
+type Request_Sample struct {
+	Sample *SampleRequest `protobuf:"bytes,64,opt,name=sample,proto3,oneof"`
+}
+
 type Request_JoinTokens struct {
 	JoinTokens *JoinTokensRequest `protobuf:"bytes,43,opt,name=join_tokens,json=joinTokens,proto3,oneof"`
 }
@@ -795,6 +809,8 @@ func (*Request_ChangeSlots) isRequest_Body() {}
 
 func (*Request_Lock) isRequest_Body() {}
 
+func (*Request_Sample) isRequest_Body() {}
+
 func (*Request_JoinTokens) isRequest_Body() {}
 
 func (*Request_JoinKey) isRequest_Body() {}
@@ -832,6 +848,7 @@ type Response struct {
 	//	*Response_Nodes
 	//	*Response_Move
 	//	*Response_Moves
+	//	*Response_Sample
 	//	*Response_JoinTokens
 	Body          isResponse_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
@@ -1104,6 +1121,15 @@ func (x *Response) GetMoves() *MovesResponse {
 	return nil
 }
 
+func (x *Response) GetSample() *SampleResponse {
+	if x != nil {
+		if x, ok := x.Body.(*Response_Sample); ok {
+			return x.Sample
+		}
+	}
+	return nil
+}
+
 func (x *Response) GetJoinTokens() *JoinTokensResponse {
 	if x != nil {
 		if x, ok := x.Body.(*Response_JoinTokens); ok {
@@ -1197,6 +1223,10 @@ type Response_Moves struct {
 	Moves *MovesResponse `protobuf:"bytes,61,opt,name=moves,proto3,oneof"`
 }
 
+type Response_Sample struct {
+	Sample *SampleResponse `protobuf:"bytes,64,opt,name=sample,proto3,oneof"`
+}
+
 type Response_JoinTokens struct {
 	JoinTokens *JoinTokensResponse `protobuf:"bytes,43,opt,name=join_tokens,json=joinTokens,proto3,oneof"`
 }
@@ -1241,6 +1271,8 @@ func (*Response_Move) isResponse_Body() {}
 
 func (*Response_Moves) isResponse_Body() {}
 
+func (*Response_Sample) isResponse_Body() {}
+
 func (*Response_JoinTokens) isResponse_Body() {}
 
 var File_viewline_v1_session_proto protoreflect.FileDescriptor
@@ -1257,7 +1289,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\xbe\x11\n" +
+	"watchesMax\"\xf4\x11\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -1307,11 +1339,12 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x04move\x18< \x01(\v2\x18.viewline.v1.MoveRequestH\x00R\x04move\x121\n" +
 	"\x05moves\x18= \x01(\v2\x19.viewline.v1.MovesRequestH\x00R\x05moves\x12D\n" +
 	"\fchange_slots\x18> \x01(\v2\x1f.viewline.v1.ChangeSlotsRequestH\x00R\vchangeSlots\x12.\n" +
-	"\x04lock\x18? \x01(\v2\x18.viewline.v1.LockRequestH\x00R\x04lock\x12A\n" +
+	"\x04lock\x18? \x01(\v2\x18.viewline.v1.LockRequestH\x00R\x04lock\x124\n" +
+	"\x06sample\x18@ \x01(\v2\x1a.viewline.v1.SampleRequestH\x00R\x06sample\x12A\n" +
 	"\vjoin_tokens\x18+ \x01(\v2\x1e.viewline.v1.JoinTokensRequestH\x00R\n" +
 	"joinTokens\x128\n" +
 	"\bjoin_key\x18, \x01(\v2\x1b.viewline.v1.JoinKeyRequestH\x00R\ajoinKeyB\x06\n" +
-	"\x04body\"\xa2\v\n" +
+	"\x04body\"\xd9\v\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12\x1a\n" +
@@ -1344,7 +1377,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\theartbeat\x18( \x01(\v2\x1e.viewline.v1.HeartbeatResponseH\x00R\theartbeat\x122\n" +
 	"\x05nodes\x18) \x01(\v2\x1a.viewline.v1.NodesResponseH\x00R\x05nodes\x12/\n" +
 	"\x04move\x18< \x01(\v2\x19.viewline.v1.MoveResponseH\x00R\x04move\x122\n" +
-	"\x05moves\x18= \x01(\v2\x1a.viewline.v1.MovesResponseH\x00R\x05moves\x12B\n" +
+	"\x05moves\x18= \x01(\v2\x1a.viewline.v1.MovesResponseH\x00R\x05moves\x125\n" +
+	"\x06sample\x18@ \x01(\v2\x1b.viewline.v1.SampleResponseH\x00R\x06sample\x12B\n" +
 	"\vjoin_tokens\x18+ \x01(\v2\x1f.viewline.v1.JoinTokensResponseH\x00R\n" +
 	"joinTokensB\x06\n" +
 	"\x04body2Z\n" +
@@ -1397,29 +1431,31 @@ var file_viewline_v1_session_proto_goTypes = []any{
 	(*MovesRequest)(nil),           // 29: viewline.v1.MovesRequest
 	(*ChangeSlotsRequest)(nil),     // 30: viewline.v1.ChangeSlotsRequest
 	(*LockRequest)(nil),            // 31: viewline.v1.LockRequest
-	(*JoinTokensRequest)(nil),      // 32: viewline.v1.JoinTokensRequest
-	(*JoinKeyRequest)(nil),         // 33: viewline.v1.JoinKeyRequest
-	(*ReadResponse)(nil),           // 34: viewline.v1.ReadResponse
-	(*Error)(nil),                  // 35: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 36: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 37: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 38: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 39: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 40: viewline.v1.WatchResponse
-	(*ReserveResponse)(nil),        // 41: viewline.v1.ReserveResponse
-	(*TermsResponse)(nil),          // 42: viewline.v1.TermsResponse
-	(*TimestampsResponse)(nil),     // 43: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 44: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 45: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 46: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 47: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 48: viewline.v1.ChangeUserResponse
-	(*SettingsResponse)(nil),       // 49: viewline.v1.SettingsResponse
-	(*HeartbeatResponse)(nil),      // 50: viewline.v1.HeartbeatResponse
-	(*NodesResponse)(nil),          // 51: viewline.v1.NodesResponse
-	(*MoveResponse)(nil),           // 52: viewline.v1.MoveResponse
-	(*MovesResponse)(nil),          // 53: viewline.v1.MovesResponse
-	(*JoinTokensResponse)(nil),     // 54: viewline.v1.JoinTokensResponse
+	(*SampleRequest)(nil),          // 32: viewline.v1.SampleRequest
+	(*JoinTokensRequest)(nil),      // 33: viewline.v1.JoinTokensRequest
+	(*JoinKeyRequest)(nil),         // 34: viewline.v1.JoinKeyRequest
+	(*ReadResponse)(nil),           // 35: viewline.v1.ReadResponse
+	(*Error)(nil),                  // 36: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 37: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 38: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 39: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 40: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 41: viewline.v1.WatchResponse
+	(*ReserveResponse)(nil),        // 42: viewline.v1.ReserveResponse
+	(*TermsResponse)(nil),          // 43: viewline.v1.TermsResponse
+	(*TimestampsResponse)(nil),     // 44: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 45: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 46: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 47: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 48: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 49: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 50: viewline.v1.SettingsResponse
+	(*HeartbeatResponse)(nil),      // 51: viewline.v1.HeartbeatResponse
+	(*NodesResponse)(nil),          // 52: viewline.v1.NodesResponse
+	(*MoveResponse)(nil),           // 53: viewline.v1.MoveResponse
+	(*MovesResponse)(nil),          // 54: viewline.v1.MovesResponse
+	(*SampleResponse)(nil),         // 55: viewline.v1.SampleResponse
+	(*JoinTokensResponse)(nil),     // 56: viewline.v1.JoinTokensResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
@@ -1454,37 +1490,39 @@ var file_viewline_v1_session_proto_depIdxs = []int32{
 	29, // 29: viewline.v1.Request.moves:type_name -> viewline.v1.MovesRequest
 	30, // 30: viewline.v1.Request.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
 	31, // 31: viewline.v1.Request.lock:type_name -> viewline.v1.LockRequest
-	32, // 32: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
-	33, // 33: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
-	34, // 34: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	35, // 35: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	34, // 36: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	36, // 37: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	37, // 38: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	38, // 39: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	39, // 40: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	40, // 41: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	41, // 42: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
-	42, // 43: viewline.v1.Response.terms:type_name -> viewline.v1.TermsResponse
-	43, // 44: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	44, // 45: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	45, // 46: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	46, // 47: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	47, // 48: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	48, // 49: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	49, // 50: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
-	50, // 51: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
-	51, // 52: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
-	52, // 53: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
-	53, // 54: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
-	54, // 55: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
-	0,  // 56: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 57: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	57, // [57:58] is the sub-list for method output_type
-	56, // [56:57] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	32, // 32: viewline.v1.Request.sample:type_name -> viewline.v1.SampleRequest
+	33, // 33: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
+	34, // 34: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
+	35, // 35: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
+	36, // 36: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	35, // 37: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	37, // 38: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	38, // 39: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	39, // 40: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	40, // 41: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	41, // 42: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	42, // 43: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
+	43, // 44: viewline.v1.Response.terms:type_name -> viewline.v1.TermsResponse
+	44, // 45: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	45, // 46: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	46, // 47: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	47, // 48: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	48, // 49: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	49, // 50: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	50, // 51: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	51, // 52: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
+	52, // 53: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
+	53, // 54: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
+	54, // 55: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
+	55, // 56: viewline.v1.Response.sample:type_name -> viewline.v1.SampleResponse
+	56, // 57: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
+	0,  // 58: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 59: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	59, // [59:60] is the sub-list for method output_type
+	58, // [58:59] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
@@ -1528,6 +1566,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Request_Moves)(nil),
 		(*Request_ChangeSlots)(nil),
 		(*Request_Lock)(nil),
+		(*Request_Sample)(nil),
 		(*Request_JoinTokens)(nil),
 		(*Request_JoinKey)(nil),
 	}
@@ -1552,6 +1591,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Response_Nodes)(nil),
 		(*Response_Move)(nil),
 		(*Response_Moves)(nil),
+		(*Response_Sample)(nil),
 		(*Response_JoinTokens)(nil),
 	}
 	type x struct{}

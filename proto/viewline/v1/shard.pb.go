@@ -2627,6 +2627,237 @@ func (x *MoveResponse) GetWaiting() []string {
 	return nil
 }
 
+// SampleRequest asks a primary for its size, and for a summary of its keys or requests. It needs an administrator.
+// CODE_STALE: the shard has another share.
+type SampleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Share         uint64                 `protobuf:"fixed64,1,opt,name=share,proto3" json:"share,omitempty"`
+	Requests      bool                   `protobuf:"varint,2,opt,name=requests,proto3" json:"requests,omitempty"`  // starts recording the requests for 30 s, unless that has begun, and returns those so far
+	Walk          bool                   `protobuf:"varint,3,opt,name=walk,proto3" json:"walk,omitempty"`          // summarizes one page of the keys
+	From          []byte                 `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`           // the first key of that page
+	Placement     *Placement             `protobuf:"bytes,5,opt,name=placement,proto3" json:"placement,omitempty"` // for slot_bytes
+	Restart       bool                   `protobuf:"varint,6,opt,name=restart,proto3" json:"restart,omitempty"`    // with requests: discards those so far
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SampleRequest) Reset() {
+	*x = SampleRequest{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SampleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SampleRequest) ProtoMessage() {}
+
+func (x *SampleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SampleRequest.ProtoReflect.Descriptor instead.
+func (*SampleRequest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *SampleRequest) GetShare() uint64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
+func (x *SampleRequest) GetRequests() bool {
+	if x != nil {
+		return x.Requests
+	}
+	return false
+}
+
+func (x *SampleRequest) GetWalk() bool {
+	if x != nil {
+		return x.Walk
+	}
+	return false
+}
+
+func (x *SampleRequest) GetFrom() []byte {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *SampleRequest) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+func (x *SampleRequest) GetRestart() bool {
+	if x != nil {
+		return x.Restart
+	}
+	return false
+}
+
+type SampleResponse struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Bytes          uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"` // of all keys and their newest values; an estimate if the shard has spilled
+	RecordedMillis uint64                 `protobuf:"varint,2,opt,name=recorded_millis,json=recordedMillis,proto3" json:"recorded_millis,omitempty"`
+	Requests       uint64                 `protobuf:"varint,3,opt,name=requests,proto3" json:"requests,omitempty"`                           // the reads and commits in that time
+	RequestKeys    [][]byte               `protobuf:"bytes,4,rep,name=request_keys,json=requestKeys,proto3" json:"request_keys,omitempty"`   // one key each of up to 2,048 of them, in the order of their arrival
+	Runs           []*KeyRun              `protobuf:"bytes,5,rep,name=runs,proto3" json:"runs,omitempty"`                                    // of the page, ascending
+	SlotBytes      []uint64               `protobuf:"varint,6,rep,packed,name=slot_bytes,json=slotBytes,proto3" json:"slot_bytes,omitempty"` // of the page, by slot
+	Next           []byte                 `protobuf:"bytes,7,opt,name=next,proto3" json:"next,omitempty"`                                    // the first key of the next page; empty after the last
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *SampleResponse) Reset() {
+	*x = SampleResponse{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SampleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SampleResponse) ProtoMessage() {}
+
+func (x *SampleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SampleResponse.ProtoReflect.Descriptor instead.
+func (*SampleResponse) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *SampleResponse) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *SampleResponse) GetRecordedMillis() uint64 {
+	if x != nil {
+		return x.RecordedMillis
+	}
+	return 0
+}
+
+func (x *SampleResponse) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *SampleResponse) GetRequestKeys() [][]byte {
+	if x != nil {
+		return x.RequestKeys
+	}
+	return nil
+}
+
+func (x *SampleResponse) GetRuns() []*KeyRun {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *SampleResponse) GetSlotBytes() []uint64 {
+	if x != nil {
+		return x.SlotBytes
+	}
+	return nil
+}
+
+func (x *SampleResponse) GetNext() []byte {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+// KeyRun stands for the keys after the previous run, up to and including its own.
+type KeyRun struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyRun) Reset() {
+	*x = KeyRun{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyRun) ProtoMessage() {}
+
+func (x *KeyRun) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyRun.ProtoReflect.Descriptor instead.
+func (*KeyRun) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *KeyRun) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *KeyRun) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // AdvanceOperation raises the threshold and the horizons, each as far as the rules allow.
 type AdvanceOperation struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -2639,7 +2870,7 @@ type AdvanceOperation struct {
 
 func (x *AdvanceOperation) Reset() {
 	*x = AdvanceOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[32]
+	mi := &file_viewline_v1_shard_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2882,7 @@ func (x *AdvanceOperation) String() string {
 func (*AdvanceOperation) ProtoMessage() {}
 
 func (x *AdvanceOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[32]
+	mi := &file_viewline_v1_shard_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2895,7 @@ func (x *AdvanceOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceOperation.ProtoReflect.Descriptor instead.
 func (*AdvanceOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{32}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AdvanceOperation) GetThreshold() uint64 {
@@ -2701,7 +2932,7 @@ type OwnOperation struct {
 
 func (x *OwnOperation) Reset() {
 	*x = OwnOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	mi := &file_viewline_v1_shard_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2713,7 +2944,7 @@ func (x *OwnOperation) String() string {
 func (*OwnOperation) ProtoMessage() {}
 
 func (x *OwnOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	mi := &file_viewline_v1_shard_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2726,7 +2957,7 @@ func (x *OwnOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnOperation.ProtoReflect.Descriptor instead.
 func (*OwnOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{33}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *OwnOperation) GetMapVersion() uint64 {
@@ -2769,7 +3000,7 @@ type OperationResult struct {
 
 func (x *OperationResult) Reset() {
 	*x = OperationResult{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[34]
+	mi := &file_viewline_v1_shard_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2781,7 +3012,7 @@ func (x *OperationResult) String() string {
 func (*OperationResult) ProtoMessage() {}
 
 func (x *OperationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[34]
+	mi := &file_viewline_v1_shard_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2794,7 +3025,7 @@ func (x *OperationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResult.ProtoReflect.Descriptor instead.
 func (*OperationResult) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{34}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *OperationResult) GetVerdict() *Verdict {
@@ -2838,7 +3069,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[35]
+	mi := &file_viewline_v1_shard_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2850,7 +3081,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[35]
+	mi := &file_viewline_v1_shard_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2863,7 +3094,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{35}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CheckpointRecord) GetBody() isCheckpointRecord_Body {
@@ -3025,7 +3256,7 @@ type CheckpointHeader struct {
 
 func (x *CheckpointHeader) Reset() {
 	*x = CheckpointHeader{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[36]
+	mi := &file_viewline_v1_shard_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3268,7 @@ func (x *CheckpointHeader) String() string {
 func (*CheckpointHeader) ProtoMessage() {}
 
 func (x *CheckpointHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[36]
+	mi := &file_viewline_v1_shard_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3281,7 @@ func (x *CheckpointHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointHeader.ProtoReflect.Descriptor instead.
 func (*CheckpointHeader) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{36}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CheckpointHeader) GetVersion() uint32 {
@@ -3209,7 +3440,7 @@ type CheckpointMove struct {
 
 func (x *CheckpointMove) Reset() {
 	*x = CheckpointMove{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[37]
+	mi := &file_viewline_v1_shard_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3221,7 +3452,7 @@ func (x *CheckpointMove) String() string {
 func (*CheckpointMove) ProtoMessage() {}
 
 func (x *CheckpointMove) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[37]
+	mi := &file_viewline_v1_shard_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3234,7 +3465,7 @@ func (x *CheckpointMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointMove.ProtoReflect.Descriptor instead.
 func (*CheckpointMove) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{37}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CheckpointMove) GetNumber() uint64 {
@@ -3300,7 +3531,7 @@ type CheckpointVersion struct {
 
 func (x *CheckpointVersion) Reset() {
 	*x = CheckpointVersion{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[38]
+	mi := &file_viewline_v1_shard_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3543,7 @@ func (x *CheckpointVersion) String() string {
 func (*CheckpointVersion) ProtoMessage() {}
 
 func (x *CheckpointVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[38]
+	mi := &file_viewline_v1_shard_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3556,7 @@ func (x *CheckpointVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointVersion.ProtoReflect.Descriptor instead.
 func (*CheckpointVersion) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{38}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CheckpointVersion) GetTimestamp() uint64 {
@@ -3380,7 +3611,7 @@ type CheckpointObject struct {
 
 func (x *CheckpointObject) Reset() {
 	*x = CheckpointObject{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[39]
+	mi := &file_viewline_v1_shard_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3623,7 @@ func (x *CheckpointObject) String() string {
 func (*CheckpointObject) ProtoMessage() {}
 
 func (x *CheckpointObject) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[39]
+	mi := &file_viewline_v1_shard_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3636,7 @@ func (x *CheckpointObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointObject.ProtoReflect.Descriptor instead.
 func (*CheckpointObject) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{39}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CheckpointObject) GetOid() []byte {
@@ -3432,7 +3663,7 @@ type CheckpointPrepared struct {
 
 func (x *CheckpointPrepared) Reset() {
 	*x = CheckpointPrepared{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[40]
+	mi := &file_viewline_v1_shard_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3444,7 +3675,7 @@ func (x *CheckpointPrepared) String() string {
 func (*CheckpointPrepared) ProtoMessage() {}
 
 func (x *CheckpointPrepared) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[40]
+	mi := &file_viewline_v1_shard_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3457,7 +3688,7 @@ func (x *CheckpointPrepared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPrepared.ProtoReflect.Descriptor instead.
 func (*CheckpointPrepared) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{40}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CheckpointPrepared) GetTransaction() *Transaction {
@@ -3489,7 +3720,7 @@ type CheckpointDecision struct {
 
 func (x *CheckpointDecision) Reset() {
 	*x = CheckpointDecision{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[41]
+	mi := &file_viewline_v1_shard_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3501,7 +3732,7 @@ func (x *CheckpointDecision) String() string {
 func (*CheckpointDecision) ProtoMessage() {}
 
 func (x *CheckpointDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[41]
+	mi := &file_viewline_v1_shard_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3514,7 +3745,7 @@ func (x *CheckpointDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDecision.ProtoReflect.Descriptor instead.
 func (*CheckpointDecision) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{41}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CheckpointDecision) GetAttempt() *Attempt {
@@ -3576,7 +3807,7 @@ type CheckpointReadStamp struct {
 
 func (x *CheckpointReadStamp) Reset() {
 	*x = CheckpointReadStamp{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[42]
+	mi := &file_viewline_v1_shard_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3588,7 +3819,7 @@ func (x *CheckpointReadStamp) String() string {
 func (*CheckpointReadStamp) ProtoMessage() {}
 
 func (x *CheckpointReadStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[42]
+	mi := &file_viewline_v1_shard_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3601,7 +3832,7 @@ func (x *CheckpointReadStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReadStamp.ProtoReflect.Descriptor instead.
 func (*CheckpointReadStamp) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{42}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CheckpointReadStamp) GetOid() []byte {
@@ -3629,7 +3860,7 @@ type CheckpointFile struct {
 
 func (x *CheckpointFile) Reset() {
 	*x = CheckpointFile{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[43]
+	mi := &file_viewline_v1_shard_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3641,7 +3872,7 @@ func (x *CheckpointFile) String() string {
 func (*CheckpointFile) ProtoMessage() {}
 
 func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[43]
+	mi := &file_viewline_v1_shard_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3654,7 +3885,7 @@ func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointFile.ProtoReflect.Descriptor instead.
 func (*CheckpointFile) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{43}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CheckpointFile) GetId() []byte {
@@ -3681,7 +3912,7 @@ type CheckpointEnd struct {
 
 func (x *CheckpointEnd) Reset() {
 	*x = CheckpointEnd{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[44]
+	mi := &file_viewline_v1_shard_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +3924,7 @@ func (x *CheckpointEnd) String() string {
 func (*CheckpointEnd) ProtoMessage() {}
 
 func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[44]
+	mi := &file_viewline_v1_shard_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3706,7 +3937,7 @@ func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointEnd.ProtoReflect.Descriptor instead.
 func (*CheckpointEnd) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{44}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CheckpointEnd) GetRecords() uint64 {
@@ -3909,7 +4140,26 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\bposition\x18\x04 \x01(\v2\x19.viewline.v1.CopyPositionR\bposition\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x10\n" +
 	"\x03cut\x18\x06 \x01(\x04R\x03cut\x12\x18\n" +
-	"\awaiting\x18\a \x03(\tR\awaiting\"\x80\x01\n" +
+	"\awaiting\x18\a \x03(\tR\awaiting\"\xb9\x01\n" +
+	"\rSampleRequest\x12\x14\n" +
+	"\x05share\x18\x01 \x01(\x06R\x05share\x12\x1a\n" +
+	"\brequests\x18\x02 \x01(\bR\brequests\x12\x12\n" +
+	"\x04walk\x18\x03 \x01(\bR\x04walk\x12\x12\n" +
+	"\x04from\x18\x04 \x01(\fR\x04from\x124\n" +
+	"\tplacement\x18\x05 \x01(\v2\x16.viewline.v1.PlacementR\tplacement\x12\x18\n" +
+	"\arestart\x18\x06 \x01(\bR\arestart\"\xea\x01\n" +
+	"\x0eSampleResponse\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12'\n" +
+	"\x0frecorded_millis\x18\x02 \x01(\x04R\x0erecordedMillis\x12\x1a\n" +
+	"\brequests\x18\x03 \x01(\x04R\brequests\x12!\n" +
+	"\frequest_keys\x18\x04 \x03(\fR\vrequestKeys\x12'\n" +
+	"\x04runs\x18\x05 \x03(\v2\x13.viewline.v1.KeyRunR\x04runs\x12\x1d\n" +
+	"\n" +
+	"slot_bytes\x18\x06 \x03(\x04R\tslotBytes\x12\x12\n" +
+	"\x04next\x18\a \x01(\fR\x04next\"0\n" +
+	"\x06KeyRun\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\x80\x01\n" +
 	"\x10AdvanceOperation\x12\x1c\n" +
 	"\tthreshold\x18\x01 \x01(\x04R\tthreshold\x12'\n" +
 	"\x0fversion_horizon\x18\x02 \x01(\x04R\x0eversionHorizon\x12%\n" +
@@ -4029,7 +4279,7 @@ func file_viewline_v1_shard_proto_rawDescGZIP() []byte {
 }
 
 var file_viewline_v1_shard_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_viewline_v1_shard_proto_goTypes = []any{
 	(ReadMode)(0),                 // 0: viewline.v1.ReadMode
 	(ReserveAction)(0),            // 1: viewline.v1.ReserveAction
@@ -4066,97 +4316,102 @@ var file_viewline_v1_shard_proto_goTypes = []any{
 	(*DropOperation)(nil),         // 32: viewline.v1.DropOperation
 	(*MoveRequest)(nil),           // 33: viewline.v1.MoveRequest
 	(*MoveResponse)(nil),          // 34: viewline.v1.MoveResponse
-	(*AdvanceOperation)(nil),      // 35: viewline.v1.AdvanceOperation
-	(*OwnOperation)(nil),          // 36: viewline.v1.OwnOperation
-	(*OperationResult)(nil),       // 37: viewline.v1.OperationResult
-	(*CheckpointRecord)(nil),      // 38: viewline.v1.CheckpointRecord
-	(*CheckpointHeader)(nil),      // 39: viewline.v1.CheckpointHeader
-	(*CheckpointMove)(nil),        // 40: viewline.v1.CheckpointMove
-	(*CheckpointVersion)(nil),     // 41: viewline.v1.CheckpointVersion
-	(*CheckpointObject)(nil),      // 42: viewline.v1.CheckpointObject
-	(*CheckpointPrepared)(nil),    // 43: viewline.v1.CheckpointPrepared
-	(*CheckpointDecision)(nil),    // 44: viewline.v1.CheckpointDecision
-	(*CheckpointReadStamp)(nil),   // 45: viewline.v1.CheckpointReadStamp
-	(*CheckpointFile)(nil),        // 46: viewline.v1.CheckpointFile
-	(*CheckpointEnd)(nil),         // 47: viewline.v1.CheckpointEnd
-	(*NameRange)(nil),             // 48: viewline.v1.NameRange
-	(*Attempt)(nil),               // 49: viewline.v1.Attempt
-	(*Transaction)(nil),           // 50: viewline.v1.Transaction
-	(*TxnID)(nil),                 // 51: viewline.v1.TxnID
-	(*Placement)(nil),             // 52: viewline.v1.Placement
-	(*Verdict)(nil),               // 53: viewline.v1.Verdict
-	(WriteKind)(0),                // 54: viewline.v1.WriteKind
-	(Status)(0),                   // 55: viewline.v1.Status
-	(Reason)(0),                   // 56: viewline.v1.Reason
+	(*SampleRequest)(nil),         // 35: viewline.v1.SampleRequest
+	(*SampleResponse)(nil),        // 36: viewline.v1.SampleResponse
+	(*KeyRun)(nil),                // 37: viewline.v1.KeyRun
+	(*AdvanceOperation)(nil),      // 38: viewline.v1.AdvanceOperation
+	(*OwnOperation)(nil),          // 39: viewline.v1.OwnOperation
+	(*OperationResult)(nil),       // 40: viewline.v1.OperationResult
+	(*CheckpointRecord)(nil),      // 41: viewline.v1.CheckpointRecord
+	(*CheckpointHeader)(nil),      // 42: viewline.v1.CheckpointHeader
+	(*CheckpointMove)(nil),        // 43: viewline.v1.CheckpointMove
+	(*CheckpointVersion)(nil),     // 44: viewline.v1.CheckpointVersion
+	(*CheckpointObject)(nil),      // 45: viewline.v1.CheckpointObject
+	(*CheckpointPrepared)(nil),    // 46: viewline.v1.CheckpointPrepared
+	(*CheckpointDecision)(nil),    // 47: viewline.v1.CheckpointDecision
+	(*CheckpointReadStamp)(nil),   // 48: viewline.v1.CheckpointReadStamp
+	(*CheckpointFile)(nil),        // 49: viewline.v1.CheckpointFile
+	(*CheckpointEnd)(nil),         // 50: viewline.v1.CheckpointEnd
+	(*NameRange)(nil),             // 51: viewline.v1.NameRange
+	(*Attempt)(nil),               // 52: viewline.v1.Attempt
+	(*Transaction)(nil),           // 53: viewline.v1.Transaction
+	(*TxnID)(nil),                 // 54: viewline.v1.TxnID
+	(*Placement)(nil),             // 55: viewline.v1.Placement
+	(*Verdict)(nil),               // 56: viewline.v1.Verdict
+	(WriteKind)(0),                // 57: viewline.v1.WriteKind
+	(Status)(0),                   // 58: viewline.v1.Status
+	(Reason)(0),                   // 59: viewline.v1.Reason
 }
 var file_viewline_v1_shard_proto_depIdxs = []int32{
 	0,  // 0: viewline.v1.ReadRequest.mode:type_name -> viewline.v1.ReadMode
 	4,  // 1: viewline.v1.ReadResponse.values:type_name -> viewline.v1.Value
 	4,  // 2: viewline.v1.SnapshotResponse.values:type_name -> viewline.v1.Value
 	4,  // 3: viewline.v1.ScanResponse.values:type_name -> viewline.v1.Value
-	48, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
+	51, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
 	12, // 5: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
 	12, // 6: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
-	49, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
-	50, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
-	50, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
+	52, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
+	53, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
+	53, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
 	1,  // 10: viewline.v1.ReserveRequest.action:type_name -> viewline.v1.ReserveAction
-	49, // 11: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	49, // 12: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
-	49, // 13: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	49, // 14: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
-	51, // 15: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
+	52, // 11: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	52, // 12: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
+	52, // 13: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	52, // 14: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
+	54, // 15: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
 	22, // 16: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
 	28, // 17: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
-	50, // 18: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
-	50, // 19: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
-	49, // 20: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
-	49, // 21: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
+	53, // 18: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
+	53, // 19: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
+	52, // 20: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
+	52, // 21: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
 	24, // 22: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
 	25, // 23: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
-	35, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
-	36, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
-	49, // 26: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
+	38, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
+	39, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
+	52, // 26: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
 	31, // 27: viewline.v1.ShardOperation.import_page:type_name -> viewline.v1.ImportOperation
 	32, // 28: viewline.v1.ShardOperation.drop_keys:type_name -> viewline.v1.DropOperation
 	29, // 29: viewline.v1.LeadOperation.reassignment:type_name -> viewline.v1.Reassignment
-	36, // 30: viewline.v1.Reassignment.own:type_name -> viewline.v1.OwnOperation
+	39, // 30: viewline.v1.Reassignment.own:type_name -> viewline.v1.OwnOperation
 	30, // 31: viewline.v1.ImportOperation.from:type_name -> viewline.v1.CopyPosition
 	30, // 32: viewline.v1.ImportOperation.to:type_name -> viewline.v1.CopyPosition
-	42, // 33: viewline.v1.ImportOperation.objects:type_name -> viewline.v1.CheckpointObject
+	45, // 33: viewline.v1.ImportOperation.objects:type_name -> viewline.v1.CheckpointObject
 	15, // 34: viewline.v1.ImportOperation.lineage:type_name -> viewline.v1.TermSpan
 	2,  // 35: viewline.v1.MoveRequest.step:type_name -> viewline.v1.MoveStep
-	36, // 36: viewline.v1.MoveRequest.own:type_name -> viewline.v1.OwnOperation
+	39, // 36: viewline.v1.MoveRequest.own:type_name -> viewline.v1.OwnOperation
 	30, // 37: viewline.v1.MoveRequest.from:type_name -> viewline.v1.CopyPosition
 	31, // 38: viewline.v1.MoveResponse.page:type_name -> viewline.v1.ImportOperation
 	30, // 39: viewline.v1.MoveResponse.position:type_name -> viewline.v1.CopyPosition
-	52, // 40: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
-	53, // 41: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
-	37, // 42: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
-	39, // 43: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
-	42, // 44: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
-	43, // 45: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
-	44, // 46: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
-	45, // 47: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
-	47, // 48: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
-	46, // 49: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
-	46, // 50: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
-	52, // 51: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
-	40, // 52: viewline.v1.CheckpointHeader.move:type_name -> viewline.v1.CheckpointMove
-	15, // 53: viewline.v1.CheckpointHeader.lineage:type_name -> viewline.v1.TermSpan
-	15, // 54: viewline.v1.CheckpointHeader.copy_lineage:type_name -> viewline.v1.TermSpan
-	30, // 55: viewline.v1.CheckpointMove.position:type_name -> viewline.v1.CopyPosition
-	54, // 56: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
-	41, // 57: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
-	50, // 58: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
-	49, // 59: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
-	55, // 60: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
-	56, // 61: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	55, // 40: viewline.v1.SampleRequest.placement:type_name -> viewline.v1.Placement
+	37, // 41: viewline.v1.SampleResponse.runs:type_name -> viewline.v1.KeyRun
+	55, // 42: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
+	56, // 43: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
+	40, // 44: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
+	42, // 45: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
+	45, // 46: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
+	46, // 47: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
+	47, // 48: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
+	48, // 49: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
+	50, // 50: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
+	49, // 51: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
+	49, // 52: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
+	55, // 53: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
+	43, // 54: viewline.v1.CheckpointHeader.move:type_name -> viewline.v1.CheckpointMove
+	15, // 55: viewline.v1.CheckpointHeader.lineage:type_name -> viewline.v1.TermSpan
+	15, // 56: viewline.v1.CheckpointHeader.copy_lineage:type_name -> viewline.v1.TermSpan
+	30, // 57: viewline.v1.CheckpointMove.position:type_name -> viewline.v1.CopyPosition
+	57, // 58: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
+	44, // 59: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
+	53, // 60: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
+	52, // 61: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
+	58, // 62: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
+	59, // 63: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_shard_proto_init() }
@@ -4181,7 +4436,7 @@ func file_viewline_v1_shard_proto_init() {
 		(*ShardOperation_ImportPage)(nil),
 		(*ShardOperation_DropKeys)(nil),
 	}
-	file_viewline_v1_shard_proto_msgTypes[35].OneofWrappers = []any{
+	file_viewline_v1_shard_proto_msgTypes[38].OneofWrappers = []any{
 		(*CheckpointRecord_Header)(nil),
 		(*CheckpointRecord_Object)(nil),
 		(*CheckpointRecord_Prepared)(nil),
@@ -4197,7 +4452,7 @@ func file_viewline_v1_shard_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_shard_proto_rawDesc), len(file_viewline_v1_shard_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   45,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

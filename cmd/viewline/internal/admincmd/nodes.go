@@ -221,14 +221,14 @@ func (a *app) writeNodes(ctx context.Context, status *manage.Status) error {
 			usage = usages[n.Address]
 		}
 		row := []any{n.ID, n.Address, n.Zone, nodeState(&n), n.Replicas, n.Primaries, n.Load, memory}
-		rows = append(rows, append(row, usageCells(usage)...))
+		rows = append(rows, append(append(row, usageCells(usage)...), formatBytes(n.Bytes)))
 		if n.Problem != "" {
 			notes += fmt.Sprintf("%s: %s\n", n.Address, n.Problem)
 		}
 	}
 	columns := []string{
 		"id", "address", "zone", "state", "replicas", "primaries", "load", "memory",
-		"cpu", "rss", "disk free", "version",
+		"cpu", "rss", "disk free", "version", "bytes",
 	}
 	if err := a.WriteTable(columns, rows); err != nil {
 		return err

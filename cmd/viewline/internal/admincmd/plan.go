@@ -29,7 +29,10 @@ a setting, change that first.
 
   off      only follow nodes to new addresses; viewline member works only in this mode
   repair   also replace lost replicas, resize groups and drain nodes
-  on       also spread replicas over zones and nodes, and move primaries off overloaded nodes`,
+  on       also spread replicas over zones and nodes, and move primaries off overloaded nodes
+
+With --shards auto, the mode on also adds shards as nodes join, and keeps their bytes even. That
+enables moves as viewline shard add does. Any change by viewline shard pauses it for an hour.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if len(arguments) > 0 {
@@ -43,15 +46,19 @@ a setting, change that first.
 			if cmd.Flags().Changed("dead-after") && f.policy.DeadAfter < time.Second {
 				return cli.Usagef("--dead-after must be at least 1s")
 			}
+			if mode := f.policy.Shards; cmd.Flags().Changed("shards") && mode != manage.AutoShards && mode != manage.ManualShards {
+				return cli.Usagef("invalid --shards %.40q: must be auto or manual", mode)
+			}
 			return a.withManager(cmd, func(ctx context.Context, c *manage.Client) error { return a.plan(ctx, cmd.Context(), c, &f) })
 		},
 	}
 	flags := command.Flags()
 	flags.IntVar(&f.policy.Replicas, "replicas", 0, "set the size of every group: 1, 3, 5 or 7")
 	flags.DurationVar(&f.policy.DeadAfter, "dead-after", 0, "set how long a node is suspect before its replicas are rebuilt elsewhere")
+	flags.StringVar((*string)(&f.policy.Shards), "shards", "", "set who adds shards and evens out their bytes: auto or manual")
 	flags.BoolVar(&f.options.DryRun, "dry-run", false, "show the plan that would follow, but change nothing (VIEWLINE_DRY_RUN)")
 	flags.BoolVar(&f.wait, "wait", false, "wait, regardless of --timeout, until no step is left that the nodes allow, and each group has its healthy replicas")
-	cli.CommandLineOnly(flags, "replicas", "dead-after", "wait")
+	cli.CommandLineOnly(flags, "replicas", "dead-after", "shards", "wait")
 	return command
 }
 
@@ -61,7 +68,7 @@ func (a *app) plan(ctx, unlimited context.Context, c *manage.Client, f *planFlag
 	if f.policy == (manage.Policy{}) {
 		status, err = c.Status(ctx)
 	} else {
-		status, err = c.SetPolicy(ctx, f.policy, f.options)
+		status, err = a.setPolicy(ctx, c, f)
 	}
 	if err == nil && f.wait && !f.options.DryRun {
 		status, err = a.awaitPlan(unlimited, c, (*manage.Status).Settled, func(s *manage.Status) string {
@@ -78,7 +85,28 @@ func (a *app) plan(ctx, unlimited context.Context, c *manage.Client, f *planFlag
 		fmt.Fprint(a.Out, "Dry run; nothing was changed. ")
 	}
 	fmt.Fprintf(a.Out, "Mode: %s. Replicas of each group: %d. A suspect node is dead after %v.\n", status.Policy.Mode, status.Policy.Replicas, status.Policy.DeadAfter)
+	if status.Policy.Shards == manage.AutoShards {
+		fmt.Fprintf(a.Out, "Shards: auto; %s.\n", cmp.Or(status.ShardsNote, "see the steps"))
+	}
 	return a.writeSteps(status)
+}
+
+// setPolicy changes the policy, and says so if that has enabled moves.
+func (a *app) setPolicy(ctx context.Context, c *manage.Client, f *planFlags) (*manage.Status, error) {
+	enables := false
+	if f.policy.Shards == manage.AutoShards && !f.options.DryRun {
+		before, err := c.Layout(ctx)
+		if err != nil {
+			return nil, err
+		}
+		enables = !before.MovesEnabled
+		a.warnOfDurability(ctx)
+	}
+	status, err := c.SetPolicy(ctx, f.policy, f.options)
+	if err == nil && enables {
+		fmt.Fprintln(a.Err, a.WithProgramName(movesEnabledNote))
+	}
+	return status, err
 }
 
 // awaitPlan waits for a condition, and shows the progress. It prints each new reason why the planner is blocked, also if

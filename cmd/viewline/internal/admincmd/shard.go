@@ -24,7 +24,7 @@ func (a *app) shardCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.writeLayout(layout)
+			return a.writeLayout(cmd.Context(), layout)
 		})
 	}
 	command := &cobra.Command{
@@ -42,12 +42,7 @@ or would overfill a shard; the parts that have moved stay, and the command lists
 	command.AddCommand(
 		&cobra.Command{Use: "list", Short: "List the shards and moves", Long: "List the shards and moves, like viewline shard without a command.", Args: cobra.NoArgs, RunE: list},
 		a.addShardCommand(), a.removeShardCommand(), a.moveSlotsCommand(), a.splitCommand(), a.mergeCommand(),
-		a.changeSlotsCommand(&cobra.Command{
-			Use: "rebalance", Short: "Give all shards equally many slots", Args: cobra.NoArgs,
-			Long: "Give all shards equally many slots, or ranges, with the fewest moves. Slots with pinned keys stay.",
-		}, func(ctx context.Context, c *manage.Client, _ []string, o manage.ChangeOptions) (*manage.Layout, error) {
-			return c.Rebalance(ctx, o)
-		}),
+		a.rebalanceCommand(), a.topCommand(),
 		a.changeSlotsCommand(&cobra.Command{
 			Use: "cancel", Short: "Cancel the pending moves and removals", Args: cobra.NoArgs,
 			Long: "Cancel the moves and removals that are not done. Slots that have moved stay where they are.",
@@ -72,19 +67,22 @@ func (a *app) changeSlotsCommand(command *cobra.Command, change slotChange) *cob
 			}
 			layout, err := change(ctx, c, arguments, options)
 			if err == nil && !options.DryRun && !noWait {
-				layout, err = c.WaitForMoves(cmd.Context(), a.showMoves(progress))
+				forecast := layout.Forecast
+				if layout, err = c.WaitForMoves(cmd.Context(), a.showMoves(progress)); err == nil {
+					layout.Forecast = forecast
+				}
 			}
 			progress.Clear()
 			switch {
 			case layout != nil && errors.Is(err, manage.ErrRefused): // abandoned: show what has moved
-				return errors.Join(a.writeLayout(layout), err)
+				return errors.Join(a.writeLayout(cmd.Context(), layout), err)
 			case err != nil:
 				return err
 			}
 			if options.DryRun && a.Output != "json" {
 				fmt.Fprintln(a.Out, "Dry run; nothing was changed.")
 			}
-			return a.writeLayout(layout)
+			return a.writeLayout(cmd.Context(), layout)
 		})
 	}
 	command.Flags().BoolVar(&options.DryRun, "dry-run", false, "show the moves, but change nothing (VIEWLINE_DRY_RUN)")
@@ -96,13 +94,20 @@ func (a *app) changeSlotsCommand(command *cobra.Command, change slotChange) *cob
 
 // warnOfDurability prints what a move can lose, if anything. The change itself reports an unreachable cluster.
 func (a *app) warnOfDurability(ctx context.Context) {
+	if warning := operator.MovesWarning(a.surveyBriefly(ctx)); warning != "" {
+		fmt.Fprintln(a.Err, "warning:", a.WithProgramName(warning))
+	}
+}
+
+// surveyBriefly returns what the replicas report within surveyTimeout.
+func (a *app) surveyBriefly(ctx context.Context) []operator.Replica {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	if groups, err := a.Groups(ctx); err == nil {
-		if warning := operator.MovesWarning(operator.Survey(ctx, groups, a.DialOptions...)); warning != "" {
-			fmt.Fprintln(a.Err, "warning:", a.WithProgramName(warning))
-		}
+	groups, err := a.Groups(ctx)
+	if err != nil {
+		return nil
 	}
+	return operator.Survey(ctx, groups, a.DialOptions...)
 }
 
 // surveyTimeout keeps a silent node from using up the time of a change.
@@ -140,13 +145,16 @@ func waitingStage(l *manage.Layout) string {
 	return ""
 }
 
+const movesEnabledNote = "Moves are now enabled. Clients of releases without viewline shard cannot scan, watch or back up."
+
 func (a *app) addShardCommand() *cobra.Command {
 	var count int
+	var flag balanceFlag
 	command := a.changeSlotsCommand(&cobra.Command{
 		Use: "add", Short: "Add shards and rebalance the slots", Args: cobra.NoArgs,
 		Long: `Add shards and rebalance the slots. The planner places their replicas, so the nodes must run with
 viewline start --join. With range placement, a shard stays empty while there are fewer ranges than
-shards; viewline shard split gives it one.
+shards, unless --by bytes or load splits them.
 
 In a new cluster with durability sync, the first use enables moves, as viewline upgrade --moves does.`,
 	}, func(ctx context.Context, c *manage.Client, _ []string, o manage.ChangeOptions) (*manage.Layout, error) {
@@ -154,10 +162,14 @@ In a new cluster with durability sync, the first use enables moves, as viewline 
 		if err != nil {
 			return nil, err
 		}
-		layout, err := c.AddShards(ctx, count, o)
+		var layout *manage.Layout
+		if flag.by == bySlots || count < 1 { // which AddShards refuses
+			layout, err = c.AddShards(ctx, count, o)
+		} else {
+			layout, err = a.balance(ctx, c, &flag, manage.BalanceOptions{ChangeOptions: o, Add: count})
+		}
 		if err == nil && layout.MovesEnabled && !before.MovesEnabled {
-			fmt.Fprintln(a.Err, a.WithProgramName("Moves are now enabled. "+
-				"Clients of releases without viewline shard cannot scan, watch or back up."))
+			fmt.Fprintln(a.Err, a.WithProgramName(movesEnabledNote))
 		}
 		if errors.Is(err, manage.ErrOutcomeUnknown) { // unlike the other changes, it is not safe to repeat
 			err = cli.WithHint(err, "before you repeat the command, check whether the shards were added: viewline shard")
@@ -166,12 +178,14 @@ In a new cluster with durability sync, the first use enables moves, as viewline 
 	})
 	command.Flags().IntVar(&count, "count", 1, "number of shards to add")
 	cli.CommandLineOnly(command.Flags(), "count")
+	flag.addTo(command)
 	return command
 }
 
 func (a *app) removeShardCommand() *cobra.Command {
 	var shards []uint32
 	var force bool
+	var flag balanceFlag
 	command := a.changeSlotsCommand(&cobra.Command{
 		Use: "remove SHARD...", Short: "Move the slots of shards to the others, and delete them",
 		Long: `Move the slots of shards to the others. The command returns when they are empty. Their replicas are
@@ -197,11 +211,15 @@ if they were acknowledged and their other writes have taken effect.`,
 				return nil, err
 			}
 		}
+		if flag.by != bySlots {
+			return a.balance(ctx, c, &flag, manage.BalanceOptions{ChangeOptions: o, Remove: shards})
+		}
 		return c.RemoveShards(ctx, shards, o)
 	})
 	command.Flags().BoolVar(&force, "force", false,
 		"delete a lost shard even if transactions at other shards wait for it")
 	cli.CommandLineOnly(command.Flags(), "force")
+	flag.addTo(command)
 	return command
 }
 
@@ -313,13 +331,15 @@ func (a *app) mergeCommand() *cobra.Command {
 	})
 }
 
-func (a *app) writeLayout(l *manage.Layout) error {
+func (a *app) writeLayout(ctx context.Context, l *manage.Layout) error {
+	a.refreshBytes(ctx, l)
 	if a.Output == "json" {
 		return a.WriteJSON(l)
 	}
 	var shards, ranges, moves [][]any
 	for _, s := range l.Shards {
-		shards = append(shards, []any{s.ID, s.Replicas, s.Slots, s.GoalSlots, shardState(s)})
+		bytes, load := sizeCells(s)
+		shards = append(shards, []any{s.ID, s.Replicas, s.Slots, s.GoalSlots, shardState(s), bytes, load})
 	}
 	for _, r := range l.Ranges {
 		ranges = append(ranges, []any{r.Slot, cli.OrDash(r.From), r.Shard})
@@ -331,7 +351,7 @@ func (a *app) writeLayout(l *manage.Layout) error {
 		}
 		moves = append(moves, []any{m.Source, m.Target, formatSlots(m.Slots), cli.OrDash(strings.Join(m.Pins, " ")), stage})
 	}
-	err := a.WriteTable([]string{"shard", "replicas", "slots", "goal", "state"}, shards)
+	err := a.WriteTable([]string{"shard", "replicas", "slots", "goal", "state", "bytes", "load"}, shards)
 	if err == nil && len(ranges) > 0 {
 		fmt.Fprintln(a.Out)
 		err = a.WriteTable([]string{"slot", "first key", "shard"}, ranges)
@@ -339,6 +359,9 @@ func (a *app) writeLayout(l *manage.Layout) error {
 	if err == nil && len(moves) > 0 {
 		fmt.Fprintln(a.Out)
 		err = a.WriteTable([]string{"from", "to", "slots", "pinned keys", "stage"}, moves)
+	}
+	if err == nil && l.Forecast != nil {
+		err = a.writeForecast(l.Forecast)
 	}
 	if len(moves) == 0 && l.Stage != "" {
 		fmt.Fprintln(a.Out, a.WithProgramName("A removal is "+l.Stage+"."))

@@ -101,6 +101,7 @@ type Node struct {
 	AgeSeconds *float64 `json:"age_seconds"`
 	operator.Usage
 	Memory
+	Bytes      uint64 `json:"bytes,omitempty"`      // of the keys and values of its replicas
 	DiskBytes  uint64 `json:"disk_bytes,omitempty"` // of its spilled replicas
 	TraceError string `json:"trace_error,omitempty"`
 }
@@ -109,6 +110,7 @@ type Node struct {
 type Group struct {
 	Group     uint32          `json:"group"`
 	Backend   string          `json:"backend,omitempty"`
+	Bytes     uint64          `json:"bytes,omitempty"` // of its keys and values
 	Health    operator.Health `json:"health"`
 	Spare     int             `json:"spare"`   // the number of further replicas that may fail
 	Primary   uint32          `json:"primary"` // 0: none serves
@@ -197,7 +199,7 @@ func (sum *summarizer) summarize(replicas []operator.Replica, now time.Time) *Su
 			g.Replicas = append(g.Replicas, described)
 			if r.Replica == g.Primary {
 				shard := counters.OfShard(r.Counters)
-				g.Threshold = shard.Threshold
+				g.Threshold, g.Bytes = shard.Threshold, shard.LogicalBytes
 				s.UndecidedCount += shard.Prepared
 				s.addWaits(r, sum.previous(r))
 			}
@@ -253,6 +255,9 @@ func describeReplica(r, last *operator.Replica) Replica {
 
 func (n *Node) add(r Replica, last observation, now time.Time) {
 	n.MemoryBytes, n.MemoryMaxBytes = n.MemoryBytes+r.MemoryBytes, n.MemoryMaxBytes+r.MemoryMaxBytes
+	if last.Replica != nil {
+		n.Bytes += counters.OfShard(last.Counters).LogicalBytes
+	}
 	if r.Reachable {
 		n.Reachable, n.Error = true, ""
 	}

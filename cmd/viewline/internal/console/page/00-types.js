@@ -40,10 +40,10 @@
  * @typedef {{replica: number, address: string, reachable: boolean, role?: string, status?: string, reason?: string, view: number,
  *   op: number, commit: number, checkpoint: number, lag: number, fault?: string}} Replica
  * @typedef {{group: number, backend?: string, health: string, spare: number, primary: number, replicas: Replica[],
- *   wanted?: number, note?: string}} Group
+ *   bytes?: number, wanted?: number, note?: string}} Group
  * @typedef {{address: string, reachable: boolean, error?: string, age_seconds: number | null, version?: string,
  *   cpu_cores?: number, resident_bytes?: number, disk_free_bytes?: number, disk_total_bytes?: number,
- *   memory_bytes: number, memory_max_bytes: number, disk_bytes?: number}} ClusterNode
+ *   memory_bytes: number, memory_max_bytes: number, bytes?: number, disk_bytes?: number}} ClusterNode
  * @typedef {{txn: string, id?: string, shard: number, age_seconds: number, keys?: string[], waits_for?: number[]}} UndecidedTxn
  * @typedef {{address: string, zone: string, health: string, draining: boolean, displaced: boolean, removed: boolean,
  *   held_until?: string, problem?: string}} JoinedNode

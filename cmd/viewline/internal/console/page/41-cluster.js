@@ -168,7 +168,8 @@ function groupRow(group) {
     h("div.about",
       button(groupTitle(group.group), () => showScreen("group", group.group), { class: "link" }),
       badge(...healthLabel(group.health)), groupBadges(group),
-      h("span.hint", `view ${viewOf(group)}${group.backend ? ` · ${group.backend === "vr" ? "VR" : capitalize(group.backend)}` : ""}`)),
+      h("span.hint", `view ${viewOf(group)}${group.backend ? ` · ${group.backend === "vr" ? "VR" : capitalize(group.backend)}` : ""}`,
+        group.bytes ? ` · ${formatBytes(group.bytes)}` : "")),
     h("div.replicas", group.replicas.map((replica) => {
       const role = roleOf(group, replica);
       return h("div.replica", { class: roleTone(role), "data-role": role, "data-replica": replica.replica },
@@ -210,12 +211,12 @@ function nodesPanel({ summary, groups }) {
         node?.reachable === false && h("div", badge("bad", "no response"), " ", h("span.hint", age))],
       hosted.length === 1 ? `${groupTitle(hosted[0].group)}${led ? ", primary" : ""}` : `${plural(hosted.length, "group")}, primary of ${led}`,
       node?.version ?? "–", node?.cpu_cores === undefined ? "–" : `${Math.round(100 * node.cpu_cores)}%`,
-      bytesCell(node?.resident_bytes), bytesCell(node?.memory_bytes, node?.memory_max_bytes),
+      bytesCell(node?.resident_bytes), bytesCell(node?.bytes), bytesCell(node?.memory_bytes, node?.memory_max_bytes),
       ...(summary.disk ? [bytesCell(node?.disk_bytes)] : []), bytesCell(node?.disk_free_bytes, node?.disk_total_bytes),
     ];
   };
   const spilled = summary.disk ? ["#Data on disk"] : [];
-  const columns = ["Address", "Groups", "Version", "#CPU", "#RSS", "#Data in memory", ...spilled, "#Disk free"];
+  const columns = ["Address", "Groups", "Version", "#CPU", "#RSS", "#Keys and values", "#Data in memory", ...spilled, "#Disk free"];
   return panel("Nodes", { hint: `${addresses.filter(responds).length} of ${addresses.length} respond` },
     panelError(summary.errors?.plan, "details of nodes and moves"),
     expandable("node", addresses, NODES_SHOWN, (shown) => h("div.records", table(columns, shown.map(row)))));
