@@ -100,7 +100,7 @@ func (r *round) next() *Plan {
 	if r.Roster.Version == 0 {
 		return &r.plan
 	}
-	r.zones = r.countZones()
+	r.zones, r.inherited = r.countZones(), isInherited(r.Roster)
 	r.findMoves()
 	r.recordDeaths()
 	r.endFormation()
@@ -129,7 +129,8 @@ func (r *round) next() *Plan {
 		{roster.Repair, r.finish},
 		{roster.Off, r.explain},
 		{roster.On, r.spreadZones},
-		{roster.On, r.balance},
+		{roster.On, r.balanceFullest},
+		{roster.On, r.balanceRest},
 		{roster.On, r.pair},
 		{roster.On, r.relieve},
 	} {
@@ -172,7 +173,7 @@ func (r *round) inspect(g *group) bool {
 // found assigns the only initial member of a new shard. That adds the shard to the map, so it happens once.
 func (r *round) found(g *group) {
 	var best *host
-	cost := func(h *host) []int { return []int{rank(h.stalled), h.replicas} }
+	cost := func(h *host) []int { return []int{rank(h.stalled), h.cost(g)} }
 	for _, h := range r.hosts {
 		if h.accepts() && !h.report.full() && (best == nil || slices.Compare(cost(h), cost(best)) < 0) {
 			best = h
@@ -184,7 +185,7 @@ func (r *round) found(g *group) {
 	case best == nil:
 		r.step(g, GoalFound, Blocked, "no node is up, not draining and has disk space: "+addNode)
 	default:
-		best.replicas++
+		best.count(g, 1)
 		r.plan.Change.Assign = append(r.plan.Change.Assign, roster.Assignment{Group: g.ID, Replica: 1, Incarnation: 1, Node: best.ID})
 		r.step(g, GoalFound, Running, "create the first replica on %s", best.Address)
 	}
@@ -320,7 +321,10 @@ func (r *round) shrink(g *group) {
 	for len(next) > size {
 		cost := func(at int) []int {
 			s := next[at]
-			return []int{rank(s.healthy), rank(!s.host.Draining), -neighbors(next, at, s.host.Zone), -s.host.replicas, rank(s.host == g.primary)}
+			return []int{
+				rank(s.healthy), rank(!s.host.Draining), -neighbors(next, at, s.host.Zone), -s.host.cost(g),
+				rank(s.host == g.primary),
+			}
 		}
 		worst := 0
 		for at := range next {
@@ -446,16 +450,6 @@ func (r *round) countZones() int {
 	return len(zones)
 }
 
-// balance moves a replica to a node that has at least two fewer.
-func (r *round) balance(g *group) {
-	most := slices.MaxFunc(g.members, func(a, b seat) int { return a.host.replicas - b.host.replicas }).host.replicas
-	if g.stable() && r.grown(g) && slices.ContainsFunc(r.hosts, func(h *host) bool { return h.replicas+2 <= most && h.accepts() }) {
-		r.replace(g, GoalBalance, func(o option) bool {
-			return o.crowding <= 0 && o.leaving.host.replicas >= o.joining.host.replicas+2 && !o.joining.host.stalled
-		})
-	}
-}
-
 // replace plans the best acceptable exchange of one member, and reports whether there is one.
 func (r *round) replace(g *group, goal Goal, acceptable func(option) bool) bool {
 	best, found := r.best(g, g.members, func(o option) bool { return o.leaving != nil && acceptable(o) })
@@ -492,13 +486,13 @@ func (r *round) change(g *group, goal Goal, next []seat) {
 		if state == Running {
 			id++
 			s.host.copyBytes += g.copyBytes()
-			// The incarnation differs between nodes, in case a forced coordinator assigns an id again.
-			r.plan.Change.Assign = append(r.plan.Change.Assign, roster.Assignment{Group: g.ID, Replica: id, Incarnation: 2 + uint64(s.host.ID>>3), Node: s.host.ID})
+			a := roster.Assignment{Group: g.ID, Replica: id, Incarnation: incarnationOn(s.host.ID), Node: s.host.ID}
+			r.plan.Change.Assign = append(r.plan.Change.Assign, a)
 		}
 	}
 	for _, s := range g.members {
 		if !slices.ContainsFunc(next, func(stays seat) bool { return stays.Replica == s.Replica }) {
-			s.host.replicas--
+			s.host.count(g, -1)
 			parts = append(parts, fmt.Sprintf("remove replica %d on %s", s.Replica, s.Address))
 		}
 	}

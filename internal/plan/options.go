@@ -43,15 +43,20 @@ func (o option) apply(members []seat) []seat {
 	return slices.Replace(slices.Clone(members), o.at, o.at+1, *o.joining)
 }
 
-// cost orders options, the best first: use the best kind of seat, spread the zones, start at once, remove an unhealthy
-// member, even out the nodes, and keep the primary.
-func (o option) cost(g *group, now uint64) [6]int {
+// cost orders options, the best first: use the best kind of seat, spread the zones, start a repair at once, remove an
+// unhealthy member, even out the nodes, start at once, and keep the primary. Only a repair takes a fuller node to avoid
+// a wait, because balancing then copies another replica.
+func (o option) cost(g *group, now uint64) [7]int {
 	waits := o.joining.Replica == 0 && o.joining.host.busy(g)
-	cost := [6]int{o.joining.preference(g, now), o.crowding, rank(waits), 0, o.joining.host.replicas}
+	var leaving seat
+	imbalance := o.joining.host.cost(g)
 	if o.leaving != nil {
-		cost[3], cost[4], cost[5] = rank(o.leaving.healthy), cost[4]-o.leaving.host.replicas, rank(o.leaving.host == g.primary)
+		leaving, imbalance = *o.leaving, imbalance-o.leaving.host.cost(g)
 	}
-	return cost
+	return [7]int{
+		o.joining.preference(g, now), o.crowding, rank(waits && leaving.lost), rank(leaving.healthy), imbalance,
+		rank(waits), rank(leaving.host == g.primary),
+	}
 }
 
 // preference prefers a learner to a new replica, and both to anything that has stalled or is damaged. Stalled learners
@@ -82,7 +87,7 @@ func rank(set bool) int {
 
 // best returns the acceptable option with the lowest cost.
 func (r *round) best(g *group, members []seat, acceptable func(option) bool) (best option, found bool) {
-	var lowest [6]int
+	var lowest [7]int
 	candidates := r.candidates(g)
 	for i := range candidates {
 		for at := -1; at < len(members); at++ {

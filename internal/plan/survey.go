@@ -26,6 +26,10 @@ type round struct {
 	zones  int      // see countZones
 	plan   Plan
 	waits  []waitRate // see Planner.waited
+
+	inherited bool // see isInherited
+	// miscounted is set while a group's report is briefly missing. A replica that it is moving counts on both nodes.
+	miscounted bool
 }
 
 // host is a node, with totals that include the steps planned so far.
@@ -37,6 +41,8 @@ type host struct {
 	// and pendingBytes also those that are queued.
 	replicas                       int
 	bytes, copyBytes, pendingBytes uint64
+	// coordinators counts those of replicas that belong to the coordinator.
+	coordinators int
 	// leftovers counts its former members that are still needed, or that it is about to delete.
 	leftovers int
 	// copies counts the replicas whose data a group may need, and that have not failed.
@@ -173,7 +179,7 @@ func (r *round) findSeats(g *group) {
 		s := r.memberSeat(a, member)
 		g.members = append(g.members, s)
 		if s.lost && !s.running && s.host.health == Up {
-			s.host.replicas++ // its memory is free for a replacement
+			s.host.count(g, 1) // its memory is free for a replacement
 		} else {
 			s.host.add(g)
 		}
@@ -209,6 +215,7 @@ func (r *round) deletes(h *host) bool { return h.health <= Up && r.Roster.Policy
 // countUnreported counts the replicas of a group without a report. Its learners still limit the copies to their nodes:
 // otherwise an overload, which delays reports, would start even more.
 func (r *round) countUnreported(g *group) {
+	r.miscounted = r.miscounted || r.settling(g)
 	var largest uint32
 	if known := r.Map.Group(g.ID); known != nil {
 		largest = known.Members[len(known.Members)-1].Replica
@@ -219,7 +226,7 @@ func (r *round) countUnreported(g *group) {
 			h.leftovers += rank(r.deletes(h) && !r.lost(a))
 			continue
 		}
-		h.replicas++
+		h.count(g, 1)
 		h.copies += rank(h.report.runs(a))
 		if a.Replica > largest && !r.lost(a) {
 			h.copyBytes += copyBytesMin
@@ -317,7 +324,7 @@ func (r *Report) hasStopped(a roster.Assignment) bool {
 }
 
 func (h *host) add(g *group) {
-	h.replicas++
+	h.count(g, 1)
 	h.bytes += g.report.DataBytes
 }
 
