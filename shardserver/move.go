@@ -176,12 +176,22 @@ func (m *moveCall) nextPage() *history.Scan {
 	from, move := parsePosition(m.request.GetFrom()), m.server.state.Move()
 	switch step := m.request.GetStep(); {
 	case step == pb.MoveStep_MOVE_STEP_EXPORT && len(m.own.Slots) > 0 && !from.AllKeys:
+		if rest := placement.RangesFrom(placement.Cover(&m.own.Plan, m.moving()), from.Key); len(rest) > 0 {
+			return &history.Scan{Range: txn.Range(rest[0]), NamesOnly: true}
+		}
 	case step == pb.MoveStep_MOVE_STEP_DROP && move.Phase == history.MoveDropping:
-		from = move.Position
-	default:
-		return nil
+		return &history.Scan{Range: txn.Range{From: move.Position.Key}, NamesOnly: true}
 	}
-	return &history.Scan{Range: txn.Range{From: from.Key}, NamesOnly: true}
+	return nil
+}
+
+// moving returns a test for the slots of the request.
+func (m *moveCall) moving() func(slot uint16) bool {
+	var moving [placement.SlotCount]bool
+	for _, slot := range m.own.Slots {
+		moving[slot] = true
+	}
+	return func(slot uint16) bool { return moving[slot] }
 }
 
 // checkRoom checks that the shard can import a page of some size.
@@ -253,14 +263,11 @@ func (m *moveCall) awaitCut() {
 
 // export needs no read barrier: the versions up to the resolved timestamp are the same on every replica.
 func (m *moveCall) export() {
-	s := m.server
-	var moving [placement.SlotCount]bool
-	for _, slot := range m.own.Slots {
-		moving[slot] = true
-	}
+	s, moving := m.server, m.moving()
 	page, err := s.state.Export(history.Export{
-		Move: m.number, Share: m.request.GetShare(), InPart: func(oid string) bool { return moving[m.own.Plan.Slot(oid)] },
-		From: parsePosition(m.request.GetFrom()), Bytes: (s.options.PageBytesMax + 3) / 4, Steps: movePageSteps,
+		Move: m.number, Share: m.request.GetShare(), Within: placement.Cover(&m.own.Plan, moving),
+		InPart: func(oid string) bool { return moving(m.own.Plan.Slot(oid)) },
+		From:   parsePosition(m.request.GetFrom()), Bytes: (s.options.PageBytesMax + 3) / 4, Steps: movePageSteps,
 	})
 	switch {
 	case errors.Is(err, history.ErrNotSource):

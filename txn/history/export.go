@@ -3,6 +3,8 @@ package history
 import (
 	"slices"
 
+	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
@@ -22,9 +24,11 @@ type Export struct {
 	Share  uint64
 	InPart func(oid string) bool
 	From   CopyPosition
-	// Bytes limits the approximate memory of a page, and Steps the keys and versions that it examines. A page may exceed
-	// them to hold one transaction, or two versions of a key.
+	// Bytes limits the approximate memory of a page's changes, and Steps the versions that it examines for them. The
+	// same limits apply again to its further keys. A page may exceed them by one transaction and two versions of a key.
 	Bytes, Steps int
+	// Within has ascending ranges that contain all keys that move. If it is nil, they may be anywhere.
+	Within []placement.KeyRange
 }
 
 // exporter builds a page.
@@ -32,6 +36,8 @@ type exporter struct {
 	state   *State
 	request Export // its Bytes and Steps count down
 	page    Import
+	// aheadBytes and aheadSteps are the work that the page's changes have added beyond the position.
+	aheadBytes, aheadSteps int
 }
 
 // Export returns the next page of a move. It first brings the keys that the copy already has up to the resolved
@@ -46,6 +52,9 @@ func (s *State) Export(request Export) (Import, error) {
 	if upTo < from.UpTo || upTo == 0 {
 		return Import{}, ErrBehindCopy
 	}
+	if request.Within == nil {
+		request.Within = []placement.KeyRange{{}}
+	}
 	e := exporter{state: s, request: request, page: Import{Move: request.Move, From: from, To: from, Horizon: s.OldestReadable()}}
 	e.page.To.UpTo = upTo
 	if from != (CopyPosition{}) {
@@ -54,7 +63,8 @@ func (s *State) Export(request Export) (Import, error) {
 		}
 		e.addChanges()
 	}
-	if !from.AllKeys && e.page.To.UpTo == upTo {
+	if !from.AllKeys {
+		e.budgetKeys(request, e.page.To.UpTo == upTo)
 		e.addKeys()
 	}
 	e.page.Lineage = s.lineage.Between(from.UpTo, e.page.To.UpTo)
@@ -63,11 +73,24 @@ func (s *State) Export(request Export) (Import, error) {
 
 func (e *exporter) isFull() bool { return e.request.Bytes <= 0 || e.request.Steps <= 0 }
 
-func (e *exporter) charge(oid string, w *Version) {
-	e.request.Bytes -= entryBytes + len(oid) + len(w.Value)
+func exportBytes(oid string, w *Version) int { return entryBytes + len(oid) + len(w.Value) }
+
+func (e *exporter) charge(oid string, w *Version) { e.request.Bytes -= exportBytes(oid, w) }
+
+// budgetKeys sets the limits for addKeys. Every page makes up for what was written beyond the position, and one that
+// has caught up with the changes also gains a whole page. So the end of the walk cannot recede: if clients write too
+// fast, wherever they do, the copy falls behind in time, which the coordinator detects.
+func (e *exporter) budgetKeys(limits Export, caughtUp bool) {
+	bytes, steps := e.aheadBytes+1, e.aheadSteps // keys outside the part take only steps
+	if caughtUp {
+		bytes, steps = e.aheadBytes+limits.Bytes, steps+limits.Steps
+	}
+	used := limits.Bytes - e.request.Bytes - e.aheadBytes
+	e.request.Bytes, e.request.Steps = min(bytes, txn.TxnBytesMax-used), steps // the page must fit into a message
 }
 
-// addChanges adds the new versions of the keys that the copy covers. A full page ends between two timestamps.
+// addChanges adds the new versions of the keys that the copy covers, and reserves room for the others. A full page ends
+// between two timestamps.
 func (e *exporter) addChanges() {
 	s, current := e.state, e.page.From.UpTo
 	s.versions.between(current, e.page.To.UpTo, func(v recentVersion) bool {
@@ -77,9 +100,16 @@ func (e *exporter) addChanges() {
 		}
 		current = v.ts
 		e.request.Steps--
-		if o := s.objects.pages.at(v.number); e.page.From.covers(o.oid) && e.request.InPart(o.oid) {
-			w := s.versions.of(o, v.ts).write()
-			e.charge(o.oid, &w)
+		o := s.objects.pages.at(v.number)
+		w, inPart := s.versions.of(o, v.ts).write(), e.request.InPart(o.oid)
+		bytes := 0
+		if inPart {
+			bytes = exportBytes(o.oid, &w)
+		}
+		e.request.Bytes -= bytes
+		if !e.page.From.covers(o.oid) {
+			e.aheadBytes, e.aheadSteps = e.aheadBytes+bytes, e.aheadSteps+rows.Steps(w.Value)
+		} else if inPart {
 			e.page.Objects = append(e.page.Objects, Object{OID: o.oid, Versions: []Version{w}})
 		}
 		return true
@@ -100,7 +130,7 @@ func (e *exporter) addKeys() {
 		next = txn.Successor(next)
 	}
 	complete := true
-	e.state.eachKeyIn(txn.Range{From: next}, false, func(o keyView) bool {
+	e.state.eachKeyFrom(next, e.request.Within, func(o keyView) bool {
 		to.Key, to.KeyUpTo = o.oid, 0
 		complete = !e.isFull() && (!e.request.InPart(o.oid) || e.addVersions(o.oid, o))
 		e.request.Steps -= o.steps

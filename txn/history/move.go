@@ -250,8 +250,22 @@ func (k keyState) asWrite(ts txn.Timestamp) Version {
 	return w
 }
 
+// eachKeyFrom calls fn for the keys of ascending ranges from a key on, until fn returns false.
+func (s *State) eachKeyFrom(from string, ranges []placement.KeyRange, fn func(keyView) bool) {
+	more := true
+	for rest := placement.RangesFrom(ranges, from); more && len(rest) > 0; rest = rest[1:] {
+		s.eachKeyIn(txn.Range(rest[0]), false, func(o keyView) bool {
+			more = fn(o)
+			return more
+		})
+	}
+}
+
+// dropPagesMax limits how many pages of new keys one Drop makes up for, because the shard waits meanwhile.
+const dropPagesMax = 64
+
 // NextDrop returns the next Drop of a decided move that leaves this shard's slots as they are. It examines about steps
-// keys and versions.
+// keys and versions. It also passes as many served keys as were written since the last Drop, so that it overtakes them.
 func (s *State) NextDrop(number uint64, steps int) Drop {
 	// The first Drop names no keys. It ends the import, so that no key arrives behind the position of a later one.
 	drop := Drop{Move: number, Phase: s.move.Phase, Last: true}
@@ -259,13 +273,20 @@ func (s *State) NextDrop(number uint64, steps int) Drop {
 		drop.Last = drop.Phase == MoveSettled
 		return drop
 	}
-	s.eachKeyIn(txn.Range{From: s.move.Position.Key}, false, func(o keyView) bool {
+	written := min(s.versions.stepsSinceDrop, dropPagesMax*int64(steps))
+	unserved := placement.Cover(&s.plan, func(slot uint16) bool { return !s.served[slot] })
+	s.eachKeyFrom(s.move.Position.Key, unserved, func(o keyView) bool {
 		if steps <= 0 {
 			drop.Next, drop.Last = o.oid, false
 			return false
 		}
+		served := s.Owns(o.oid)
+		if served && written > 0 {
+			written -= int64(o.steps)
+			return true
+		}
 		steps -= o.steps
-		if !s.Owns(o.oid) && (o.hasVersions() || o.below != nil) {
+		if !served && (o.hasVersions() || o.below != nil) {
 			drop.OIDs = append(drop.OIDs, o.oid)
 			steps -= len(o.oid)/entryBytes + len(o.old.older)*blockVersions + len(o.old.newest) + 1
 		}
@@ -287,6 +308,7 @@ func (s *State) applyDrop(op txn.OpNumber, o *Drop) {
 		}
 	}
 	s.changed, s.move, s.copyLineage = true, Move{Number: o.Move}, nil
+	s.versions.stepsSinceDrop = 0
 	if !o.Last {
 		s.move.Phase, s.move.Position.Key = MoveDropping, o.Next
 	}

@@ -27,6 +27,11 @@ type transfer struct {
 // movable returns an empty shard with FormatMoves.
 func movable(t testing.TB, options Options, slots []uint16) *shard {
 	t.Helper()
+	return movableWith(t, options, slots, placement.Plan{})
+}
+
+func movableWith(t testing.TB, options Options, slots []uint16, plan placement.Plan) *shard {
+	t.Helper()
 	options.AttemptSpan = AttemptSpanNone
 	state, err := New(options)
 	require.NoError(t, err)
@@ -34,7 +39,7 @@ func movable(t testing.TB, options Options, slots []uint16) *shard {
 	require.NoError(t, err)
 	s := &shard{State: state, primary: primary, t: t}
 	s.apply(BeginTerm{Number: 1, Floor: 1, Format: FormatMoves})
-	s.apply(AssignSlots{MapVersion: 1, Shard: options.Shard, Slots: slots})
+	s.apply(AssignSlots{MapVersion: 1, Shard: options.Shard, Slots: slots, Plan: plan})
 	s.primary.StartServing(1)
 	return s
 }
@@ -55,8 +60,15 @@ func (m *transfer) back() *transfer { return newTransfer(m.target, m.source, m.n
 
 func (m *transfer) export() (Import, error) {
 	from, _ := m.target.CopyPosition(m.number)
-	inPart := func(oid string) bool { return slices.Contains(m.part, slotOf(oid)) }
-	return m.source.Export(Export{Move: m.number, Share: m.share, InPart: inPart, From: from, Bytes: m.bytes, Steps: 1 + m.bytes/64})
+	plan, slot := &m.source.plan, slotOf
+	if !plan.ByHash() {
+		slot = plan.Slot
+	}
+	moving := func(slot uint16) bool { return slices.Contains(m.part, slot) }
+	return m.source.Export(Export{
+		Move: m.number, Share: m.share, From: from, Bytes: m.bytes, Steps: 1 + m.bytes/64,
+		InPart: func(oid string) bool { return moving(slot(oid)) }, Within: placement.Cover(plan, moving),
+	})
 }
 
 func (m *transfer) copyPage() error {
@@ -68,7 +80,8 @@ func (m *transfer) copyPage() error {
 }
 
 func (s *shard) reassignTo(number uint64, final bool, floor txn.Timestamp, slots []uint16) {
-	s.apply(BeginTerm{Number: s.Term() + 1, Floor: floor, Reassign: &Reassignment{Move: number, Final: final, Slots: slots}})
+	change := &Reassignment{Move: number, Final: final, Slots: slots, Plan: s.plan}
+	s.apply(BeginTerm{Number: s.Term() + 1, Floor: floor, Reassign: change})
 	s.primary.StartServing(s.Term())
 }
 
@@ -392,6 +405,10 @@ func (m *moveModel) compare() {
 	m.decide(0)
 	for _, s := range m.shards {
 		check(m.t, s.State)
+		s.eachKeyIn(txn.Range{}, false, func(o keyView) bool {
+			require.True(m.t, s.Owns(o.oid) || s.isHidden(o.oid) || !o.hasVersions(), "%s was not dropped", o.oid)
+			return true
+		})
 		for ts := s.OldestReadable(); ts <= millis(m.now+40); ts = max(ts, millis(m.now).Before(90)) + millis(3) {
 			var want []Found
 			for _, found := range m.reference.primary.PageAt(Scan{At: ts, Bytes: 1 << 30}).Found {
@@ -436,15 +453,34 @@ func (m *moveModel) restart(i int) {
 	}
 }
 
+// drawRanges returns a plan with random splits and pins among the model's keys.
+func (m *moveModel) drawRanges() (plan placement.Plan) {
+	for i := range 10 {
+		key := fmt.Sprint("k", i)
+		if i == 9 || m.IntN(2) == 0 {
+			plan.Splits = append(plan.Splits, key)
+		}
+		if m.IntN(3) == 0 {
+			plan.Pins = append(plan.Pins, placement.Pin{OID: key, Slot: uint16(m.IntN(8))})
+		}
+	}
+	return plan
+}
+
 // TestMovesKeepEveryVersion moves random slots back and forth in small pages, while both shards commit, compact at
 // different rates, and restart from checkpoints.
 func TestMovesKeepEveryVersion(t *testing.T) {
 	done := 0
-	for seed := range uint64(testutil.Size(4, 60)) {
+	for seed := range uint64(testutil.Size(6, 90)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &moveModel{t: t, randomLog: &randomLog{Rand: rand.New(rand.NewPCG(seed, 2)), keys: 2 << (seed % 4), now: 100}}
 			m.reference = movable(t, Options{Shard: 1, SlotOf: slotOf}, allSlots())
-			m.shards = [2]*shard{movable(t, Options{Shard: 1, SlotOf: slotOf}, allSlots()), movable(t, Options{Shard: 2, SlotOf: slotOf}, nil)}
+			var plan placement.Plan
+			if seed%3 == 2 {
+				plan = m.drawRanges()
+			}
+			m.shards[0] = movableWith(t, Options{Shard: 1, SlotOf: slotOf}, allSlots(), plan)
+			m.shards[1] = movableWith(t, Options{Shard: 2, SlotOf: slotOf}, nil, plan)
 			lags := [2]int{1 + m.IntN(60), 1 + m.IntN(60)}
 			for range 500 {
 				switch i, n := m.IntN(2), m.IntN(20); {

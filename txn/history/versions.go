@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -36,6 +37,10 @@ type versionStore struct {
 	liveBytes    int64 // of the keys that exist and have not expired by expiredUpTo; see State.DataBytes
 	logicalBytes int64 // of the same keys and their values, without overhead
 	expiredUpTo  txn.Timestamp
+
+	// stepsSinceDrop is what a walk over the writes since the last Drop would cost. It only sizes the next Drop, so it
+	// is not replicated.
+	stepsSinceDrop int64
 }
 
 type recentVersion struct {
@@ -137,6 +142,7 @@ func (s *versionStore) install(oid string, w Version) {
 	if s.journal.started() {
 		s.journal.add(change{oid: o.oid, Version: v.write()})
 	}
+	s.stepsSinceDrop += int64(rows.Steps(w.Value))
 	replaced, added := s.put(o, &v)
 	if added {
 		s.count++
