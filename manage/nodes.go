@@ -87,11 +87,14 @@ func (c *Client) prepareAutoShards(ctx context.Context, fields *pb.RosterPolicy,
 
 // Drain makes the planner move all primaries and replicas off a node, which is given by its id or address. It is refused if some
 // replica has no other node to go to. The drain is complete when Node.Replicas is 0.
+//
+// To drain several nodes, separate them by commas. Either all begin to drain or none does, and no replica moves from
+// one of them to another. A coordinator of release 1.1.0 or earlier refuses such a list.
 func (c *Client) Drain(ctx context.Context, node string, options ChangeOptions) (*Status, error) {
 	return c.change(ctx, &pb.ManageNodesRequest{Action: pb.NodeAction_NODE_ACTION_DRAIN, Node: node}, options)
 }
 
-// CancelDrain lets a node get replicas again. Moves that have begun are completed.
+// CancelDrain lets a node get replicas again. Moves that have begun are completed. It takes a list like Drain.
 func (c *Client) CancelDrain(ctx context.Context, node string, options ChangeOptions) (*Status, error) {
 	return c.change(ctx, &pb.ManageNodesRequest{Action: pb.NodeAction_NODE_ACTION_CANCEL_DRAIN, Node: node}, options)
 }

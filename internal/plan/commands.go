@@ -32,7 +32,7 @@ const (
 // Command is a request of an operator. Repeating it changes nothing.
 type Command struct {
 	Action Action
-	// Node is an id or an address.
+	// Node is an id or an address. Drain and CancelDrain take several, separated by commas.
 	Node       string
 	HoldMillis uint64
 	// Policy has the fields to change; the others are zero.
@@ -57,6 +57,8 @@ func (p *Planner) Command(c Cluster, command Command) (change roster.Change, aft
 		return change, c, ErrNotReady
 	case command.Action == SetPolicy:
 		change.Policy, err = r.changePolicy(command.Policy)
+	case command.Action == Drain || command.Action == CancelDrain:
+		change.Nodes, err = r.changeDrains(command.Node, command.Action == Drain)
 	default:
 		change.Nodes, err = r.changeNode(command)
 	}
@@ -87,23 +89,15 @@ func (r *round) changePolicy(fields roster.Policy) (*roster.Policy, error) {
 
 // changeNode returns the changed node, or none.
 func (r *round) changeNode(command Command) (changed []roster.Node, err error) {
-	id, found := Find(r.Roster.Nodes, command.Node)
-	if !found {
-		return nil, fmt.Errorf("no node has the id or address %.300q", command.Node)
+	h, err := r.find(command.Node)
+	if err != nil {
+		return nil, err
 	}
-	h := r.host(id)
 	node := h.Node
 	switch {
 	case h.Removed && command.Action == Remove:
 	case h.Removed:
 		err = fmt.Errorf("node %s was removed", h.ID)
-	case command.Action == Drain:
-		node.Draining = true
-		if !h.Draining {
-			err = r.checkDrain(h)
-		}
-	case command.Action == CancelDrain:
-		node.Draining = false
 	case command.Action == Hold && command.HoldMillis > holdMillisMax:
 		err = errors.New("a hold lasts at most 30 days")
 	case command.Action == Hold:
@@ -125,6 +119,14 @@ func (r *round) changeNode(command Command) (changed []roster.Node, err error) {
 		return nil, err
 	}
 	return []roster.Node{node}, err
+}
+
+func (r *round) find(name string) (*host, error) {
+	id, found := Find(r.Roster.Nodes, name)
+	if !found {
+		return nil, fmt.Errorf("no node has the id or address %.300q", name)
+	}
+	return r.host(id), nil
 }
 
 // Find returns the node with an id or an address. Of several with the address, it prefers the one that has it now, and then
@@ -196,15 +198,15 @@ const NoMajority = "has no healthy majority"
 // namedMax is how many groups an error names.
 const namedMax = 10
 
-// checkDrain returns an error unless every replica of a node has a target, in addition to the replicas that must leave
-// other nodes.
-func (r *round) checkDrain(h *host) error {
+// checkDrain returns an error unless the affected groups have a target for every replica that is draining or lost.
+func (r *round) checkDrain(affected map[*group]bool) error {
 	if r.Roster.Policy.Mode == roster.Off {
 		return errors.New("the plan is off, so no replica would move")
 	}
-	h.Draining = true
-	defer func() { h.Draining = false }()
-	for _, g := range r.groupsOn(h) {
+	for _, g := range r.groups {
+		if !affected[g] {
+			continue
+		}
 		if g.report == nil && r.changing(g) {
 			return ErrNotReady
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -57,7 +58,7 @@ func (a *app) withManager(cmd *cobra.Command, use func(context.Context, *manage.
 	return use(ctx, c)
 }
 
-// nodeChange is a command that changes one node.
+// nodeChange is a command that changes one node or, for a drain, a comma-separated list.
 type nodeChange struct {
 	options manage.ChangeOptions
 	// run returns the status after the change, and a sentence about it.
@@ -68,7 +69,10 @@ func (a *app) changeNodeCommand(command *cobra.Command, change *nodeChange) *cob
 	command.Args = cobra.ExactArgs(1)
 	command.RunE = func(cmd *cobra.Command, arguments []string) error {
 		return a.withManager(cmd, func(ctx context.Context, c *manage.Client) error {
-			status, sentence, err := change.run(ctx, c, strings.TrimSpace(arguments[0]))
+			for i := range arguments {
+				arguments[i] = strings.TrimSpace(arguments[i])
+			}
+			status, sentence, err := change.run(ctx, c, strings.Join(arguments, ","))
 			switch {
 			case err != nil:
 				return err
@@ -109,22 +113,36 @@ func (a *app) drainCommand() *cobra.Command {
 	var cancel, noWait bool
 	change := &nodeChange{}
 	command := a.changeNodeCommand(&cobra.Command{
-		Use: "drain NODE", Short: "Move all replicas off a node",
-		Long: `Move all primaries and replicas off a node, and wait until it can be switched off. The drain is refused
-if some replica has no other node to go to. Interrupting the command does not stop the drain, and
---timeout does not limit the wait.`,
+		Use: "drain NODE...", Short: "Move all replicas off nodes",
+		Long: `Move all primaries and replicas off the nodes, and wait until they can be switched off. Name all nodes
+that will leave, so that no replica is copied twice. If some replica has no other node to go to, none
+of the drains begins. Interrupting the command does not stop them, and --timeout does not limit the wait.`,
 	}, change)
-	change.run = func(ctx context.Context, c *manage.Client, node string) (*manage.Status, string, error) {
+	command.Args = cobra.MinimumNArgs(1)
+	change.run = func(ctx context.Context, c *manage.Client, list string) (*manage.Status, string, error) {
+		nodes := strings.Split(list, ",")
+		forEach := func(format string) string {
+			var lines []string
+			for _, node := range nodes {
+				lines = append(lines, fmt.Sprintf(format, node))
+			}
+			return strings.Join(lines, "\n")
+		}
 		if cancel {
-			status, err := c.CancelDrain(ctx, node, change.options)
-			return status, node + " can get replicas again.", err
+			status, err := c.CancelDrain(ctx, list, change.options)
+			return status, forEach("%s can get replicas again."), err
 		}
-		status, err := c.Drain(ctx, node, change.options)
+		status, err := c.Drain(ctx, list, change.options)
 		if err != nil || noWait || change.options.DryRun {
-			return status, node + " is draining. To see the progress: viewline plan", err
+			return status, forEach("%s is draining.") + " To see the progress: viewline plan", err
 		}
-		status, err = a.awaitDrained(command.Context(), c, status.Node(node).ID)
-		return status, node + " has no replicas, and can be switched off. To forget it: viewline nodes remove " + node, err
+		var ids []string
+		for _, node := range nodes {
+			ids = append(ids, status.Node(node).ID)
+		}
+		status, err = a.awaitDrained(command.Context(), c, ids)
+		const drained = "%s has no replicas, and can be switched off. To forget it: viewline nodes remove %[1]s"
+		return status, forEach(drained), err
 	}
 	command.Flags().BoolVar(&cancel, "cancel", false, "end the drain, so that the node can get replicas again")
 	command.Flags().BoolVar(&noWait, "no-wait", false, "return once the drain has begun (VIEWLINE_NO_WAIT)")
@@ -132,14 +150,22 @@ if some replica has no other node to go to. Interrupting the command does not st
 	return command
 }
 
-func (a *app) awaitDrained(ctx context.Context, c *manage.Client, id string) (*manage.Status, error) {
-	status, err := a.awaitPlan(ctx, c, func(s *manage.Status) bool {
-		node := s.Node(id)
-		return node == nil || !node.Draining || node.Replicas == 0
-	}, func(s *manage.Status) string {
-		return fmt.Sprintf("draining %s: %d replicas left", s.Node(id).Address, s.Node(id).Replicas)
-	})
-	if err == nil && status.Node(id) != nil && !status.Node(id).Draining {
+func (a *app) awaitDrained(ctx context.Context, c *manage.Client, ids []string) (*manage.Status, error) {
+	canceled := func(s *manage.Status) bool {
+		return slices.ContainsFunc(ids, func(id string) bool { return s.Node(id) != nil && !s.Node(id).Draining })
+	}
+	remaining := func(s *manage.Status) string {
+		var parts []string
+		for _, id := range ids {
+			if n := s.Node(id); n != nil && n.Replicas > 0 {
+				parts = append(parts, fmt.Sprintf("draining %s: %d replicas left", n.Address, n.Replicas))
+			}
+		}
+		return strings.Join(parts, "; ")
+	}
+	done := func(s *manage.Status) bool { return canceled(s) || remaining(s) == "" }
+	status, err := a.awaitPlan(ctx, c, done, remaining)
+	if err == nil && canceled(status) {
 		return nil, fmt.Errorf("%w: the drain was canceled", manage.ErrRefused)
 	}
 	return status, err
