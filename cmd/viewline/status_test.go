@@ -95,7 +95,7 @@ func TestUserListAndStatusShowTheAdministratorsOfTheNodes(t *testing.T) {
 	})
 }
 
-// One replica of each group can be in the large zone, so two of its four nodes are idle.
+// One replica of each group can be in the large zone, so three of its four nodes have no data, and two no replica.
 func TestStatusAdvisesShardsForIdleNodes(t *testing.T) {
 	for _, backend := range []string{"vr", "raft"} {
 		testutil.RunVirtual(t, backend, func(t *testing.T) {
@@ -119,13 +119,17 @@ func TestStatusAdvisesShardsForIdleNodes(t *testing.T) {
 			testutil.Eventually(t, "all nodes have joined", func() bool { return idle() == 2 })
 
 			status := succeed(t, "", "status")
-			note := regexp.MustCompile(`(?m)^Nodes without a replica, .*: \S+, \S+ To use them: viewline (.*)$`)
+			note := regexp.MustCompile(`(?m)^Nodes without data, .*: \S+, \S+, \S+ To use them: viewline (.*)$`)
 			match := note.FindStringSubmatch(status)
 			require.NotNil(t, match, status)
 			require.Contains(t, status, "Every group can lose 1 replica")
 			succeed(t, "", strings.Fields(match[1])...)
 			require.Zero(t, idle())
-			require.NotContains(t, succeed(t, "", "status"), "without a replica")
+			require.NotContains(t, succeed(t, "", "status"), "without data")
+
+			drained := succeed(t, "", "nodes", "drain", "127.0.0.1:9005", "127.0.0.1:9006")
+			require.Regexp(t, `9005 has no replicas.* remove \S+:9005\n\S+:9006 has no replicas`, drained)
+			require.Equal(t, 2, idle())
 		})
 	}
 }

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/manage"
 )
 
 // idleNodesNote returns the noteOnIdleNodes of the cluster. It is only advice, so it is "" after any error: the user
 // may be no administrator, or the replicas may be placed manually.
-func (a *app) idleNodesNote(ctx context.Context, groups int) string {
+func (a *app) idleNodesNote(ctx context.Context, groups []operator.Group) string {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	c, err := a.DialManager(ctx)
@@ -25,26 +27,36 @@ func (a *app) idleNodesNote(ctx context.Context, groups int) string {
 	return noteOnIdleNodes(status, groups)
 }
 
-// noteOnIdleNodes lists the nodes that have no replica because there are too few groups, or returns "".
-func noteOnIdleNodes(status *manage.Status, groups int) string {
+// noteOnIdleNodes lists the nodes that have no data because there are too few shards, or returns "". It advises as many
+// shards as nodes, which lets every node have a primary and an equal share.
+func noteOnIdleNodes(status *manage.Status, groups []operator.Group) string {
+	shards, hasData := 0, map[string]bool{}
+	for _, g := range groups {
+		if g.ID != route.CoordinatorGroup {
+			shards++
+			for _, member := range g.Members {
+				hasData[member.Address] = true
+			}
+		}
+	}
 	var idle []string
-	zoneSizes := map[string]int{}
+	nodes, zoneSizes := 0, map[string]int{}
 	for i := range status.Nodes {
 		n := &status.Nodes[i]
 		if n.Health == manage.Dead || n.Draining || n.Displaced || n.Removed {
 			continue
 		}
+		nodes++
 		zoneSizes[n.Zone]++
-		if n.Replicas == 0 && n.Health == manage.Up {
+		if !hasData[n.Address] && n.Health == manage.Up {
 			idle = append(idle, n.Address)
 		}
 	}
-	missing := groupsToFill(zoneSizes, status.Policy.Replicas) - groups
-	if len(idle) == 0 || missing <= 0 || status.Policy.Mode == manage.Off {
+	if len(idle) == 0 || shards >= groupsToFill(zoneSizes, status.Policy.Replicas) || status.Policy.Mode == manage.Off {
 		return ""
 	}
-	return fmt.Sprintf("Nodes without a replica, because there are too few shards: %s. "+
-		"To use them: viewline shard add --count %d", strings.Join(idle, ", "), missing)
+	return fmt.Sprintf("Nodes without data, because there are too few shards: %s. "+
+		"To use them: viewline shard add --count %d", strings.Join(idle, ", "), nodes-shards)
 }
 
 // groupsToFill returns the number of groups that give every node a replica. The planner spreads each group evenly over

@@ -6,21 +6,23 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/manage"
 )
 
 func TestNoteOnIdleNodes(t *testing.T) {
 	for name, test := range map[string]struct {
-		zones            string // one letter for each node; the last node has no replica
-		replicas, groups int
+		zones            string // one letter for each node; the last node has only the coordinator
+		replicas, shards int
 		change           func(s *manage.Status, last *manage.Node)
 		missing          int
 	}{
-		"seven nodes":      {"aaaaaaa", 3, 2, nil, 1},
-		"ten nodes":        {"abcabcabca", 3, 2, nil, 2},
+		"six nodes":        {"aaaaaa", 3, 1, nil, 5},
+		"seven nodes":      {"aaaaaaa", 3, 2, nil, 5},
+		"ten nodes":        {"abcabcabca", 3, 2, nil, 8},
 		"single replicas":  {"aaaa", 1, 2, nil, 2},
-		"a large zone":     {"bcaaaa", 3, 2, nil, 2},
-		"two zones":        {"baaaaa", 3, 2, nil, 1},
+		"a large zone":     {"bcaaaa", 3, 2, nil, 4},
+		"two zones":        {"baaaaa", 3, 2, nil, 4},
 		"not yet balanced": {"aaaaaa", 3, 2, nil, 0},
 		"not yet grown":    {"ab", 3, 2, nil, 0},
 		"draining":         {"aaaaaaa", 3, 2, func(_ *manage.Status, n *manage.Node) { n.Draining = true }, 0},
@@ -30,14 +32,18 @@ func TestNoteOnIdleNodes(t *testing.T) {
 	} {
 		status := &manage.Status{Policy: manage.Policy{Mode: manage.On, Replicas: test.replicas}}
 		for _, zone := range test.zones {
-			status.Nodes = append(status.Nodes, manage.Node{Zone: string(zone), Health: manage.Up, Replicas: 1})
+			status.Nodes = append(status.Nodes, manage.Node{Zone: string(zone), Health: manage.Up, Address: "used:1"})
 		}
 		last := &status.Nodes[len(status.Nodes)-1]
-		last.Address, last.Replicas = "idle:1", 0
+		last.Address = "idle:1"
+		groups := []operator.Group{{Members: []operator.Member{{Address: last.Address}}}}
+		for id := range uint32(test.shards) {
+			groups = append(groups, operator.Group{ID: 1 + id, Members: []operator.Member{{Address: "used:1"}}})
+		}
 		if test.change != nil {
 			test.change(status, last)
 		}
-		note := noteOnIdleNodes(status, test.groups)
+		note := noteOnIdleNodes(status, groups)
 		if test.missing == 0 {
 			require.Empty(t, note, name)
 		} else {

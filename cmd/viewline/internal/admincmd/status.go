@@ -34,7 +34,7 @@ In JSON, see the counters disk_bytes, row_cache_hits, row_cache_misses and write
 A line names the shards whose commits wait for a coordinator's primary on another host, at least 5 ms
 away. In JSON, see distant_shards.
 
-An administrator also sees the nodes that have no replica because there are too few shards.
+An administrator also sees the nodes that have no data because there are too few shards.
 
 The last line states which further failures the cluster can tolerate. The exit code is 2 if a group
 is not serving.`,
@@ -52,7 +52,7 @@ is not serving.`,
 			serving := assessment.Health != operator.Waiting && assessment.Health != operator.Down
 			var notes []string
 			if serving && a.Output != "json" {
-				notes = append(notes, a.idleNodesNote(ctx, len(groups)))
+				notes = append(notes, a.idleNodesNote(ctx, groups))
 			}
 			if err := a.writeStatus(replicas, assessment, placement, notes...); err != nil {
 				return err
