@@ -155,6 +155,9 @@ func (s *State) applyAdvance(o Advance) {
 	if s.move.Phase == MoveImporting { // rule: CompactCompleteCopy
 		versions = min(versions, s.move.Position.UpTo)
 	}
+	if compacts {
+		s.shrink() // before the compaction, because a steady load reuses what that frees
+	}
 	if versions > s.versions.horizon {
 		s.changed = true
 		s.versions.compact(versions)

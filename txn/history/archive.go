@@ -98,27 +98,3 @@ func (a *archive) copy() (snapshot archive) {
 	snapshot.chunks.pages, snapshot.boxes.pages = a.chunks.copy(), a.boxes.copy()
 	return snapshot
 }
-
-// slots is a copy-on-write array that reuses the numbers of removed items.
-type slots[T any] struct {
-	pages[T]
-	free []uint32
-	used int
-}
-
-func (s *slots[T]) add(item T) uint32 {
-	number := allocateNumber(&s.free, s.used)
-	*s.mutable(number) = item
-	s.used++
-	return number
-}
-
-func (s *slots[T]) remove(number uint32) {
-	s.used--
-	if s.used == 0 {
-		*s = slots[T]{}
-		return
-	}
-	*s.mutable(number) = *new(T)
-	s.free = append(s.free, number)
-}

@@ -115,6 +115,12 @@ func (o *keyOrder) delete(oid string, number uint32) {
 	}
 }
 
+// renumber changes the number of a key that is in the index.
+func (o *keyOrder) renumber(oid string, from, to uint32) {
+	leaf := o.rangeOf(oid).leaf
+	leaf.numbers[slices.Index(leaf.numbers[:leaf.count], from)] = to
+}
+
 // neighbor returns the range that follows r in the direction of iterate.
 func neighbor(r keyRange, iterate func(keyRange, func(keyRange) bool)) (found keyRange, ok bool) {
 	iterate(r, func(other keyRange) bool {

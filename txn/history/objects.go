@@ -1,6 +1,7 @@
 package history
 
 import (
+	"math"
 	"slices"
 
 	"github.com/viewline/viewline/txn"
@@ -24,9 +25,8 @@ func (o *object) hasVersionAt(ts txn.Timestamp) bool {
 
 // objectTable numbers and stores every key that has a version, a read timestamp or an undecided transaction.
 type objectTable struct {
+	slots[object]
 	numbers    hashindex.Index
-	pages      pages[object]
-	free       []uint32  // unused numbers
 	order      *keyOrder // nil in a table that is never scanned
 	empty      object    // returned for unknown keys
 	keyBytes   int64     // the total length of the keys
@@ -77,10 +77,9 @@ func (t *objectTable) mutable(oid string) (*object, uint32) {
 
 // add assigns a number to a new key.
 func (t *objectTable) add(oid string) uint32 {
-	number := allocateNumber(&t.free, t.numbers.Len())
+	number := t.slots.add(object{oid: oid})
 	t.numbers.Insert(t.numbers.HashString(oid), number)
 	t.keyBytes += int64(len(oid))
-	t.pages.mutable(number).oid = oid
 	if t.order != nil {
 		t.order.insert(oid, number)
 	}
@@ -98,8 +97,18 @@ func (t *objectTable) removeIfUnused(number uint32) {
 	if t.order != nil {
 		t.order.delete(o.oid, number)
 	}
-	*t.pages.mutable(number) = object{}
-	t.free = append(t.free, number)
+	t.vacate(number)
+}
+
+// renumber moves a key to the lowest unused number, and returns that. The caller updates references outside the table.
+func (t *objectTable) renumber(from uint32) uint32 {
+	o := *t.pages.at(from)
+	to, hash := t.slots.add(o), t.numbers.HashString(o.oid)
+	t.vacate(from)
+	t.numbers.Delete(hash, from)
+	t.numbers.Insert(hash, to)
+	t.order.renumber(o.oid, from, to)
+	return to
 }
 
 // pageItems is small because the first write after a snapshot copies the page.
@@ -110,6 +119,9 @@ type pages[T any] struct {
 	all []*page[T]
 	// generation counts the copies. A page of an older generation is shared with at least one of them.
 	generation uint64
+	// blank stands in for freed pages, blanks times. It is of no generation, so it is cloned like a shared page.
+	blank  *page[T]
+	blanks int
 }
 
 type page[T any] struct {
@@ -127,11 +139,30 @@ func (p *pages[T]) mutable(number uint32) *T {
 	}
 	pos := &p.all[number/pageItems]
 	if (*pos).generation != p.generation {
+		if *pos == p.blank {
+			p.blanks--
+		}
 		own := **pos
 		own.generation = p.generation
 		*pos = &own
 	}
 	return &(*pos).items[number%pageItems]
+}
+
+// capacity returns the number of items in the allocated pages.
+func (p *pages[T]) capacity() int { return (len(p.all) - p.blanks) * pageItems }
+
+// freePage frees a page whose items are all zero. If it is the last one, the array becomes shorter.
+func (p *pages[T]) freePage(i int) {
+	if p.blank == nil {
+		p.blank = &page[T]{generation: math.MaxUint64}
+	}
+	if p.all[i] != p.blank {
+		p.all[i], p.blanks = p.blank, p.blanks+1
+	}
+	if i == len(p.all)-1 {
+		p.all, p.blanks = p.all[:i], p.blanks-1
+	}
 }
 
 // allocateNumber takes a number from the free list, or else returns used, the count of numbers in use.

@@ -8,6 +8,7 @@ package hashindex
 
 import (
 	"hash/maphash"
+	"math/bits"
 
 	"github.com/viewline/viewline/txn"
 )
@@ -16,6 +17,8 @@ const (
 	// partBits splits an index into parts that grow separately, so that no insert moves more than a small share of it.
 	partBits = 6
 	slotsMin = 8
+	// shrunkSlotsMin is the size of a part that is not worth shrinking.
+	shrunkSlotsMin = 32
 )
 
 // Index is a set of numbers, each stored under a Hash. Create it with New.
@@ -102,7 +105,7 @@ func (index *Index) Insert(hash Hash, number uint32) {
 	}
 	t, short := index.locate(hash)
 	if 4*t.count >= 3*len(t.slots) {
-		t.grow()
+		t.resize(max(2*len(t.slots), slotsMin))
 	}
 	t.place(entry{hash: short, number: number})
 	t.count++
@@ -129,6 +132,17 @@ func (index *Index) Delete(hash Hash, number uint32) {
 	index.count--
 }
 
+// Shrink frees the unused memory of at most one part that is less than a quarter full. Delete does not, so that an
+// index that is filled and emptied all the time keeps its size.
+func (index *Index) Shrink() {
+	for i := range index.parts {
+		if t := &index.parts[i]; len(t.slots) > max(4*t.count, shrunkSlotsMin) {
+			t.resize(max(2<<bits.Len(uint(t.count)), shrunkSlotsMin))
+			return
+		}
+	}
+}
+
 func (t *table) wrap(i uint32) uint32 { return i & uint32(len(t.slots)-1) }
 
 func (t *table) place(slot entry) {
@@ -139,9 +153,9 @@ func (t *table) place(slot entry) {
 	t.slots[i] = slot
 }
 
-func (t *table) grow() {
+func (t *table) resize(slots int) {
 	old := t.slots
-	t.slots = make([]entry, max(2*len(old), slotsMin))
+	t.slots = make([]entry, slots)
 	for _, slot := range old {
 		if slot.hash != 0 {
 			t.place(slot)
