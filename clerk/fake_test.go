@@ -31,8 +31,9 @@ type fake struct {
 	// old is set if the shards do not support CommitNow and PrepareNow. Otherwise the fake assigns such transactions a
 	// timestamp.
 	old bool
-	// far is the latency of requests to the coordinator.
-	far time.Duration
+	// far is the latency of requests to the coordinator, and with farShards of all requests.
+	far       time.Duration
+	farShards bool
 	// maps are sent to the watchers.
 	maps chan *pb.ShardMap
 
@@ -129,7 +130,7 @@ func (f *fake) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb.Ses
 		requests := frame.GetRequests()
 		if f.far > 0 {
 			requests = slices.DeleteFunc(requests, func(request *pb.Request) bool {
-				if request.GetGroup() != 0 {
+				if request.GetGroup() != 0 && !f.farShards {
 					return false
 				}
 				late.Go(func() {

@@ -149,6 +149,8 @@ type shardScan struct {
 	found []scanResult // the unread part of the last page
 	rest  Range        // the part of the range that no page has covered
 	next  *pageRequest // the request in flight, or nil
+	more  bool         // the shard has not sent its last page
+	quota int          // how many more results it may be asked for; see quotaOf
 }
 
 type pageRequest struct {
@@ -197,8 +199,30 @@ func (m *scanMerger) start(ctx context.Context) {
 	}
 	for _, shard := range m.layout.Holding(rest.From, rest.To) {
 		s := &shardScan{scanMerger: m, shard: shard, rest: rest} // rule: Rescan
+		s.more, s.quota = true, m.quotaOf(shard)
 		m.shards = append(m.shards, s)
 		s.requestPage(ctx)
+	}
+}
+
+// quotaOf returns how many results to ask of a shard at first. With hash placement, that is its expected share and a
+// margin of over three standard deviations. With ranges or hash tags, one shard often has all results.
+func (m *scanMerger) quotaOf(shard txn.ShardID) int {
+	plan := m.layout.Plan()
+	if len(plan.Splits) > 0 || plan.Tags || len(m.layout.Shards()) == 1 || m.wanted > math.MaxInt32/2 {
+		return math.MaxInt
+	}
+	share := float64(m.wanted) * float64(len(m.layout.Slots(shard))) / txn.SlotCount
+	return int(share+3*math.Sqrt(share)) + 3
+}
+
+// liftQuotas continues at all shards at once, so that quotas cost at most one round trip, however the keys are spread.
+func (m *scanMerger) liftQuotas(ctx context.Context) {
+	for _, s := range m.shards {
+		s.quota = math.MaxInt
+		if s.next == nil {
+			s.requestPage(ctx)
+		}
 	}
 }
 
@@ -243,7 +267,10 @@ func (m *scanMerger) next(ctx context.Context) (*scanResult, error) {
 // from every shard.
 func (m *scanMerger) awaitFirst(ctx context.Context) (first *shardScan, _ error) {
 	for _, s := range m.shards {
-		for len(s.found) == 0 && s.next != nil {
+		for len(s.found) == 0 && s.more {
+			if s.next == nil {
+				m.liftQuotas(ctx)
+			}
 			if err := s.awaitPage(ctx); err != nil {
 				return nil, err
 			}
@@ -270,11 +297,11 @@ func (m *scanMerger) covered() []Range {
 	return []Range{part}
 }
 
-// requestPage requests the next page, unless the buffered results reach the limit.
+// requestPage requests the next page, if there is one, unless the results reach the limit or the shard's quota.
 func (s *shardScan) requestPage(ctx context.Context) {
 	s.next = nil
-	limit := s.wanted - len(s.found)
-	if limit <= 0 {
+	limit := min(s.wanted-len(s.found), s.quota)
+	if limit <= 0 || !s.more {
 		return
 	}
 	if uint64(limit) > math.MaxUint32 {
@@ -328,9 +355,7 @@ func (s *shardScan) awaitPage(ctx context.Context) error {
 			if err := s.addPage(a.response.GetScan()); err != nil {
 				return err
 			}
-			if s.next != nil {
-				s.requestPage(ctx)
-			}
+			s.requestPage(ctx)
 			return nil
 		case !retryable(a.err):
 			return c.scanError(a.err)
@@ -361,8 +386,8 @@ func (s *shardScan) addPage(response *pb.ScanResponse) error {
 			}
 		}
 	}
-	if !response.GetMore() {
-		s.next = nil
+	s.more, s.quota = response.GetMore(), s.quota-len(oids)
+	if !s.more {
 		return nil
 	}
 	next, before := string(response.GetNext()), s.rest

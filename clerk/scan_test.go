@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -118,6 +119,71 @@ func TestScanMergesThePagesOfAllShards(t *testing.T) {
 			}
 		}
 	})
+}
+
+// fullPages fakes shards that fill each page up to its limit. Key number i is on shardOf(i).
+func fullPages(shardOf func(i int) int, sent *atomic.Int64) func(*pb.Request) *pb.Response {
+	return func(request *pb.Request) *pb.Response {
+		scan, page := request.GetScan(), &pb.ScanResponse{}
+		for i := 0; i < 2000 && !page.GetMore(); i++ {
+			if name := fmt.Sprintf("%04d", i); shardOf(i) == int(request.GetGroup()) && name >= string(scan.GetFrom()) {
+				page.Oids, page.Next = append(page.Oids, []byte(name)), []byte(txn.Successor(name))
+				page.More = len(page.GetOids()) == int(scan.GetLimit())
+				sent.Add(1)
+			}
+		}
+		return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
+	}
+}
+
+func TestCostOfALimitedScan(t *testing.T) {
+	const shards, limit = 16, 100
+	even, inRuns := func(i int) int { return 1 + i%shards }, func(i int) int { return 1 + i/20%shards }
+	uneven := func(i int) int { return max(1, i%64-47) }
+	for name, test := range map[string]struct {
+		technique      pb.Technique
+		placement      *pb.Placement
+		ofSlot, ofKey  func(int) int
+		trips, sentMax int64
+	}{
+		"even":         {pb.Technique_TECHNIQUE_HASH, nil, even, even, 1, 3 * limit},
+		"uneven slots": {pb.Technique_TECHNIQUE_HASH, nil, uneven, uneven, 1, 3 * limit},
+		"usual luck":   {pb.Technique_TECHNIQUE_HASH, nil, even, func(i int) int { return even(i / 13) }, 1, 3 * limit},
+		"bad luck":     {pb.Technique_TECHNIQUE_HASH, nil, even, inRuns, 2, shards * limit},
+		"tags":         {pb.Technique_TECHNIQUE_TAGS, &pb.Placement{Tags: true}, even, inRuns, 1, shards * limit},
+		"ranges": {
+			pb.Technique_TECHNIQUE_NAMES, &pb.Placement{Splits: [][]byte{[]byte("1")}},
+			even, func(i int) int { return even(i / 1000) }, 1, 2 * limit,
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := mapOf(2, 1)
+			m.Technique, m.Placement = test.technique, test.placement
+			for id := uint32(3); id <= shards; id++ {
+				m.Shards = append(m.Shards, &pb.Group{Id: id, Members: m.GetCoordinator().GetMembers()})
+			}
+			for slot := range m.GetSlots() {
+				m.Slots[slot] = uint32(test.ofSlot(slot))
+			}
+			var sent atomic.Int64
+			f := &fake{maps: make(chan *pb.ShardMap, 1), far: time.Millisecond, farShards: true}
+			f.shard = fullPages(test.ofKey, &sent)
+			f.maps <- m
+			c := dialFake(t, f)
+			time.Sleep(time.Second)
+			tx, began, count := c.Begin(), time.Now(), 0
+			defer tx.Abort()
+			for object, err := range tx.Scan(t.Context(), Range{}, ScanOptions{Limit: limit, KeysOnly: true}) {
+				require.NoError(t, err)
+				require.Equal(t, fmt.Sprintf("%04d", count), object.OID)
+				count++
+			}
+			require.Equal(t, limit, count)
+			require.Equal(t, test.trips, int64(time.Since(began)/f.far), name)
+			time.Sleep(time.Second)
+			require.LessOrEqual(t, sent.Load(), test.sentMax, name)
+		})
+	}
 }
 
 // TestScanAsksTheShardsOfItsRange: with range placement, a key can only be on the shard of its range or the shard that
