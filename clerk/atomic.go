@@ -193,7 +193,7 @@ func (t *Txn) resolveLaterWrites(ctx context.Context) error {
 		if err != nil {
 			return t.validatedError(ctx, err, t.allChecks(), oid)
 		}
-		t.writes.set(oid, keepingExpiry(write, read))
+		t.writes.set(oid, keepingExpiry(write, read)) // rule: ResolvedWriteKeepsExpiry
 		delete(t.laterWrites, oid)
 	}
 	return nil

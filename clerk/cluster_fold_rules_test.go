@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -81,6 +82,29 @@ func TestFoldedKeyIsCreatedOnce(t *testing.T) {
 		if omit.Enabled {
 			countTwice("without", omit.Of(clerk.RuleFoldCreatesIfAbsent))
 			requireValue(t, other, "without", "11")
+		}
+	})
+}
+
+// An add and an append can be neither merged nor folded, so the clerk reads the key and writes their result.
+func TestResolvedKeyStillExpires(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		connected := clustertest.Clerk(t, c)
+		getAfterExpiry := func(suffix string) error {
+			require.NoError(t, connected.PutFor(within(t), "n", []byte("1"), time.Second))
+			require.NoError(t, connected.Update(within(t), func(tx *clerk.Txn) error {
+				return errors.Join(tx.Add("n", 1), tx.Append("n", []byte(suffix)))
+			}))
+			requireValue(t, connected, "n", "2"+suffix)
+			time.Sleep(2 * time.Second)
+			_, err := connected.Get(within(t), "n")
+			return err
+		}
+		require.ErrorIs(t, getAfterExpiry("0"), clerk.ErrNotFound)
+		require.ErrorIs(t, getAfterExpiry("x"), clerk.ErrNotFound)
+		if omit.Enabled {
+			omit.Of(clerk.RuleResolvedWriteKeepsExpiry).Apply(connected)
+			require.NoError(t, getAfterExpiry("0"))
 		}
 	})
 }

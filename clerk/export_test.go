@@ -8,6 +8,8 @@ const (
 	RuleFoldExcludesAbsent  = ruleFoldExcludesAbsent
 	RuleFoldCreatesIfAbsent = ruleFoldCreatesIfAbsent
 
+	RuleResolvedWriteKeepsExpiry = ruleResolvedWriteKeepsExpiry
+
 	RuleTurnEnds                     = ruleTurnEnds
 	RuleTurnAllowsVariation          = ruleTurnAllowsVariation
 	RuleTurnAllowsPause              = ruleTurnAllowsPause

@@ -17,6 +17,8 @@ const (
 	ruleFoldExcludesAbsent
 	// ruleFoldCreatesIfAbsent: the put that creates a folded key commits only if the key is still absent.
 	ruleFoldCreatesIfAbsent
+	// ruleResolvedWriteKeepsExpiry: the write that replaces several atomic operations keeps the key's expiry.
+	ruleResolvedWriteKeepsExpiry
 
 	// When a turn ends.
 

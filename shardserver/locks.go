@@ -55,7 +55,7 @@ func (m *lockManager) renew(owner locktable.Owner) *lockHolder {
 // release ends an owner's locks once its commits have their responses. The release of a cancelled call could otherwise
 // overtake a commit that still waits for its timestamp.
 func (m *lockManager) release(owner locktable.Owner) {
-	if h := m.holders[owner]; h != nil && h.commits > 0 {
+	if h := m.holders[owner]; h != nil && h.commits > 0 { // rule: LockOutlastsCommit
 		h.released = true
 	} else {
 		m.end(owner)
@@ -214,7 +214,7 @@ func (l *lockCall) read() {
 		l.fail(err)
 		return
 	}
-	if writers := s.primary.Undecided(l.request.Keys); len(writers) > 0 {
+	if writers := s.primary.Undecided(l.request.Keys); len(writers) > 0 { // rule: LockAwaitsDecision
 		l.awaitBlockers(s.primary.WaitForNewest, writers, timeouts.Blocked, l.read, l.replyBlocked)
 		return
 	}

@@ -96,6 +96,39 @@ func TestLocksLastUntilTheDecision(t *testing.T) {
 	})
 }
 
+// handOverLock releases a lock between the two halves of its holder's commit, and reports a stale read of the next
+// holder.
+func handOverLock(t *testing.T, c *cluster, beginCommit func(holder *run) (finish func())) string {
+	runs := newRuns(t, c, 2)
+	next, holder := runs[0], runs[1]
+	next.priority, holder.priority = 0, 0
+	holder.got(holder.lock().await(t).GetRead())
+	waiting, finish := next.lock(), beginCommit(holder)
+	holder.unlock().await(t)
+	finish()
+	if value := string(requireOne(t, waiting.await(t)).GetValue()); value != "0a" {
+		return "the next holder has read " + value
+	}
+	return ""
+}
+
+// unlockDuringACommit releases the lock while the commit waits for its timestamp.
+func unlockDuringACommit(t *testing.T, c *cluster) string {
+	return handOverLock(t, c, func(holder *run) func() {
+		c.timestampDelay.Store(int64(10 * time.Millisecond))
+		holder.send(&pb.Request{Body: &pb.Request_CommitNow{CommitNow: holder.request("a").GetCommitOnePhase()}})
+		return func() { pass(30 * time.Millisecond) }
+	})
+}
+
+func unlockBeforeTheDecision(t *testing.T, c *cluster) string {
+	return handOverLock(t, c, func(holder *run) func() {
+		prepare, attempt := holder.prepare("a")
+		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, prepare.await(t))
+		return func() { holder.send(commitRequest(attempt)) }
+	})
+}
+
 func TestOtherModesIgnoreLocks(t *testing.T) {
 	withLock(t, func(t *testing.T, c *cluster, other, holder *run) {
 		other.priority = c.newTimestamp()

@@ -45,6 +45,11 @@ const (
 	RuleNoLateBlocked
 	// ruleHigherBlockStays: a late block of timestamps does not replace a higher one, whose freshness it would inherit.
 	ruleHigherBlockStays
+	// ruleLockOutlastsCommit: a lock is not released while a commit of its owner is in progress. Like the next rule, it
+	// keeps the next holder from reading a stale value, for which validation would abort it.
+	ruleLockOutlastsCommit
+	// ruleLockAwaitsDecision: a lock request responds only when the prepared writers of its keys are decided.
+	ruleLockAwaitsDecision
 
 	ruleCount
 )

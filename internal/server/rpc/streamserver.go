@@ -129,7 +129,7 @@ func (srv *StreamServer) checkHost(group uint32, host *Replica) *pb.Error {
 // Handle serves the node's own requests for timestamps without a stream. It implements route.LocalNode.
 func (srv *StreamServer) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
 	host := srv.replica(request.GetGroup())
-	if reason := srv.checkHost(request.GetGroup(), host); reason != nil {
+	if reason := srv.checkHost(request.GetGroup(), host); reason != nil { // rule: LocalChecksHost
 		respond(&pb.Response{Body: &pb.Response_Error{Error: reason}})
 		return
 	}

@@ -2,10 +2,12 @@ package rpc
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	replicahealth "github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/omit"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -18,4 +20,24 @@ func TestAWithdrawnReplicaRefusesReads(t *testing.T) {
 	refusal := stream.checkRequest(&pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{}}}, replica)
 	require.Equal(t, pb.Code_CODE_UNAVAILABLE, refusal.GetCode())
 	require.Contains(t, refusal.GetMessage(), "has a slow disk")
+}
+
+// hungHandler never responds, like a replica that waits for its disk.
+type hungHandler struct{ Handler }
+
+func (hungHandler) Handle(*pb.Request, time.Time, func(*pb.Response)) {}
+
+func TestAWithdrawnCoordinatorRefusesItsOwnNode(t *testing.T) {
+	srv, withdrawn := &StreamServer{}, func() replicahealth.Condition { return replicahealth.Condition{Refuses: true} }
+	srv.replicas.Store(&map[uint32]*Replica{0: {Handler: hungHandler{}, Condition: withdrawn}})
+	ask := func() (response *pb.Response) {
+		request := &pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: 1}}}
+		srv.Handle(request, time.Time{}, func(r *pb.Response) { response = r })
+		return response
+	}
+	require.Equal(t, pb.Code_CODE_UNAVAILABLE, ask().GetError().GetCode())
+	if omit.Enabled {
+		omit.Of(ruleLocalChecksHost).Apply(srv)
+		require.Nil(t, ask())
+	}
 }
