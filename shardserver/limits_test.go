@@ -221,7 +221,7 @@ func TestOptionsAreChecked(t *testing.T) {
 		"replica":       func(o *Options) { o.Replica = 0 },
 		"router":        func(o *Options) { o.Router = nil },
 		"format":        func(o *Options) { o.Format = history.FormatNewest + 1 },
-		"version lag":   func(o *Options) { o.VersionHorizonLag = time.Second },
+		"version lag":   func(o *Options) { o.ThresholdLag, o.VersionHorizonLag = time.Minute, time.Second },
 		"record lag":    func(o *Options) { o.RecordHorizonLag = time.Second },
 		"in-doubt age":  func(o *Options) { o.InDoubtAge = -1 },
 		"read wait":     func(o *Options) { o.ReadWait = -1 },

@@ -97,6 +97,8 @@ type Options struct {
 
 	// ThresholdLag, VersionHorizonLag and RecordHorizonLag are how far the threshold and the two horizons trail the
 	// coordinator's timestamps. The horizons' lags must be at least ThresholdLag. Defaults: 60 s, 2 min, 10 min.
+	// The default of ThresholdLag is at most half of VersionHorizonLag, so that a watch, which may be as far behind as
+	// the threshold, stays above the horizon.
 	ThresholdLag      time.Duration
 	VersionHorizonLag time.Duration
 	RecordHorizonLag  time.Duration
@@ -225,13 +227,17 @@ type optionField[T any] struct {
 }
 
 func (o *Options) durations() []optionField[time.Duration] {
+	thresholdLag := DefaultThresholdLag
+	if o.VersionHorizonLag > 0 {
+		thresholdLag = min(thresholdLag, o.VersionHorizonLag/2)
+	}
 	return []optionField[time.Duration]{
 		{"InDoubtAge", &o.InDoubtAge, DefaultInDoubtAge},
 		{"ReadWait", &o.ReadWait, DefaultReadWait},
 		{"HandBackAfter", &o.HandBackAfter, DefaultHandBackAfter},
 		{"TerminateEarlyAfter", &o.TerminateEarlyAfter, DefaultTerminateEarlyAfter},
 		{"RedriveAge", &o.RedriveAge, DefaultRedriveAge},
-		{"ThresholdLag", &o.ThresholdLag, DefaultThresholdLag},
+		{"ThresholdLag", &o.ThresholdLag, thresholdLag},
 		{"VersionHorizonLag", &o.VersionHorizonLag, max(DefaultVersionHorizonLag, o.ThresholdLag)},
 		{"RecordHorizonLag", &o.RecordHorizonLag, max(DefaultRecordHorizonLag, o.ThresholdLag)},
 		{"ScanInterval", &o.ScanInterval, DefaultScanInterval},

@@ -70,6 +70,7 @@ func TestStartSettingsApplyToEveryReplica(t *testing.T) {
 			{"--memory 64MiB --history 1h", "64MiB", "1h0m0s"},
 			{"", "64MiB", "1h0m0s"},
 			{"--memory 0", "0", "1h0m0s"},
+			{"--memory auto --history 15s", "auto", "15s"},
 			{"--memory auto --history 2m", "auto", "2m0s"},
 		} {
 			stop := startInProcess(t, directory, "127.0.0.1:9001", strings.Fields(run.flags)...)

@@ -194,9 +194,9 @@ func TestLayoutLimits(t *testing.T) {
 		{"least memory", 32 << 20, 32<<20 - 1, func(l *Layout, n int) { l.Memory = Size(n) }},
 		{"fewest streams", 1, -1, func(l *Layout, n int) { l.SessionsMax = n }}, // 0 is the default
 		{"most streams", 1_048_576, 1_048_577, func(l *Layout, n int) { l.SessionsMax = n }},
-		{"shortest history", 120 * second, 120*second - 1, func(l *Layout, n int) { l.History = time.Duration(n) }},
+		{"shortest history", 15 * second, 15*second - 1, func(l *Layout, n int) { l.History = time.Duration(n) }},
 		{"longest history", 24 * 3600 * second, 24*3600*second + 1, func(l *Layout, n int) { l.History = time.Duration(n) }},
-		{"shortest snapshot", 120 * second, 120*second - 1, func(l *Layout, n int) { l.Timeouts.Snapshot = time.Duration(n) }},
+		{"shortest snapshot", 15 * second, 15*second - 1, func(l *Layout, n int) { l.Timeouts.Snapshot = time.Duration(n) }},
 		{"longest snapshot", 3600 * second, 3600*second + 1, func(l *Layout, n int) { l.Timeouts.Snapshot = time.Duration(n) }},
 		{"shortest heartbeat", 10 * milli, 10*milli - 1, func(l *Layout, n int) { l.Timeouts.Heartbeat = time.Duration(n) }},
 		{"longest view_change", 60 * second, 60*second + 1, func(l *Layout, n int) { l.Timeouts.ViewChange = time.Duration(n) }},
@@ -260,7 +260,7 @@ func TestInvalidTimeouts(t *testing.T) {
 		`heartbeat = "-1s"`:                        "heartbeat is -1s",
 		`view_change = "2h"`:                       "view_change is 2h0m0s",
 		`view_change = "soon"`:                     "soon",
-		`snapshot = "1m"`:                          "snapshot is 1m0s, need 2m0s to 1h0m0s",
+		`snapshot = "9s"`:                          "snapshot is 9s, need 15s to 1h0m0s",
 		`snapshot = "2h"`:                          "snapshot is 2h0m0s",
 		"heartbeat = \"20ms\"\nHeartbeat = \"1s\"": "heartbeat is given twice",
 	} {

@@ -122,18 +122,18 @@ func RecordedSettings(response *pb.Response) map[string]string {
 // sessionsMax is the largest allowed SessionsMax.
 const sessionsMax = 1 << 20
 
-// historyMax is the longest History.
-const historyMax = 24 * time.Hour
+// The bounds of History. A commit has half of it to reach its shards, which must be more than txn.AttemptSpan.
+const historyMin, historyMax = 15 * time.Second, 24 * time.Hour
 
 func historyError(history time.Duration) error {
 	return fmt.Errorf("%w: history is %v, need %v to %v, with the unit: \"2h\"",
-		ErrConfig, history, shardserver.DefaultVersionHorizonLag, historyMax)
+		ErrConfig, history, historyMin, historyMax)
 }
 
 // validateSettings checks the settings of a node that may be changed.
 func validateSettings(timeouts Timeouts, sessions int, memory Size, history time.Duration) error {
 	switch {
-	case history != 0 && (history < shardserver.DefaultVersionHorizonLag || history > historyMax):
+	case history != 0 && (history < historyMin || history > historyMax):
 		return historyError(history)
 	case history != 0 && timeouts.Snapshot != 0:
 		return fmt.Errorf("%w: both history (%v) and its deprecated name, snapshot in [timeouts] (%v), are set: remove snapshot",
@@ -182,8 +182,8 @@ func (t Timeouts) validate() error {
 				ErrConfig, field.name, field.value, field.minimum, TimeoutMax)
 		}
 	}
-	if t.Snapshot != 0 && (t.Snapshot < shardserver.DefaultVersionHorizonLag || t.Snapshot > snapshotMax) {
-		return fmt.Errorf("%w: [timeouts] snapshot is %v, need %v to %v", ErrConfig, t.Snapshot, shardserver.DefaultVersionHorizonLag, snapshotMax)
+	if t.Snapshot != 0 && (t.Snapshot < historyMin || t.Snapshot > snapshotMax) {
+		return fmt.Errorf("%w: [timeouts] snapshot is %v, need %v to %v", ErrConfig, t.Snapshot, historyMin, snapshotMax)
 	}
 	if full.ViewChange < minimum {
 		return fmt.Errorf("%w: [timeouts] view_change is %v, but a heartbeat of %v requires at least %v; otherwise backups time out on a healthy primary",

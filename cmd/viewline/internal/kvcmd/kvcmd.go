@@ -158,7 +158,7 @@ Quote them for the shell: viewline get --key-format text '("order",12)'`
 const snapshotHelp = `--at reads at an earlier timestamp, such as one that viewline put -o json prints, or a program's
 Txn.Timestamp or Snapshot.Timestamp. A timestamp is Unix time in milliseconds, times 262144. --age
 does a stale read, which any replica of a shard can serve, even for about that long after the shard
-has lost its quorum. Old versions are kept for about two minutes; see history in
+has lost its quorum. Old versions are kept for two minutes by default; see history in
 docs/reference/CONFIGURATION.md.`
 
 // snapshotFlags are --at and --age, which select the snapshot that a command reads.

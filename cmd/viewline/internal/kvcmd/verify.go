@@ -19,7 +19,7 @@ SHA-256 and link target. The exit code is 8 if anything differs. Nothing is writ
 same --name and --tree as to viewline load.
 
 The listing is read from one snapshot, or from several consecutive snapshots if the comparison takes
-more than about two minutes. The result is therefore exact only if the listing does not change
+longer than the history. The result is therefore exact only if the listing does not change
 meanwhile. The changes of a concurrent load may be reported as differences or be missed, so verify
 again after it.
 

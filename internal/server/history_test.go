@@ -1,0 +1,98 @@
+package server
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/manage"
+)
+
+const shortestHistory = 15 * time.Second
+
+// startWithShortestHistory starts node 1. Nodes that join it inherit the setting.
+func (f *fleet) startWithShortestHistory() *clerk.Clerk {
+	options := f.options(1)
+	options.Settings = map[string]string{"history": shortestHistory.String()}
+	require.NoError(f, f.launch(1, options)())
+	return f.clerk(clerk.Hooks{}, 1)
+}
+
+func TestShortestHistoryAcrossAMoveAndAFailover(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		c := f.startWithShortestHistory()
+		require.NoError(f, c.Put(f.ctx, "old", nil))
+		require.NoError(f, f.stop(1))
+		f.start(1, 1)
+		f.start(2, 1)
+		f.start(3, 1, 2)
+		manager := f.manager(1, 2, 3)
+		f.settle(manager)
+		finishLoad, finishObserver := f.load(2, 3), f.observe(2, 3)
+		require.Equal(f, []int{512, 512}, f.moved(manager)(manager.AddShards(f.ctx, 1, manage.ChangeOptions{})))
+		f.kill(1)
+		read := func(s *clerk.Snapshot) error {
+			_, err := s.Get(f.ctx, "old")
+			return err
+		}
+		require.ErrorIs(f, c.View(f.ctx, func(s *clerk.Snapshot) error {
+			time.Sleep(shortestHistory - 2*time.Second)
+			require.NoError(f, read(s))
+			time.Sleep(6 * time.Second)
+			return read(s)
+		}), clerk.ErrSnapshotTooOld)
+		require.NoError(f, c.ViewAgo(f.ctx, 10*time.Second, read))
+		finishLoad()
+		finishObserver()
+	})
+}
+
+func TestCallsOutlastTheShortestHistory(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
+		const keys = 24
+		c, all := f.startWithShortestHistory(), clerk.Prefix("")
+		for i := range keys {
+			require.NoError(f, c.Put(f.ctx, fmt.Sprint("key", i), make([]byte, backup.RateMin)))
+		}
+		require.NoError(f, c.Delete(f.ctx, "key0"))
+		outlast := func(call func() error) {
+			began := time.Now()
+			require.NoError(f, call())
+			require.Greater(f, time.Since(began), shortestHistory+4*time.Second)
+		}
+		runs := 0
+		require.NoError(f, c.Update(f.ctx, func(tx *clerk.Txn) error {
+			runs++
+			require.Equal(f, 1, runs)
+			_, err := tx.GetMulti(f.ctx, "key0", "key1", "absent")
+			require.NoError(f, err)
+			for _, err := range tx.Scan(f.ctx, all, clerk.ScanOptions{}) {
+				require.NoError(f, err)
+			}
+			time.Sleep(shortestHistory + 5*time.Second)
+			return tx.Put("key0", nil)
+		}))
+		slow, exported := backup.Options{Rate: backup.RateMin}, 0
+		outlast(func() error {
+			done, err := backup.Run(f.ctx, c, backup.NewDirectory(tempdir.New(f)), slow)
+			require.EqualValues(f, keys, done.Objects, err)
+			return err
+		})
+		outlast(func() error {
+			_, err := backup.Export(f.ctx, c, all, backup.NewDirectory(tempdir.New(f)), slow, func(clerk.Object) error {
+				exported++
+				return nil
+			})
+			return err
+		})
+		require.Equal(f, keys, exported)
+	})
+}
