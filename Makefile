@@ -13,7 +13,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(go run ./internal/testutil/sized mutants || echo ./...)
 
-.PHONY: full-cluster small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations auto-shards sick-nodes fault-pairs blocked-calls call-sites mixed mixed-versions programs sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
+.PHONY: full-cluster small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations auto-shards sick-nodes fault-pairs blocked-calls call-sites mixed mixed-versions programs sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-scale-out bench-aged bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
 
 define HELP
 Build
@@ -249,7 +249,7 @@ small-machines: $(if $(BINARY),,build) ## peak memory of nodes on 512 and 384 Mi
 chaos-spill: build ## 20 minutes of faults and moves on each backend, with more data than memory; takes DURATION
 	for backend in vr raft; do $(TOOLS)/viewline chaos --spill --moves --backend $$backend --duration $(or $(DURATION),20m) || exit; done
 
-benchmarks: ## measure again and rewrite docs/results and the figures in the docs: nearly four hours, resumable; needs etcd and PostgreSQL; ONLY=moves,tracing selects tables, PUBLISH="--help" lists flags
+benchmarks: ## measure again and rewrite docs/results and the figures in the docs: about four hours, resumable; needs etcd, PostgreSQL and cgroups; ONLY=moves,tracing selects tables, PUBLISH="--help" lists flags
 	go run ./bench/internal/publish $(if $(ONLY),--only $(ONLY) --publish) $(PUBLISH)
 
 readme: ## regenerate the tables and plots of docs/reference/BENCHMARKS.md and README.md from docs/results
@@ -278,6 +278,12 @@ bench-histograms: ## print the CPU time of the latency histograms as a share of 
 
 bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/reference/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
 	go run ./bench/internal/scale --viewline $(TOOLS)/viewline --commit $$(git describe --always --dirty --abbrev=8) $(SCALE)
+
+bench-scale-out: ## compare six real nodes with three, each with a CPU quota: eight minutes; needs the right to create cgroups; takes CASES=vr/1, ROUNDS and QUOTA
+	go test -vet=off -tags e2e ./cmd/viewline -run '^$$' -bench '^BenchmarkScaleOut$$/$(CASES)' -benchtime 1x -timeout 0 $(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(QUOTA),-quota $(QUOTA))
+
+bench-aged: ## compare a cluster after eight minutes of puts with a fresh one, and print its memory: 35 minutes; needs Linux; takes CASES=vr/15s, ROUNDS and AGE
+	go test -vet=off -tags e2e ./cmd/viewline -run '^$$' -bench '^BenchmarkAged$$/$(CASES)' -benchtime 1x -timeout 0 $(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(AGE),-age $(AGE))
 
 bench-random: ## compare the default mode with plain OCC on 200 random workloads in virtual time: five minutes; takes WORKLOADS and SEED
 	VIEWLINE_WORKLOADS=$(or $(WORKLOADS),200) VIEWLINE_FIRST_WORKLOAD=$(SEED) go test -tags e2e ./bench/internal/scale -run '^TestRandomWorkloads$$' -v -timeout 1h

@@ -6,6 +6,8 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"os"
+	"strings"
 	"sync/atomic"
 
 	"github.com/stretchr/testify/require"
@@ -16,7 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
-// loadedFleet is a cluster with the load of BenchmarkDisk and BenchmarkMoves.
+// loadedFleet is a cluster with the keys and the load of a benchmark.
 type loadedFleet struct {
 	*fleet
 	clerk            *clerk.Clerk
@@ -68,3 +70,15 @@ func (l *loadedFleet) startCallers(
 	}, options)
 	return &commits
 }
+
+// procField returns a number from a file in a node's directory in /proc.
+func (l *loadedFleet) procField(node int, file, name string) (number float64) {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%l/%s", l.node(node).Process.Pid(), file))
+	require.NoError(l, err)
+	_, rest, _ := strings.Cut(string(text), "\n"+name+":")
+	_, err = fmt.Sscan(rest, &number)
+	require.NoError(l, err)
+	return number
+}
+
+func (l *loadedFleet) peakMiB(node int) float64 { return l.procField(node, "status", "VmHWM") / 1024 }

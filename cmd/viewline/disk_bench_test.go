@@ -5,13 +5,11 @@ package main
 import (
 	"context"
 	"flag"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -120,18 +118,6 @@ func (d *diskBench) idleCPU() float64 {
 	}
 }
 
-// procField returns a number from a file in a node's directory in /proc.
-func (d *diskBench) procField(node int, file, name string) (number float64) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", d.node(node).Process.Pid(), file))
-	require.NoError(d, err)
-	_, rest, _ := strings.Cut(string(text), "\n"+name+":")
-	_, err = fmt.Sscan(rest, &number)
-	require.NoError(d, err)
-	return number
-}
-
-func (d *diskBench) peakMiB(node int) float64 { return d.procField(node, "status", "VmHWM") / 1024 }
-
 // limitPageCache evicts the node's files from the page cache whenever it has read a tenth of its data, for one phase.
 func (d *diskBench) limitPageCache() {
 	limit, evictedAt := float64(d.keys*d.valueBytes/10), 0.0
@@ -159,13 +145,9 @@ func (d *diskBench) eachTable(visit func(*os.File)) {
 
 // reportRatio runs two loads in turns, and reports the rate of the first as a percentage of the second.
 func reportRatio(b *testing.B, name string, loads ...func() float64) {
-	var sums [2]float64
-	for n := range 2 * diskPairs {
-		side := (n + 1) / 2 % 2 // this order cancels a drift of the rate
-		sums[side] += loads[side]()
-	}
-	b.ReportMetric(100*sums[0]/sums[1], "%-"+name)
-	b.ReportMetric(sums[0]/diskPairs, "commits/s-"+name)
+	rates := alternate(diskPairs, loads...)
+	b.ReportMetric(100*mean(rates[0])/mean(rates[1]), "%-"+name)
+	b.ReportMetric(mean(rates[0]), "commits/s-"+name)
 }
 
 // turn returns one turn of a load. The folds and compactions that it leaves behind count as a part of its time.

@@ -38,6 +38,10 @@ func generateDocs(root string) (map[string]string, error) {
 		"stale":      staleTable(r.read("stale-latency"), r.read("stale-failure")),
 	}
 	for _, g := range goBenchmarks() {
+		if _, err := os.Stat(resultPath(root, g.name)); errors.Is(err, os.ErrNotExist) {
+			blocks[g.name] = "No figures are published. `make benchmarks ONLY=" + g.name + "` measures them.\n"
+			continue
+		}
 		maps.Copy(blocks, g.blocks(r.read(g.name)))
 	}
 	speed := speedTable(etcd, postgres) + sustainedSummary(long)
@@ -255,19 +259,18 @@ func sustainedTable(f resultFile) string {
 	for _, backend := range backends() {
 		s := backend[0] + "," + wholeRun
 		rows = append(rows, []string{
-			backend[1], f.median(s, figureFirst), f.median(s, figureLast), percent(f.get(s, figureTrend).Median), f.median(s, figureP99), f.median(s, figureRSS),
+			backend[1], f.median(s, figureRate), f.median(s, figureP99), f.median(s, figureRSS),
 		})
 	}
-	return runner.MarkdownTable([]string{"backend", "first minute, puts/s", "last minute", "ratio", "p99 ms", "peak RSS of a node, MiB"}, rows) + sources(f) +
+	return runner.MarkdownTable([]string{"backend", "puts/s", "p99 ms", "peak RSS of a node, MiB"}, rows) +
+		sources(f) +
 		"\n![Puts per second over time](../plots/sustained-rate.svg)\n\n![Memory of the largest node over time](../plots/sustained-memory.svg)\n"
 }
 
 func sustainedSummary(f resultFile) string {
 	const vr, raft = "vr," + wholeRun, "raft," + wholeRun
-	return fmt.Sprintf("\nAfter %s minutes of puts at full load, VR had %s of the first minute's throughput, and Raft %s, in one run each,\n"+
-		"which includes the drift of the machine's speed. Their largest nodes used %s and %s MiB.\n", f.find(`--duration (\d+)m`),
-		percent(f.get(vr, figureTrend).Median), percent(f.get(raft, figureTrend).Median),
-		f.median(vr, figureRSS), f.median(raft, figureRSS))
+	return fmt.Sprintf("\nIn %s minutes of puts at full load, a node used up to %s MiB with VR, and %s MiB with Raft.\n",
+		f.find(`--duration (\d+)m`), f.median(vr, figureRSS), f.median(raft, figureRSS))
 }
 
 func sustainedPlot(f resultFile, title, figure string) string {
@@ -283,5 +286,3 @@ func sustainedPlot(f resultFile, title, figure string) string {
 	}
 	return runner.PlotLines(title, "minutes", lines)
 }
-
-func percent(ratio float64) string { return fmt.Sprintf("%.0f %%", 100*ratio) }

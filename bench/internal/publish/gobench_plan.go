@@ -11,6 +11,14 @@ func goBenchmarks() []goBenchmark {
 			flags: once, duration: 5 * time.Minute,
 		},
 		{
+			name: "scale-out", directory: "cmd/viewline", function: "BenchmarkScaleOut", rows: scaleOutRows(),
+			flags: once, duration: 8 * time.Minute,
+		},
+		{
+			name: "aged", directory: "cmd/viewline", function: "BenchmarkAged", rows: agedRows(),
+			flags: once + " -age 3m", duration: 15 * time.Minute,
+		},
+		{
 			name: "moves", directory: "cmd/viewline", function: "BenchmarkMoves", rows: movesRows(),
 			flags: once, duration: 12 * time.Minute,
 		},
@@ -47,6 +55,33 @@ func manyShardsRows() []metricRow {
 		{"256", "balance-s", "balancing, s"},
 		{"256", "stall-s", "longest time without progress, s"},
 	}
+}
+
+func scaleOutRows() (rows []metricRow) {
+	for _, spread := range [][2]string{{"1", "single-shard"}, {"2", "two-shard"}} {
+		part := spread[0]
+		rows = append(rows, metricRow{part, "ratio", "**" + spread[1] + " transactions**, 6 nodes : 3 nodes"},
+			metricRow{part, "±ratio", "its standard error"})
+		for _, nodes := range []string{"3", "6"} {
+			suffix := "-" + nodes + "-nodes"
+			rows = append(rows, metricRow{part, "commits/s" + suffix, nodes + " nodes: commits/s"},
+				metricRow{part, "shards" + suffix, "shards"},
+				metricRow{part, "%-throttled" + suffix, "throttled periods of the busiest node, %"},
+				metricRow{part, "%-of-quotas" + suffix, "use of all quotas, %"})
+		}
+	}
+	return rows
+}
+
+func agedRows() []metricRow {
+	rows := []metricRow{{"2m", "minutes", "age, minutes"}}
+	for _, history := range []string{"2m", "15s"} {
+		rows = append(rows, metricRow{history, "puts/s", "`--history " + history + "`: puts/s while aging"},
+			metricRow{history, "RSS-MiB", "peak RSS of a node, MiB"},
+			metricRow{history, "ratio", "throughput, aged : fresh"},
+			metricRow{history, "±ratio", "its standard error"})
+	}
+	return rows
 }
 
 func movesRows() []metricRow {

@@ -35,7 +35,7 @@ func TestDocsHaveTheMeasuredFigures(t *testing.T) {
 
 func TestPlan(t *testing.T) {
 	all := plan(false)
-	require.Less(t, estimate(all...), 4*time.Hour, "the documents say nearly four hours")
+	require.Less(t, estimate(all...), 4*time.Hour+30*time.Minute, "the documents say about four hours")
 	headline, err := selected(all, "etcd,postgres,shards,contention,backends,failure")
 	require.NoError(t, err)
 	require.Equal(t, []int{108, 72, 48}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
@@ -58,7 +58,7 @@ func TestPublish(t *testing.T) {
 			shards.Rows = append(shards.Rows, runner.Row{Setting: []string{shardsSetting(count, tags)}, Figures: figures})
 		}
 	}
-	result := &bench.Result{P99: time.Second, PeakRSS: 300 << 20, Trend: bench.Trend{First: 2000, Last: 1500, Ratio: 0.75}, Series: bench.Series{
+	result := &bench.Result{P99: time.Second, PeakRSS: 300 << 20, CommitsPerSecond: 2000, Series: bench.Series{
 		Interval: 1500 * time.Millisecond, Commits: slices.Repeat([]uint64{3000}, 600), RSS: map[string][]uint64{"a": slices.Repeat([]uint64{300 << 20}, 600)},
 	}}
 	runs := []sweep.Run{{Knobs: map[string]string{"backend": "vr"}, Result: result}, {Knobs: map[string]string{"backend": "raft"}, Result: result}}
@@ -79,8 +79,8 @@ func TestPublish(t *testing.T) {
 	files["stale-failure"] = note + stale.CSV()
 	require.NoError(t, publish(copied, files))
 	for name, want := range map[string][]string{
-		"README.md":                       {"VR had 75 % of the first minute's throughput, and Raft 75 %"},
-		"docs/reference/BENCHMARKS.md":    {"commit fedcba9,", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,500 | 75 % | 1,000 | 300 |"},
+		"README.md":                       {"up to 300 MiB with VR, and 300 MiB with Raft"},
+		"docs/reference/BENCHMARKS.md":    {"commit fedcba9,", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,000 | 300 |"},
 		"docs/plots/shards.svg":           {"with hash tags"},
 		"docs/plots/sustained-rate.svg":   {`<polyline points="79.2,50.0 `, " 620.0,50.0\""},
 		"docs/plots/sustained-memory.svg": {">300<", ">15<"},

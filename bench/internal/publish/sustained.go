@@ -19,12 +19,9 @@ const wholeRun = "all"
 
 // The figures of the file.
 const (
-	figureRate  = "commits/s"
-	figureP99   = "p99 ms"
-	figureRSS   = "peak RSS MiB"
-	figureFirst = "commits/s in the first minute"
-	figureLast  = "commits/s in the last minute"
-	figureTrend = "last minute : first minute"
+	figureRate = "commits/s"
+	figureP99  = "p99 ms"
+	figureRSS  = "peak RSS MiB"
 )
 
 // seriesPoints is about how many points of each run are published.
@@ -40,7 +37,6 @@ func sustainedCSV(runs []sweep.Run) (string, error) {
 		}
 		results.Rows = append(results.Rows, runner.Row{Setting: []string{backend, wholeRun}, Figures: []runner.Figure{
 			single(figureRate, r.CommitsPerSecond), single(figureP99, float64(r.P99)/float64(time.Millisecond)), single(figureRSS, float64(r.PeakRSS>>20)),
-			single(figureFirst, r.Trend.First), single(figureLast, r.Trend.Last), single(figureTrend, r.Trend.Ratio),
 		}})
 		results.Rows = append(results.Rows, seriesRows(backend, r.Series)...)
 	}
