@@ -68,5 +68,5 @@ func DiskWarning(replicas []Replica) string {
 	slices.Sort(nodes)
 	return "The disk is nearly full at " + strings.Join(slices.Compact(nodes), ", ") +
 		"; the rest is reserved for checkpoints and deletes, so writes that add data may fail. " +
-		"Delete keys, provide more disk space, or add nodes and then shards (viewline shard add)."
+		"Delete keys, provide more disk space, or add nodes and shards (viewline plan --shards auto)."
 }
