@@ -73,7 +73,7 @@ func (l *loadedFleet) startCallers(
 
 // procField returns a number from a file in a node's directory in /proc.
 func (l *loadedFleet) procField(node int, file, name string) (number float64) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%l/%s", l.node(node).Process.Pid(), file))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", l.node(node).Process.Pid(), file))
 	require.NoError(l, err)
 	_, rest, _ := strings.Cut(string(text), "\n"+name+":")
 	_, err = fmt.Sscan(rest, &number)

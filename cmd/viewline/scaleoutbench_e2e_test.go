@@ -56,6 +56,7 @@ func BenchmarkScaleOut(b *testing.B) {
 	// A signal must not skip the cleanups, which remove the cgroups.
 	ctx, stop := signal.NotifyContext(b.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal ends the process
 	for _, spread := range []int{1, 2} {
 		for _, backend := range []string{"vr", "raft"} {
 			b.Run(fmt.Sprintf("%s/%d", backend, spread), func(b *testing.B) {
