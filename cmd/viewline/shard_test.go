@@ -47,7 +47,7 @@ func testShardCommands(t *testing.T) {
 	}
 	keys := run("export -")
 
-	const even = "SHARD  REPLICAS  SLOTS  GOAL  STATE    BYTES     LOAD\n" +
+	even := "SHARD  REPLICAS  SLOTS  GOAL  STATE    BYTES     LOAD\n" +
 		"    1         1    512   512  serving  10 bytes  -\n" +
 		"    2         1    512   512  serving  6 bytes   -\n"
 	require.Equal(t, even+"Slots cannot move until you run: viewline upgrade --moves\n"+
@@ -67,6 +67,7 @@ func testShardCommands(t *testing.T) {
 		{ID: 1, Replicas: 1, Bytes: new(uint64(0))}, {ID: 2, Replicas: 1, Slots: 1024, GoalSlots: 1024, Bytes: new(uint64(16))},
 	}, layout("shard move --slots 0-1023 --to 2").Shards)
 	require.Equal(t, keys, run("export -"))
+	even = strings.NewReplacer("10 bytes", "6 bytes ", "6 bytes ", "10 bytes").Replace(even) // shard 1 gets the upper half
 	require.Equal(t, even, run("shard rebalance"))
 
 	require.NoError(t, c.Kill(2, 1))
@@ -98,7 +99,7 @@ func testShardCommands(t *testing.T) {
 
 func TestShardsAreMeasuredAndEvenedOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		startThree(t, t.TempDir(), "--shards", "2", "--placement", "range", "--splits", "z")
+		startThree(t, t.TempDir(), "--shards", "2", "--placement", "range", "--split", "z")
 		run := func(line string) string { return succeed(t, "", strings.Fields(line)...) }
 		for _, key := range "abcdef" {
 			succeed(t, strings.Repeat("v", 999), "put", string(key), "-")

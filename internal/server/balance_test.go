@@ -272,6 +272,7 @@ func TestAutoShardsFollowTheNodesAndYieldToTheOperator(t *testing.T) {
 		for _, i := range nodes {
 			s.boot(i)
 		}
+		f.settle(s.client)
 		s.converge()
 		require.Less(f, 4*store.largestShare(store.keys), 1.1)
 		for _, node := range f.settle(s.client).Nodes {
