@@ -57,8 +57,8 @@ func (c *Cluster) ShardsWanted() int {
 // Auto decides when shards are added and balanced without a command. It has only timers, so each primary of the
 // coordinator begins with a new one.
 type Auto struct {
-	tuning Tuning
-	nodes  int
+	tuning        Tuning
+	nodes, shards int
 	// Nothing starts before readyAt, calmAt and pausedUntil. Before restUntil, only new shards are a cause to start.
 	readyAt, calmAt, pausedUntil, restUntil time.Time
 	// finding is why the last measurement has failed or left the shards uneven.
@@ -81,6 +81,9 @@ func (a *Auto) Pause(now time.Time) { a.pausedUntil = now.Add(a.tuning.rest()) }
 func (a *Auto) Observe(c *Cluster, now time.Time) {
 	if c.Obstacle != "" || c.Nodes != a.nodes { // rule: AwaitCalm
 		a.nodes, a.calmAt = c.Nodes, now.Add(a.tuning.calm())
+	}
+	if len(c.Shards) != a.shards { // rule: NewShardsEndRest
+		a.shards, a.restUntil = len(c.Shards), time.Time{}
 	}
 	if c.Moving { // rule: WaitAfterMove
 		a.readyAt = now.Add(a.tuning.Wait)

@@ -36,6 +36,8 @@ const (
 	RuleWaitAfterMove
 	// RuleRestAfterNothing: Auto does not repeat a measurement soon that has found nothing to move.
 	RuleRestAfterNothing
+	// RuleNewShardsEndRest: Auto does not rest after it has added shards that had nothing to take yet.
+	RuleNewShardsEndRest
 	// RuleYieldToOperator: an operator's change pauses Auto.
 	RuleYieldToOperator
 	// RuleEmptyNodesFirst: while disks are short, Auto adds only shards that fit on empty nodes.

@@ -135,6 +135,12 @@ func autoScenarios() map[string]scenario {
 			a := w.add("{t}%d", 1, 4*gib, 0).automate().pass(3 * time.Hour)
 			return a.walks == 3 && strings.Contains(a.auto.Next(a.cluster(), a.now).Detail, "tag t has 100 %")
 		}},
+		"the first import is spread at once": {RuleNewShardsEndRest, ranges(), func(w *world) bool {
+			a := w.automate()
+			a.nodes = 6
+			a.pass(15*time.Minute).add("k%06d", 500, 4*gib, 0)
+			return a.pass(15*time.Minute).largest(Bytes) < 1.1
+		}},
 		"a cancelled goal does not return at once": {RuleYieldToOperator, ranges(), func(w *world) bool {
 			a := w.add("k%06d", 500, 4*gib, 0).automate()
 			a.auto.Pause(a.now)
