@@ -223,8 +223,12 @@ func (s *solver) evacuate(source *bin) {
 // step lets the heaviest shard give something away, or marks it as exhausted. It returns false if none is left.
 func (s *solver) step() bool {
 	bins := s.ascending(s.By)
+	threshold := s.mean[s.By]
+	if s.By == Bytes { // rule: SmallShardsShare
+		threshold = min(threshold, bins[0].weight[Bytes]+s.Tolerance)
+	}
 	for _, source := range slices.Backward(bins) {
-		if source.exhausted || source.weight[s.By] <= s.mean[s.By] {
+		if source.exhausted || source.weight[s.By] <= threshold {
 			continue
 		}
 		for _, target := range bins {

@@ -12,6 +12,8 @@ const (
 	RuleStopAtTheMean
 	// RuleLargePieceMoves: a piece of over half the gap moves if no smaller one gains.
 	RuleLargePieceMoves
+	// RuleSmallShardsShare: shards below the mean give bytes too, because a large tag can keep all others there.
+	RuleSmallShardsShare
 	// RulePinsStay: slots with pinned keys stay.
 	RulePinsStay
 	// RuleRangesAreLarge: a new range is a tenth of a shard if the gap allows it.

@@ -65,6 +65,11 @@ func bytesScenarios() map[string]scenario {
 			w.add("a%06d", 2, 4*gib, 0).fillRest(gib).rebalance(Bytes)
 			return w.largest(Bytes) < 1.2
 		}},
+		"a large tag leaves no shard empty": {RuleSmallShardsShare, placement.Plan{Tags: true}, func(w *world) bool {
+			w.addTags(1, 70*gib, 0).addTags(1000, 30*gib, 0).shards = 7
+			w.rebalance(Bytes)
+			return w.totals()[6].Total[Bytes] > 4*gib
+		}},
 		"a pinned key stays": {RulePinsStay, placement.Plan{}, func(w *world) bool {
 			w.Plan.Pins = []placement.Pin{{OID: "k0", Slot: 0}, {OID: "k1", Slot: 1}}
 			return strings.Contains(w.add("k%d", 2, gib, 0).rebalance(Bytes).Reason, "pinned") && w.copied == 0
