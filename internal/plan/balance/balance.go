@@ -135,10 +135,10 @@ func Solve(p *Problem) *Solution {
 	if len(unwalked) > 0 {
 		return &Solution{Unwalked: unwalked}
 	}
-	solution, err := s.solution()
+	solution, err := s.fittingSolution()
 	switch {
 	case err != nil:
-		solution, _ = newSolver(p).solution() // without moves there are no splits, which alone can fail
+		solution, _ = newSolver(p).solution(1) // without moves there are no splits, which alone can fail
 		solution.Reason = fmt.Sprintf("the moves need more than %d ranges, or more than %d KiB for their first keys; "+
 			"join some with viewline shard merge", placement.SlotCount, placement.PlanBytesMax>>10)
 	case quiet:
@@ -297,14 +297,23 @@ func (s *solver) move(pieces []*piece, source, target *bin) {
 }
 
 // A range moves as a whole, and a failure repeats all of it. So a new one has at most partBytes, or 1/partRatio of its
-// shard if that is more.
+// shard if that is more, unless that would need too many ranges.
 const (
 	partBytes = 1 << 30
 	partRatio = 16
 )
 
-// solution converts the pieces to a goal. It fails if there would be too many ranges.
-func (s *solver) solution() (*Solution, error) {
+// fittingSolution returns the solution with the smallest new ranges that fit in a plan.
+func (s *solver) fittingSolution() (*Solution, error) {
+	solution, err := s.solution(1)
+	for parts := 2.0; err != nil && parts <= partRatio; parts *= 2 { // rule: PartsGrowAtTheLimit
+		solution, err = s.solution(parts)
+	}
+	return solution, err
+}
+
+// solution converts the pieces to a goal, with up to some parts in a new range. It fails if there are too many ranges.
+func (s *solver) solution(parts float64) (*Solution, error) {
 	result := &Solution{Layout: s.Layout, Goal: s.Slots}
 	var pieces []*piece
 	index := map[uint32]int{}
@@ -315,7 +324,7 @@ func (s *solver) solution() (*Solution, error) {
 	added, rangeBytes := 0, 0.0
 	for i, p := range pieces {
 		moves := p.goal != p.owner.ID
-		isFull := moves && rangeBytes >= max(partBytes, p.owner.Total[Bytes]/partRatio)
+		isFull := moves && rangeBytes >= parts*max(partBytes, p.owner.Total[Bytes]/partRatio)
 		if p.number == 0 {
 			rangeBytes = 0
 		} else if p.goal != pieces[i-1].goal || isFull {

@@ -20,6 +20,8 @@ const (
 	RuleRangesAreLarge
 	// RuleFewSplits: an interval prefers to end where a range does.
 	RuleFewSplits
+	// RulePartsGrowAtTheLimit: an interval moves as fewer ranges if the plan has no room for more.
+	RulePartsGrowAtTheLimit
 	// RuleQuietLoadIsNoise: a light load moves nothing.
 	RuleQuietLoadIsNoise
 	// RuleLoadLeavesRoom: load does not make a shard much larger than the mean.

@@ -78,6 +78,12 @@ func bytesScenarios() map[string]scenario {
 			w.shards = 8
 			return len(w.automate().appendFor(1).Plan.Splits) < 100
 		}},
+		"the last ranges are enough": {RulePartsGrowAtTheLimit, placement.Plan{}, func(w *world) bool {
+			for n := range placement.SlotCount - 4 {
+				w.Plan.Splits = append(w.Plan.Splits, fmt.Sprintf("z%04d", n))
+			}
+			return w.add("k%06d", 400, 100*gib, 0).rebalance(Bytes).Reason == ""
+		}},
 		"four shards need three splits": {RuleFewSplits, ranges(), func(w *world) bool {
 			for range 500 {
 				w.add("k%06d", 1, 1e6*w.random.Float64(), 0)
