@@ -121,6 +121,8 @@ func (a *Auto) Next(c *Cluster, now time.Time) Decision {
 	case now.Before(a.pausedUntil): // rule: YieldToOperator
 		return Decision{Detail: fmt.Sprintf("paused for %v after a viewline shard command; "+
 			"viewline plan --shards auto resumes", until(a.pausedUntil))}
+	case c.Moving && c.Failure != "":
+		return Decision{Pending: true, Detail: "slots are moving; the last attempt: " + c.Failure}
 	case c.Moving:
 		return Decision{Pending: true, Detail: "slots are moving; viewline shard shows the progress"}
 	}

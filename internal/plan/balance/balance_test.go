@@ -159,4 +159,6 @@ func TestAutoSaysWhatItWaitsFor(t *testing.T) {
 	c.Obstacle = ""
 	w.auto.Measured(nil, errors.New("no primary"), w.now)
 	require.Contains(t, next().Detail, "starts in 10m0s; the last attempt: no primary")
+	c.Moving, c.Failure = true, "clients write too fast"
+	require.Equal(t, "slots are moving; the last attempt: clients write too fast", next().Detail)
 }
