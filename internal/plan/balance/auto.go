@@ -128,7 +128,7 @@ func (a *Auto) Next(c *Cluster, now time.Time) Decision {
 	}
 	problem := &Problem{
 		Layout: c.Layout, Shards: slices.Clone(c.Shards), Tolerance: autoTolerance, MeanBytesMin: a.tuning.MeanBytesMin,
-		Omit: a.tuning.Omit,
+		Omit: a.tuning.Omit, merges: true,
 	}
 	even := newSolver(problem).isEven()
 	d := Decision{Pending: true, Detail: "even out " + describeSizes(c.Shards)}

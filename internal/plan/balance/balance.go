@@ -78,6 +78,8 @@ type Problem struct {
 	Tolerance, MeanBytesMin float64
 	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set
+	// merges is set by Auto, which will merge the ranges that a goal makes adjacent, and then solve again.
+	merges bool
 }
 
 // Solution is the result of Solve.
@@ -126,21 +128,13 @@ func Solve(p *Problem) *Solution {
 			continue
 		}
 	}
-	var unwalked []uint32
-	for _, b := range s.bins {
-		if b.needed && b.Walk == nil && slices.Contains(p.Slots[:], b.ID) {
-			unwalked = append(unwalked, b.ID)
-		}
-	}
-	if len(unwalked) > 0 {
+	if unwalked := s.unwalked(); len(unwalked) > 0 {
 		return &Solution{Unwalked: unwalked}
 	}
 	solution, err := s.fittingSolution()
 	switch {
 	case err != nil:
-		solution, _ = newSolver(p).solution(1) // without moves there are no splits, which alone can fail
-		solution.Reason = fmt.Sprintf("the moves need more than %d ranges, or more than %d KiB for their first keys; "+
-			"join some with viewline shard merge", placement.SlotCount, placement.PlanBytesMax>>10)
+		return newSolver(p).solveAtLimit()
 	case quiet:
 		solution.Reason = fmt.Sprintf("they have fewer than %d requests a second on average, which is too few to measure",
 			meanLoadMin)
@@ -148,6 +142,15 @@ func Solve(p *Problem) *Solution {
 		solution.Reason = s.explain()
 	}
 	return solution
+}
+
+func (s *solver) unwalked() (ids []uint32) {
+	for _, b := range s.bins {
+		if b.needed && b.Walk == nil && slices.Contains(s.Slots[:], b.ID) {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
 }
 
 func newSolver(p *Problem) *solver {

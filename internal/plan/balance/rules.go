@@ -46,6 +46,8 @@ const (
 	RuleYieldToOperator
 	// RuleEmptyNodesFirst: while disks are short, Auto adds only shards that fit on empty nodes.
 	RuleEmptyNodesFirst
+	// RuleJoinSmallRanges: at the limit of ranges, Auto moves small ones to the shard of their neighbor.
+	RuleJoinSmallRanges
 	// RuleMergeRanges: Auto joins the adjacent ranges of a shard.
 	RuleMergeRanges
 )

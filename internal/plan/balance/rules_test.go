@@ -163,6 +163,14 @@ func autoScenarios() map[string]scenario {
 			c.Nodes, c.ShortOfDisk = 18, true
 			return fmt.Sprint(a.auto.Next(c, a.now).Adding) == "[5 6]"
 		}},
+		"small ranges make room for new ones": {RuleJoinSmallRanges, placement.Plan{}, func(w *world) bool {
+			for n := range placement.SlotCount - 1 {
+				w.Plan.Splits, w.Slots[n] = append(w.Plan.Splits, fmt.Sprintf("k%06d", n+1)), uint32(1+n%4)
+			}
+			w.Plan.Pins = []placement.Pin{{OID: "pin", Slot: 1}}
+			w.add("k%06d", 1023, gib, 0).add("k%06d", 500, 4*gib, 0).automate().pass(time.Hour)
+			return w.largest(Bytes) < 1.1 && w.owner("pin") == 2
+		}},
 		"ranges are reused": {RuleMergeRanges, placement.Plan{}, func(w *world) bool {
 			for n := range placement.SlotCount - 1 {
 				w.Plan.Splits = append(w.Plan.Splits, fmt.Sprintf("z%04d", n))
