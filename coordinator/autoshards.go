@@ -67,6 +67,7 @@ func (s *Server) balanceShards(p *planning) {
 		return func() {
 			p.auto.stage = ""
 			if !isWanted() || s.observeShards(p).Obstacle != "" {
+				s.options.Logger.Info("discarding a measurement of the shards, because the cluster has changed")
 				return
 			}
 			p.auto.Measured(solution, err, s.run.Now())

@@ -66,11 +66,7 @@ func (p *Planner) ForBalancing(c Cluster, current *Plan) *balance.Cluster {
 // for the disk space that a move frees.
 func (r *round) urgentWork(current *Plan) string {
 	for _, h := range r.hosts {
-		switch {
-		case h.replicas == 0:
-		case h.Draining:
-			return h.Address + " is draining"
-		case h.health != Up:
+		if h.replicas > 0 && h.health != Up {
 			return h.Address + " is " + h.health.String()
 		}
 	}

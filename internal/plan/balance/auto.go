@@ -54,6 +54,9 @@ func (c *Cluster) ShardsWanted() int {
 	return min(c.Nodes, txn.ParticipantsMax)
 }
 
+// hasRoomForShard reports whether enough nodes for a whole group have no data.
+func (c *Cluster) hasRoomForShard() bool { return len(c.Shards) < c.Nodes/c.Replicas }
+
 // Auto decides when shards are added and balanced without a command. It has only timers, so each primary of the
 // coordinator begins with a new one.
 type Auto struct {
@@ -72,13 +75,17 @@ func NewAuto(tuning Tuning, now time.Time) *Auto {
 }
 
 // Resume ends all waits but that for a calm cluster.
-func (a *Auto) Resume() { *a = Auto{tuning: a.tuning, nodes: a.nodes, calmAt: a.calmAt} }
+func (a *Auto) Resume() { *a = Auto{tuning: a.tuning} }
 
 // Pause follows an operator's change of the slots.
 func (a *Auto) Pause(now time.Time) { a.pausedUntil = now.Add(a.tuning.rest()) }
 
 // Observe advances the timers. It must be called regularly.
 func (a *Auto) Observe(c *Cluster, now time.Time) {
+	// A node that has joined may replace another, which the operator has yet to drain.
+	if a.nodes > 0 && c.Nodes > a.nodes { // rule: AwaitDrain
+		a.readyAt = now.Add(a.tuning.Wait)
+	}
 	if c.Obstacle != "" || c.Nodes != a.nodes { // rule: AwaitCalm
 		a.nodes, a.calmAt = c.Nodes, now.Add(a.tuning.calm())
 	}
@@ -143,7 +150,11 @@ func (a *Auto) Next(c *Cluster, now time.Time) Decision {
 	case now.Before(a.restUntil):
 		return Decision{Detail: fmt.Sprintf("cannot %s: %s; the next check is in %v", d.Detail, a.finding, until(a.restUntil))}
 	}
-	switch wait := max(until(a.readyAt), until(a.calmAt)); {
+	wait := max(until(a.readyAt), until(a.calmAt))
+	if c.hasRoomForShard() { // rule: EmptyNodesDoNotWait
+		wait = until(a.calmAt)
+	}
+	switch {
 	case c.Obstacle != "":
 		d.Detail += "; waiting because " + c.Obstacle
 	case wait > 0:
@@ -161,9 +172,8 @@ func (a *Auto) Next(c *Cluster, now time.Time) Decision {
 // nextCount returns the number of shards after the next step.
 func (a *Auto) nextCount(c *Cluster, even bool) int {
 	// A shard with a replica on a full node cannot take data. So those that fit on the empty nodes come first.
-	disjoint := c.Nodes / c.Replicas
-	if c.ShortOfDisk && (len(c.Shards) < disjoint || !even && c.Failure != "") { // rule: EmptyNodesFirst
-		return min(disjoint, c.ShardsWanted())
+	if c.ShortOfDisk && (c.hasRoomForShard() || !even && c.Failure != "") { // rule: EmptyNodesFirst
+		return min(c.Nodes/c.Replicas, c.ShardsWanted())
 	}
 	return c.ShardsWanted()
 }

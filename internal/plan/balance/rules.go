@@ -36,6 +36,10 @@ const (
 	RuleFewBytes
 	// RuleAwaitCalm: Auto waits until the nodes and replicas have stopped changing.
 	RuleAwaitCalm
+	// RuleAwaitDrain: after a node has joined, Auto leaves time to drain one that it replaces.
+	RuleAwaitDrain
+	// RuleEmptyNodesDoNotWait: a shard that fits on empty nodes needs no new sizes, and full disks may wait for it.
+	RuleEmptyNodesDoNotWait
 	// RuleWaitAfterMove: Auto waits for new sizes after a move.
 	RuleWaitAfterMove
 	// RuleRestAfterNothing: Auto does not repeat a measurement soon that has found nothing to move.

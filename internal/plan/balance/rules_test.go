@@ -132,12 +132,23 @@ func loadScenarios() map[string]scenario {
 func autoScenarios() map[string]scenario {
 	return map[string]scenario{
 		"nodes that join in turn cause one step": {RuleAwaitCalm, placement.Plan{}, func(w *world) bool {
-			a := w.add("k%06d", 2000, 4*gib, 0).automate().pass(time.Hour)
-			for a.nodes < 8 {
+			a := w.add("k%06d", 2000, 8*gib, 0).automate().pass(time.Hour)
+			for a.nodes < 20 {
 				a.nodes++
 				a.pass(time.Minute)
 			}
-			return a.pass(time.Hour).copiedShare() < 0.52 && a.shards == 8
+			return a.pass(time.Hour).copiedShare() < 0.83 && a.shards == 20
+		}},
+		"replacing a node adds no shard": {RuleAwaitDrain, placement.Plan{}, func(w *world) bool {
+			a := w.automate().pass(time.Hour)
+			a.nodes++
+			a.pass(9*time.Minute).nodes--
+			return a.pass(time.Hour).shards == 4
+		}},
+		"a new primary uses empty nodes after a minute": {RuleEmptyNodesDoNotWait, placement.Plan{}, func(w *world) bool {
+			a := w.automate()
+			a.nodes = 15
+			return a.pass(2*time.Minute).shards == 15
 		}},
 		"a stale size causes no walk": {RuleWaitAfterMove, ranges(), func(w *world) bool {
 			return w.add("k%06d", 500, 4*gib, 0).automate().pass(time.Hour).walks == 4

@@ -45,7 +45,8 @@ or would overfill a shard; the parts that have moved stay, and the command lists
 		a.rebalanceCommand(), a.topCommand(),
 		a.changeSlotsCommand(&cobra.Command{
 			Use: "cancel", Short: "Cancel the pending moves and removals", Args: cobra.NoArgs,
-			Long: "Cancel the moves and removals that are not done. Slots that have moved stay where they are.",
+			Long: `Cancel the moves and removals that are not done. Slots that have moved stay where they are. This only
+pauses viewline plan --shards auto; viewline plan --shards manual turns that off.`,
 		}, func(ctx context.Context, c *manage.Client, _ []string, o manage.ChangeOptions) (*manage.Layout, error) {
 			return c.CancelMoves(ctx, o)
 		}))
