@@ -96,7 +96,8 @@ func (d *draft) checkTarget(shard uint32) error {
 
 func (d *draft) add(count int) error {
 	if count < 1 || count > txn.ParticipantsMax-len(d.shards) {
-		return fmt.Errorf("cannot add %d shards to %d: a cluster has at most %d", count, len(d.shards), txn.ParticipantsMax)
+		return fmt.Errorf("cannot add %d shards to %d: add at least one, and a cluster has at most %d",
+			count, len(d.shards), txn.ParticipantsMax)
 	}
 	for i := range uint32(count) {
 		d.added = append(d.added, d.current.GetNextShard()+i)

@@ -296,7 +296,8 @@ func TestOperationsWithAutoShards(t *testing.T) {
 		t.Run(backend, func(t *testing.T) {
 			for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 				settings := chooseMixedSettings(backend, seed)
-				settings.autoShards, settings.copiers = true, 1
+				settings.autoShards, settings.copiers, settings.stallMax = true, 1, time.Second
+				settings.model.Pause = 400 * time.Millisecond // more nodes and shards take more CPU time
 				t.Run(fmt.Sprint(seed), func(t *testing.T) { runMixed(t, settings) })
 			}
 		})

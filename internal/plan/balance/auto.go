@@ -3,6 +3,7 @@ package balance
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -137,7 +138,7 @@ func (a *Auto) Next(c *Cluster, now time.Time) Decision {
 		Layout: c.Layout, Shards: slices.Clone(c.Shards), Tolerance: autoTolerance, MeanBytesMin: a.tuning.MeanBytesMin,
 		Omit: a.tuning.Omit, merges: true,
 	}
-	even := newSolver(problem).isEven()
+	even := newSolver(problem).isEven() || a.differsOnlyInSlots(c)
 	d := Decision{Pending: true, Detail: "even out " + describeSizes(c.Shards)}
 	for n := range uint32(max(a.nextCount(c, even)-len(c.Shards), 0)) {
 		d.Adding, problem.Shards = append(d.Adding, c.NextShard+n), append(problem.Shards, Shard{ID: c.NextShard + n})
@@ -167,6 +168,19 @@ func (a *Auto) Next(c *Cluster, now time.Time) Decision {
 		d.Problem = problem
 	}
 	return d
+}
+
+// differsOnlyInSlots reports whether every shard has some slots, and about the mean bytes.
+func (a *Auto) differsOnlyInSlots(c *Cluster) bool {
+	var mean float64
+	for _, shard := range c.Shards {
+		mean += shard.Total[Bytes] / float64(len(c.Shards))
+	}
+	differs := func(shard Shard) bool {
+		distance := math.Abs(shard.Total[Bytes] - mean)
+		return distance > autoTolerance*max(mean, a.tuning.MeanBytesMin) || !slices.Contains(c.Slots[:], shard.ID)
+	}
+	return !slices.ContainsFunc(c.Shards, differs) // rule: SlotsAloneStartNothing
 }
 
 // nextCount returns the number of shards after the next step.

@@ -34,6 +34,8 @@ const (
 	RuleHotSlotsFirst
 	// RuleFewBytes: load moves with the interval that has the fewest bytes.
 	RuleFewBytes
+	// RuleSlotsAloneStartNothing: unequal numbers of slots are no cause for Auto, unless a shard has none.
+	RuleSlotsAloneStartNothing
 	// RuleAwaitCalm: Auto waits until the nodes and replicas have stopped changing.
 	RuleAwaitCalm
 	// RuleAwaitDrain: after a node has joined, Auto leaves time to drain one that it replaces.

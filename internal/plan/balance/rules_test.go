@@ -139,6 +139,11 @@ func autoScenarios() map[string]scenario {
 			}
 			return a.pass(time.Hour).copiedShare() < 0.83 && a.shards == 20
 		}},
+		"a small cluster keeps its slots": {RuleSlotsAloneStartNothing, placement.Plan{Tags: true}, func(w *world) bool {
+			w.addTags(1, 4e6, 0).addTags(100, 8e6, 0).rebalance(Bytes)
+			before := w.Slots
+			return w.automate().pass(time.Hour).Slots == before
+		}},
 		"replacing a node adds no shard": {RuleAwaitDrain, placement.Plan{}, func(w *world) bool {
 			a := w.automate().pass(time.Hour)
 			a.nodes++

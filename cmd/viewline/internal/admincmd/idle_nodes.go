@@ -30,6 +30,9 @@ func (a *app) idleNodesNote(ctx context.Context, groups []operator.Group) string
 // noteOnIdleNodes lists the nodes that have no data because there are too few shards, or returns "". It advises as many
 // shards as nodes, which lets every node have a primary and an equal share.
 func noteOnIdleNodes(status *manage.Status, groups []operator.Group) string {
+	if status.Policy.Shards == manage.AutoShards {
+		return ""
+	}
 	shards, hasData := 0, map[string]bool{}
 	for _, g := range groups {
 		if g.ID != route.CoordinatorGroup {

@@ -71,6 +71,9 @@ func (a *app) plan(ctx, unlimited context.Context, c *manage.Client, f *planFlag
 		status, err = a.setPolicy(ctx, c, f)
 	}
 	if err == nil && f.wait && !f.options.DryRun {
+		if at := slices.IndexFunc(status.Steps, func(step manage.Step) bool { return step.Goal == "shards" }); at >= 0 {
+			fmt.Fprintln(a.Err, "waiting:", status.Steps[at].Detail)
+		}
 		status, err = a.awaitPlan(unlimited, c, (*manage.Status).Settled, func(s *manage.Status) string {
 			return fmt.Sprintf("%d steps left, %d groups incomplete", len(s.Steps), len(s.Incomplete))
 		})

@@ -306,6 +306,7 @@ func (a *app) splitCommand() *cobra.Command {
 		if err != nil {
 			return nil, err
 		}
+		a.HintIfEscaped(arguments[0])
 		return c.Split(ctx, keys[0], to, o)
 	})
 	command.Flags().Uint32Var(&to, "to", 0, "the shard that gets the new range (default: it stays)")
@@ -326,6 +327,7 @@ func (a *app) mergeCommand() *cobra.Command {
 		if err != nil {
 			return nil, err
 		}
+		a.HintIfEscaped(arguments[0])
 		progress := a.Progress()
 		defer progress.Clear()
 		return c.Merge(command.Context(), keys[0], o, a.showMoves(progress))
