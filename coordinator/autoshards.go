@@ -28,7 +28,9 @@ func isAutomatic(policy roster.Policy) bool {
 
 func (s *Server) observeShards(p *planning) *balance.Cluster {
 	c, moves := p.planner.ForBalancing(s.cluster(), p.current), s.state.Moves()
-	c.Shards = slices.DeleteFunc(c.Shards, func(shard balance.Shard) bool { return slices.Contains(moves.Removing, shard.ID) })
+	c.Shards = slices.DeleteFunc(c.Shards, func(shard balance.Shard) bool {
+		return slices.Contains(moves.Removing, shard.ID)
+	})
 	c.NextShard, c.Moving, c.Failure = s.state.NextShard(), moves.Goal != nil || moves.Current != nil, moves.Failure
 	if s.state.Format() < state.FormatMoves || s.options.CallShard == nil {
 		c.Obstacle = "moves are not enabled"
@@ -132,7 +134,8 @@ func (s *Server) describeAutoShards(p *planning, c plan.Cluster, into *pb.NodesR
 	case !decision.Pending:
 		into.ShardsNote = validText(decision.Detail)
 	case observed.Moving:
-		into.Steps = append(append(into.Steps, shardsStep(0, pb.StepState_STEP_STATE_RUNNING, decision.Detail)), p.auto.steps...)
+		into.Steps = append(into.Steps, shardsStep(0, pb.StepState_STEP_STATE_RUNNING, decision.Detail))
+		into.Steps = append(into.Steps, p.auto.steps...)
 	default:
 		into.Steps = append(into.Steps, shardsStep(0, pb.StepState_STEP_STATE_QUEUED, decision.Detail))
 	}

@@ -27,8 +27,8 @@ func (s *Server) movesResponse() *pb.Response {
 		response.EnableOnDemand = s.state.Roster().Policy.MovesOnDemand
 		totals := s.planning().planner.Totals(s.cluster())
 		for _, id := range slices.Sorted(maps.Keys(totals)) {
-			size := &pb.ShardSize{Shard: id, Bytes: uint64(totals[id][balance.Bytes]), Load: uint64(totals[id][balance.Load])}
-			response.Sizes = append(response.Sizes, size)
+			bytes, load := uint64(totals[id][balance.Bytes]), uint64(totals[id][balance.Load])
+			response.Sizes = append(response.Sizes, &pb.ShardSize{Shard: id, Bytes: bytes, Load: load})
 		}
 	}
 	if m := s.term.mover; m != nil && s.state.Moves().HasWork() {

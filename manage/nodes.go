@@ -52,7 +52,8 @@ func (c *Client) SetPolicy(ctx context.Context, policy Policy, options ChangeOpt
 	case policy.Mode != "" && (!known || mode == 0):
 		return nil, fmt.Errorf("%w: the mode is %q, need %s, %s or %s", ErrRefused, policy.Mode, On, Repair, Off)
 	case policy.Shards != "" && policy.Shards != ManualShards && policy.Shards != AutoShards:
-		return nil, fmt.Errorf("%w: the mode of the shards is %q, need %s or %s", ErrRefused, policy.Shards, AutoShards, ManualShards)
+		return nil, fmt.Errorf("%w: the mode of the shards is %q, need %s or %s",
+			ErrRefused, policy.Shards, AutoShards, ManualShards)
 	case policy.Replicas < 0 || policy.Replicas > roster.ReplicasMax:
 		return nil, fmt.Errorf("%w: a group needs 1, 3, 5 or 7 replicas, not %d", ErrRefused, policy.Replicas)
 	case policy.DeadAfter != 0 && policy.DeadAfter < time.Second:

@@ -1,10 +1,10 @@
 package shardserver
 
 import (
-	"math/rand/v2"
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/plan/balance"
 	"github.com/viewline/viewline/internal/wire"
@@ -45,7 +45,8 @@ func (c *call) parseSample(request *pb.SampleRequest) (*sampleCall, error) {
 	plan, err := wire.ParsePlacement(request.GetPlacement())
 	sample := &sampleCall{call: c, request: request, plan: plan}
 	if request.GetWalk() {
-		sample.page = &history.Scan{Range: txn.Range{From: string(request.GetFrom())}, At: newestVersion, Bytes: samplePageBytes}
+		rest := txn.Range{From: string(request.GetFrom())}
+		sample.page = &history.Scan{Range: rest, At: newestVersion, Bytes: samplePageBytes}
 	}
 	return sample, err
 }
@@ -94,7 +95,7 @@ func (c *sampleCall) summarize(page history.Page, into *pb.SampleResponse) {
 // recording is a uniform sample of the requests of one term, and so of one set of slots.
 type recording struct {
 	began    time.Time
-	random   *rand.Rand
+	env      env.Env
 	requests uint64
 	// keys has a key of one in every stride requests, in the order of their arrival.
 	keys   [][]byte
@@ -105,7 +106,7 @@ type recording struct {
 func (s *Server) recordRequests(restart bool) *recording {
 	t := s.term
 	if t.recording == nil || restart {
-		t.recording = &recording{began: s.loop.Now(), random: rand.New(rand.NewPCG(s.options.Env.Uint64(), 0)), stride: 1}
+		t.recording = &recording{began: s.loop.Now(), env: s.options.Env, stride: 1}
 	}
 	return t.recording
 }
@@ -127,16 +128,20 @@ func (r *recording) add(work handler) {
 		return
 	}
 	r.requests++
-	if r.random.IntN(r.stride) > 0 {
+	if r.draw(r.stride) > 0 {
 		return
 	}
-	if r.keys = append(r.keys, []byte(key)); len(r.keys) == 2*balance.SampleKeys {
+	r.keys = append(r.keys, []byte(key))
+	if len(r.keys) == 2*balance.SampleKeys {
 		for i := range balance.SampleKeys {
-			r.keys[i] = r.keys[2*i+r.random.IntN(2)]
+			r.keys[i] = r.keys[2*i+r.draw(2)]
 		}
 		r.keys, r.stride = r.keys[:balance.SampleKeys], 2*r.stride
 	}
 }
+
+// draw returns a random number below n.
+func (r *recording) draw(n int) int { return int(r.env.Uint64() % uint64(n)) }
 
 // drawKey returns one of the keys of a read or a commit.
 func (r *recording) drawKey(work handler) (key string, found bool) {
@@ -145,16 +150,16 @@ func (r *recording) drawKey(work handler) (key string, found bool) {
 		if work.scan != nil {
 			return work.scan.Range.From, true
 		}
-		return work.oids[r.random.IntN(len(work.oids))], true
+		return work.oids[r.draw(len(work.oids))], true
 	case *prepareCall:
 		if writes := work.txn.Writes; len(writes) > 0 {
-			return writes[r.random.IntN(len(writes))].OID, true
+			return writes[r.draw(len(writes))].OID, true
 		}
 		if reads := work.txn.Reads; len(reads) > 0 {
-			return reads[r.random.IntN(len(reads))].OID, true
+			return reads[r.draw(len(reads))].OID, true
 		}
 		if conditions := work.txn.Conditions; len(conditions) > 0 {
-			return conditions[r.random.IntN(len(conditions))].OID, true
+			return conditions[r.draw(len(conditions))].OID, true
 		}
 	}
 	return "", false

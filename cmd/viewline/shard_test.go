@@ -64,7 +64,8 @@ func testShardCommands(t *testing.T) {
 	require.Equal(t, []manage.Move{{Source: 1, Target: 2, Slots: []int{7}}}, layout("shard move --slots 7 --to 2 --dry-run").Moves)
 	require.Equal(t, even, run("shard list"))
 	require.Equal(t, []manage.Shard{
-		{ID: 1, Replicas: 1, Bytes: new(uint64(0))}, {ID: 2, Replicas: 1, Slots: 1024, GoalSlots: 1024, Bytes: new(uint64(16))},
+		{ID: 1, Replicas: 1, Bytes: new(uint64(0))},
+		{ID: 2, Replicas: 1, Slots: 1024, GoalSlots: 1024, Bytes: new(uint64(16))},
 	}, layout("shard move --slots 0-1023 --to 2").Shards)
 	require.Equal(t, keys, run("export -"))
 	even = strings.NewReplacer("10 bytes", "6 bytes ", "6 bytes ", "10 bytes").Replace(even) // shard 1 gets the upper half
@@ -81,7 +82,8 @@ func testShardCommands(t *testing.T) {
 	run("shard move --slots 0-1023 --to 2 --no-wait")
 	time.Sleep(3 * time.Second)
 	require.Contains(t, layout("shard").Stage, "waiting for shard 1")
-	require.Regexp(t, `^SHARD.*\n +1 +1 +512 +512 +serving +- +-\n +2 +1 +512 +512 .*\n$`, run("shard cancel"), "no move has begun")
+	require.Regexp(t, `^SHARD.*\n +1 +1 +512 +512 +serving +- +-\n +2 +1 +512 +512 .*\n$`, run("shard cancel"),
+		"no move has begun")
 	require.NoError(t, c.Restart(1, 1))
 	require.Equal(t, keys, run("export -"))
 

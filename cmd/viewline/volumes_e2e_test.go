@@ -235,7 +235,8 @@ func (v *volumeData) writeUntilSpread() {
 		for _, node := range status.Nodes {
 			largest = max(largest, 100*int(node.Bytes)/(len(v.keys)*volumeValueBytes))
 		}
-		if state := fmt.Sprintf("a node has %d %%, writable: %t, steps: %d", largest/5*5, err == nil, len(status.Steps)); state != last {
+		state := fmt.Sprintf("a node has %d %%, writable: %t, steps: %d", largest/5*5, err == nil, len(status.Steps))
+		if state != last {
 			v.Logf("%v: %s %v", time.Since(began).Round(time.Second), state, status.Steps)
 			last = state
 		}

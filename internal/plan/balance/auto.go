@@ -149,7 +149,8 @@ func (a *Auto) Next(c *Cluster, now time.Time) Decision {
 	case even || now.Before(a.restUntil) && a.finding == "":
 		return Decision{Detail: "nothing to move with " + describeSizes(c.Shards)}
 	case now.Before(a.restUntil):
-		return Decision{Detail: fmt.Sprintf("cannot %s: %s; the next check is in %v", d.Detail, a.finding, until(a.restUntil))}
+		return Decision{Detail: fmt.Sprintf("cannot %s: %s; the next check is in %v",
+			d.Detail, a.finding, until(a.restUntil))}
 	}
 	wait := max(until(a.readyAt), until(a.calmAt))
 	if c.hasRoomForShard() { // rule: EmptyNodesDoNotWait
@@ -205,7 +206,8 @@ func describeSizes(shards []Shard) string {
 	if len(shards) == 1 {
 		return "1 shard of " + largest
 	}
-	return fmt.Sprintf("%d shards of %s to %s", len(shards), FormatBytes(slices.MinFunc(shards, compare).Total[Bytes]), largest)
+	smallest := FormatBytes(slices.MinFunc(shards, compare).Total[Bytes])
+	return fmt.Sprintf("%d shards of %s to %s", len(shards), smallest, largest)
 }
 
 // FormatBytes formats the size of a shard.

@@ -23,7 +23,8 @@ func (w *Walk) Append(runs ...Run) {
 	for _, run := range runs {
 		w.Bytes += run.Bytes
 	}
-	if w.Runs = append(w.Runs, runs...); len(w.Runs) > 2*SampleKeys {
+	w.Runs = append(w.Runs, runs...)
+	if len(w.Runs) > 2*SampleKeys {
 		w.Runs = Coarsen(w.Runs, w.Bytes)
 	}
 }
@@ -33,7 +34,8 @@ func (w *Walk) Append(runs ...Run) {
 func Coarsen(runs []Run, shardBytes uint64) []Run {
 	joined, bytes := runs[:0], uint64(0)
 	for i, run := range runs {
-		if bytes += run.Bytes; bytes > shardBytes/SampleKeys || i == len(runs)-1 {
+		bytes += run.Bytes
+		if bytes > shardBytes/SampleKeys || i == len(runs)-1 {
 			joined, bytes = append(joined, Run{run.Key, bytes}), 0
 		}
 	}
@@ -44,7 +46,8 @@ func Coarsen(runs []Run, shardBytes uint64) []Run {
 func (w *Walk) Median() string {
 	var before uint64
 	for _, run := range w.Runs {
-		if before += run.Bytes; before > w.Bytes/2 {
+		before += run.Bytes
+		if before > w.Bytes/2 {
 			return run.Key
 		}
 	}

@@ -82,7 +82,8 @@ func (m *Meter) Totals(ctx context.Context, layout *balance.Layout, by balance.M
 				return err
 			}
 			recorded := time.Duration(response.GetRecordedMillis()) * time.Millisecond
-			shard.Total = balance.Amount{float64(response.GetBytes()), float64(response.GetRequests()) / max(recorded.Seconds(), 1)}
+			shard.Total[balance.Bytes] = float64(response.GetBytes())
+			shard.Total[balance.Load] = float64(response.GetRequests()) / max(recorded.Seconds(), 1)
 			shard.Requests = wire.Each(response.GetRequestKeys(), func(key []byte) string { return string(key) })
 			if by == balance.Load && recorded < loadWindow/2 {
 				unfinished = append(unfinished, shard)

@@ -46,7 +46,8 @@ enables moves as viewline shard add does. Any change by viewline shard pauses it
 			if cmd.Flags().Changed("dead-after") && f.policy.DeadAfter < time.Second {
 				return cli.Usagef("--dead-after must be at least 1s")
 			}
-			if mode := f.policy.Shards; cmd.Flags().Changed("shards") && mode != manage.AutoShards && mode != manage.ManualShards {
+			mode := f.policy.Shards
+			if cmd.Flags().Changed("shards") && mode != manage.AutoShards && mode != manage.ManualShards {
 				return cli.Usagef("invalid --shards %.40q: must be auto or manual", mode)
 			}
 			return a.withManager(cmd, func(ctx context.Context, c *manage.Client) error { return a.plan(ctx, cmd.Context(), c, &f) })
@@ -55,7 +56,8 @@ enables moves as viewline shard add does. Any change by viewline shard pauses it
 	flags := command.Flags()
 	flags.IntVar(&f.policy.Replicas, "replicas", 0, "set the size of every group: 1, 3, 5 or 7")
 	flags.DurationVar(&f.policy.DeadAfter, "dead-after", 0, "set how long a node is suspect before its replicas are rebuilt elsewhere")
-	flags.StringVar((*string)(&f.policy.Shards), "shards", "", "set who adds shards and evens out their bytes: auto or manual")
+	flags.StringVar((*string)(&f.policy.Shards), "shards", "",
+		"set who adds shards and evens out their bytes: auto or manual")
 	flags.BoolVar(&f.options.DryRun, "dry-run", false, "show the plan that would follow, but change nothing (VIEWLINE_DRY_RUN)")
 	flags.BoolVar(&f.wait, "wait", false, "wait, regardless of --timeout, until no step is left that the nodes allow, and each group has its healthy replicas")
 	cli.CommandLineOnly(flags, "replicas", "dead-after", "shards", "wait")

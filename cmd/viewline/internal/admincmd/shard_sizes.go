@@ -35,7 +35,9 @@ func (f *balanceFlag) addTo(command *cobra.Command) {
 }
 
 // balance runs a change with --by bytes or load.
-func (a *app) balance(ctx context.Context, c *manage.Client, f *balanceFlag, o manage.BalanceOptions) (*manage.Layout, error) {
+func (a *app) balance(
+	ctx context.Context, c *manage.Client, f *balanceFlag, o manage.BalanceOptions,
+) (*manage.Layout, error) {
 	if _, err := c.Layout(ctx); err != nil { // --timeout limits only this check that the coordinator responds
 		return nil, err
 	}
@@ -115,7 +117,8 @@ func (a *app) writeForecast(f *manage.Forecast) error {
 
 func (a *app) topCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "top SHARD", Short: "Show the largest and the busiest tags, ranges or slots of a shard", Args: cobra.ExactArgs(1),
+		Use: "top SHARD", Short: "Show the largest and the busiest tags, ranges or slots of a shard",
+		Args: cobra.ExactArgs(1),
 		Long: `Show the largest and the busiest hash tags, ranges or slots of a shard, and its median key. The shard
 records its requests for five seconds, and examines all its keys; --timeout does not limit that. Load
 is in requests per second. It is estimated from a sample, as are the bytes of tags.`,
