@@ -236,7 +236,7 @@ blocked-test = go test -tags e2e -vet=off ./cmd/viewline/internal/chaos -run '^$
 small-volumes: ## fill, restart and free volumes of 128 MiB and 1 GiB: half an hour, resumable; needs root and 12 GB of memory; takes CASES
 	go test -tags e2e -vet=off ./cmd/viewline -run '^TestSmallVolumes$$/$(CASES)' -v -count 1 -timeout 0 -parallel 1 -volumes $(RESULTS)/volumes
 
-full-cluster: ## three nodes with full volumes grow to six by plan --shards auto, on both backends: up to half an hour; needs root
+full-cluster: ## three nodes with full volumes grow to six by plan --shards auto, on both backends: five minutes; needs root
 	go test -tags e2e -vet=off ./cmd/viewline -run '^TestFullClusterGrows$$/$(CASES)' -v -count 1 -timeout 0 -volumes $(RESULTS)/volumes
 
 sick-test = go test -tags e2e -vet=off ./cmd/viewline/internal/chaos -run '^$(1)$$/$(CASES)' -v -count 1 -timeout 0 \

@@ -38,7 +38,7 @@ type Cluster struct {
 	NextShard uint32
 	// Nodes counts those that accept replicas, and Replicas is the size of a group.
 	Nodes, Replicas int
-	// ShortOfDisk is set if a node has used over half of its disk.
+	// ShortOfDisk is set if one of those nodes has used over half of its disk.
 	ShortOfDisk bool
 	// Moving is set while there is a goal. Failure is why the last move was cancelled.
 	Moving  bool
@@ -189,6 +189,10 @@ func (a *Auto) nextCount(c *Cluster, even bool) int {
 	// A shard with a replica on a full node cannot take data. So those that fit on the empty nodes come first.
 	if c.ShortOfDisk && (c.hasRoomForShard() || !even && c.Failure != "") { // rule: EmptyNodesFirst
 		return min(c.Nodes/c.Replicas, c.ShardsWanted())
+	}
+	// While keys move between shards that share nodes, some nodes have more than before.
+	if c.ShortOfDisk && len(c.Shards)*c.Replicas%c.Nodes == 0 { // rule: EvenNodesKeepTheirShards
+		return len(c.Shards)
 	}
 	return c.ShardsWanted()
 }

@@ -52,6 +52,8 @@ const (
 	RuleYieldToOperator
 	// RuleEmptyNodesFirst: while disks are short, Auto adds only shards that fit on empty nodes.
 	RuleEmptyNodesFirst
+	// RuleEvenNodesKeepTheirShards: while disks are short, Auto adds no shards if all nodes have equally many.
+	RuleEvenNodesKeepTheirShards
 	// RuleJoinSmallRanges: at the limit of ranges, Auto moves small ones to the shard of their neighbor.
 	RuleJoinSmallRanges
 	// RuleMergeRanges: Auto joins the adjacent ranges of a shard.

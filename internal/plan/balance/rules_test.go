@@ -187,6 +187,12 @@ func autoScenarios() map[string]scenario {
 			w.add("k%06d", 1023, gib, 0).add("k%06d", 500, 4*gib, 0).automate().pass(time.Hour)
 			return w.largest(Bytes) < 1.1 && w.owner("pin") == 2
 		}},
+		"even, full nodes get no new shard": {RuleEvenNodesKeepTheirShards, placement.Plan{}, func(w *world) bool {
+			a := w.automate().pass(time.Hour)
+			c := a.cluster()
+			c.Nodes, c.ShortOfDisk = 6, true
+			return !a.auto.Next(c, a.now).Pending
+		}},
 		"ranges are reused": {RuleMergeRanges, placement.Plan{}, func(w *world) bool {
 			for n := range placement.SlotCount - 1 {
 				w.Plan.Splits = append(w.Plan.Splits, fmt.Sprintf("z%04d", n))
