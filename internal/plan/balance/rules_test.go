@@ -20,7 +20,7 @@ type scenario struct {
 }
 
 func TestEachRuleIsNeeded(t *testing.T) {
-	for _, scenarios := range []map[string]scenario{bytesScenarios(), loadScenarios(), autoScenarios()} {
+	for _, scenarios := range []map[string]scenario{bytesScenarios(), loadScenarios(), growthScenarios(), autoScenarios()} {
 		for name, s := range scenarios {
 			t.Run(name, func(t *testing.T) {
 				require.True(t, s.holds(newWorld(t, 1, 4, s.plan)))
@@ -129,7 +129,7 @@ func loadScenarios() map[string]scenario {
 	}
 }
 
-func autoScenarios() map[string]scenario {
+func growthScenarios() map[string]scenario {
 	return map[string]scenario{
 		"nodes that join in turn cause one step": {RuleAwaitCalm, placement.Plan{}, func(w *world) bool {
 			a := w.add("k%06d", 2000, 8*gib, 0).automate().pass(time.Hour)
@@ -155,6 +155,11 @@ func autoScenarios() map[string]scenario {
 			a.nodes = 15
 			return a.pass(2*time.Minute).shards == 15
 		}},
+	}
+}
+
+func autoScenarios() map[string]scenario {
+	return map[string]scenario{
 		"a stale size causes no walk": {RuleWaitAfterMove, ranges(), func(w *world) bool {
 			return w.add("k%06d", 500, 4*gib, 0).automate().pass(time.Hour).walks == 4
 		}},
