@@ -2,6 +2,8 @@ package raft_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -109,16 +111,26 @@ func TestAGroupWithFullDisksElectsALeaderAndServesReads(t *testing.T) {
 		g.commit("before")
 		g.has("before", 0, 1, 2)
 		leader, view := g.primary()
-		for i := range disks {
-			disks[i].full.Store(i != leader)
+		fillFollowers := func(full bool, wait time.Duration) {
+			for i := range disks {
+				disks[i].full.Store(full && i != leader)
+			}
+			time.Sleep(wait)
 		}
 		propose := func() error {
 			ctx, cancel := context.WithTimeout(g.ctx, 2*time.Second)
 			defer cancel()
 			return replication.Propose(ctx, g.replicas[leader], view, []byte("x")).Err
 		}
-		time.Sleep(25 * time.Millisecond)
-		require.NoError(t, propose(), "an operation that was accepted completes, from the reserve")
+		// Heartbeats come at random times, and may tell the leader of the full disks before it accepts the operation.
+		err := replication.ErrOverloaded
+		for attempt := 0; attempt < 20 && errors.Is(err, replication.ErrOverloaded); attempt++ {
+			fillFollowers(false, 500*time.Millisecond)
+			g.commit(fmt.Sprint("attempt ", attempt))
+			fillFollowers(true, 25*time.Millisecond)
+			err = propose()
+		}
+		require.NoError(t, err, "an operation that was accepted completes, from the reserve")
 		require.ErrorIs(t, propose(), replication.ErrOverloaded)
 
 		g.stop(leader)
@@ -126,10 +138,7 @@ func TestAGroupWithFullDisksElectsALeaderAndServesReads(t *testing.T) {
 		require.NoError(t, replication.AwaitReadBarrier(g.ctx, g.replicas[leader], view))
 		require.ErrorContains(t, propose(), "the disk is full")
 		time.Sleep(time.Minute)
-		for i := range disks {
-			disks[i].full.Store(false)
-		}
-		time.Sleep(500 * time.Millisecond)
+		fillFollowers(false, 500*time.Millisecond)
 		require.NoError(t, propose())
 	})
 }
