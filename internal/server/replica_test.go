@@ -87,7 +87,7 @@ func TestLayoutHistoryReachesShards(t *testing.T) {
 		require.Equal(t, want, newLocalReplica(&RunningNode{options: NodeOptions{Logger: slog.New(slog.DiscardHandler)}}, cfg).options.Tuning.VersionHorizonLag)
 	}
 	for text, message := range map[string]string{
-		`history = "14s"`:  `history is 1m0s, need 2m0s to 24h0m0s, with the unit: "2h"`,
+		`history = "14s"`: `history is 14s, need 15s to 24h0m0s, with the unit: "2h"`,
 		`history = "25h"`: "history is 25h0m0s",
 		`history = 3600`:  "history is 3.6µs",
 		"history = \"5m\"\ntimeouts = { snapshot = \"10m\" }": "remove snapshot",

@@ -179,7 +179,7 @@ func moveMutants() []mutant {
 		{"history.RuleHideUnserved", movingScans, ofHistory(history.RuleHideUnserved), 1},
 		{"history.RuleExportResolved", movingChains, ofHistory(history.RuleExportResolved), 42},
 		{"shardserver.RuleShare", movingScans, ofShard(shardserver.RuleShare), 1},
-		{"coordinator.RuleCopyReachesCut", movingChains, func(o *Omitted) { o.Coordinator = omit.Of(coordinator.RuleCopyReachesCut) }, 12},
+		{"coordinator.RuleCopyReachesCut", movingChains, func(o *Omitted) { o.Coordinator = omit.Of(coordinator.RuleCopyReachesCut) }, 6},
 	}
 }
 
