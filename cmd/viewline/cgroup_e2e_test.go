@@ -48,7 +48,7 @@ func newCPUCgroup(t testing.TB, cores float64) cpuCgroup {
 	parent := parseCPUCgroup(string(text))
 	require.FileExists(t, filepath.Join(parent.directory, "cgroup.procs"), cgroupAdvice)
 	group := parent
-	group.directory, err = os.MkdirTemp(parent.directory, "viewline-bench-")
+	group.directory, err = os.MkdirTemp(parent.directory, "viewline-bench-") //nolint:usetesting // it is a cgroup
 	require.NoError(t, err, cgroupAdvice)
 	t.Cleanup(func() { require.NoError(t, os.Remove(group.directory)) })
 	period := quotaPeriod.Microseconds()

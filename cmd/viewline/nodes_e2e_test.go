@@ -41,7 +41,7 @@ func TestNodesJoinAndAWipedOneIsReplaced(t *testing.T) {
 	listed := second.run(t, "nodes")
 	require.Contains(t, listed, "held until")
 	if runtime.GOOS == "linux" {
-		require.Regexp(t, `\d% +[\d.]+ \w+ +[\d.]+ \w+ +\S+\n`, listed, "CPU, RSS, free disk space and version")
+		require.Regexp(t, `\d% +[\d.]+ \w+ +[\d.]+ \w+ +\S+ +\d+ bytes\n`, listed, "CPU, RSS, free disk space, version and bytes")
 	}
 	require.Contains(t, second.run(t, "nodes", "stop", third.Address), "has stopped")
 	require.NoError(t, third.Process.Wait())

@@ -407,7 +407,7 @@ func (s *versionStore) ascendExpiries(
 	}
 	s.expiries.ascend(after+1, func(e timeEntry) bool {
 		visitBase(e.ts - 1)
-		oid := s.objects.pages.at(e.number).oid
+		oid := s.objects.at(e.number).oid
 		if e == last { // atomic operations repeat the expiry of the version below them
 			oid = ""
 		}

@@ -138,7 +138,7 @@ func (s *State) snapshotData() snapshotData {
 // concurrently with other methods.
 func (s *State) Snapshot() *Snapshot {
 	d := s.snapshotData()
-	d.objects, d.archive = s.objects.pages.copy(), s.versions.copy()
+	d.objects, d.archive = s.objects.copy(), s.versions.copy()
 	if s.format < FormatFiles {
 		d.order = s.objects.order.copyLeaves()
 	} else {

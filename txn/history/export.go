@@ -100,7 +100,7 @@ func (e *exporter) addChanges() {
 		}
 		current = v.ts
 		e.request.Steps--
-		o := s.objects.pages.at(v.number)
+		o := s.objects.at(v.number)
 		w, inPart := s.versions.of(o, v.ts).write(), e.request.InPart(o.oid)
 		bytes := 0
 		if inPart {

@@ -69,7 +69,7 @@ func checkAccessLists(t testing.TB, l *line) {
 		}
 		require.False(t, a.isEmpty(), "it has no users")
 		require.Equal(t, uint32(number), a.number)
-		oid := l.objects.pages.at(a.number).oid
+		oid := l.objects.at(a.number).oid
 		require.Equal(t, a.number, l.objects.find(oid))
 		if of := a.listsOf(l.inFlight); len(of.writers) > 0 {
 			got[list{oid: oid}] = of.writers
@@ -84,8 +84,8 @@ func checkAccessLists(t testing.TB, l *line) {
 // numbersOf returns the number of each key of a table.
 func numbersOf(table *objectTable) map[string]uint32 {
 	numbers := map[string]uint32{}
-	for number := range uint32(len(table.pages.all) * pageItems) {
-		if oid := table.pages.at(number).oid; oid != "" {
+	for number := range uint32(len(table.all) * pageItems) {
+		if oid := table.at(number).oid; oid != "" {
 			numbers[oid] = table.find(oid)
 		}
 	}
@@ -143,9 +143,9 @@ func checkVersions(t testing.TB, s *State) {
 	checkArchive(t, s)
 	var live, liveKeys, logicalBytes int64
 	for _, number := range numbersOf(s.objects) {
-		live += s.versions.liveBytesOf(s.objects.pages.at(number))
-		liveKeys += min(s.versions.liveBytesOf(s.objects.pages.at(number)), 1)
-		if o := s.objects.pages.at(number); s.versions.liveBytesOf(o) > 0 {
+		live += s.versions.liveBytesOf(s.objects.at(number))
+		liveKeys += min(s.versions.liveBytesOf(s.objects.at(number)), 1)
+		if o := s.objects.at(number); s.versions.liveBytesOf(o) > 0 {
 			logicalBytes += int64(len(o.oid) + len(o.current.value))
 		}
 	}
@@ -233,7 +233,7 @@ func checkReadTimestamps(t testing.TB, table *keyReadTimestamps) {
 	t.Helper()
 	timestamps := 0
 	for _, number := range numbersOf(table.objects) {
-		if o := table.objects.pages.at(number); o.readTS != 0 {
+		if o := table.objects.at(number); o.readTS != 0 {
 			require.Greater(t, o.readTS, table.lowWater)
 			require.True(t, table.byTS.has(timeEntry{ts: o.readTS, number: number}))
 			timestamps++

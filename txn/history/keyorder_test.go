@@ -81,7 +81,7 @@ func TestCopiedLeavesKeepTheirOrder(t *testing.T) {
 		want = append(want, fmt.Sprint(key))
 		table.add(want[len(want)-1])
 	}
-	captured := snapshotData{objects: table.pages.copy(), order: table.order.copyLeaves()}
+	captured := snapshotData{objects: table.copy(), order: table.order.copyLeaves()}
 	for _, oid := range want {
 		table.removeIfUnused(table.find(oid))
 		table.add("new " + oid)

@@ -116,7 +116,7 @@ func (s *versionStore) eachExpiry(after, upTo txn.Timestamp, fn func(*object, *v
 		if e.ts > upTo {
 			return false
 		}
-		o := s.objects.pages.at(e.number)
+		o := s.objects.at(e.number)
 		if v := s.of(o, e.ts); e != last && v.expiry() == e.ts {
 			fn(o, v)
 		}
@@ -349,7 +349,7 @@ func (p *Primary) HorizonForMemory(upTo txn.Timestamp) (horizon txn.Timestamp) {
 // state, a key leaves memory with its last version.
 func (s *versionStore) freedBetween(after, upTo txn.Timestamp) (freed int64) {
 	s.between(after, upTo, func(recent recentVersion) bool {
-		o := s.objects.pages.at(recent.number)
+		o := s.objects.at(recent.number)
 		v := s.of(o, recent.ts)
 		freed += versionOnlyBytes + v.size() - v.compactedSize(recent.ts) + s.of(o, recent.ts-1).compactedSize(recent.ts)
 		if v == &o.current && (!v.state().present || s.base.isSpilled()) {

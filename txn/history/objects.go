@@ -49,7 +49,7 @@ func newObjectTable() *objectTable {
 
 // find returns a key's number, or noNumber.
 func (t *objectTable) find(oid string) uint32 {
-	return t.numbers.Find(t.numbers.HashString(oid), func(number uint32) bool { return t.pages.at(number).oid == oid })
+	return t.numbers.Find(t.numbers.HashString(oid), func(number uint32) bool { return t.at(number).oid == oid })
 }
 
 // findOrAdd returns a key's number, and adds an unknown key. The caller must then give it a version, a read timestamp or
@@ -64,7 +64,7 @@ func (t *objectTable) findOrAdd(oid string) uint32 {
 // get returns a key's object for reading. The object of an unknown key is empty.
 func (t *objectTable) get(oid string) *object {
 	if number := t.find(oid); number != noNumber {
-		return t.pages.at(number)
+		return t.at(number)
 	}
 	return &t.empty
 }
@@ -88,7 +88,7 @@ func (t *objectTable) add(oid string) uint32 {
 
 // removeIfUnused removes a key that has no version, read timestamp or undecided transaction.
 func (t *objectTable) removeIfUnused(number uint32) {
-	o := t.pages.at(number)
+	o := t.at(number)
 	if o.hasVersions() || o.readTS != 0 || int(number) < len(t.access) && t.access[number] != nil {
 		return
 	}
@@ -102,7 +102,7 @@ func (t *objectTable) removeIfUnused(number uint32) {
 
 // renumber moves a key to the lowest unused number, and returns that. The caller updates references outside the table.
 func (t *objectTable) renumber(from uint32) uint32 {
-	o := *t.pages.at(from)
+	o := *t.at(from)
 	to, hash := t.slots.add(o), t.numbers.HashString(o.oid)
 	t.vacate(from)
 	t.numbers.Delete(hash, from)

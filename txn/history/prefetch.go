@@ -40,7 +40,7 @@ func (t *objectTable) flushPrefetch() {
 	objects := buffer[:0]
 	for _, hash := range hashes {
 		if number := t.numbers.Find(hash, func(uint32) bool { return true }); number != noNumber {
-			objects = append(objects, t.pages.at(number))
+			objects = append(objects, t.at(number))
 		}
 	}
 	for _, o := range objects {
@@ -59,11 +59,11 @@ func (t *objectTable) prefetchOldest(versions []recentVersion) {
 	versions = versions[:min(len(versions), prefetchMax)]
 	var sum uint64
 	for _, v := range versions {
-		o := t.pages.at(v.number)
-		sum += t.pages.all[v.number/pageItems].generation + uint64(len(o.oid)+len(o.old.newest)+len(o.old.older))
+		o := t.at(v.number)
+		sum += t.all[v.number/pageItems].generation + uint64(len(o.oid)+len(o.old.newest)+len(o.old.older))
 	}
 	for _, v := range versions {
-		if block := t.pages.at(v.number).old.block(0); len(block) > 0 {
+		if block := t.at(v.number).old.block(0); len(block) > 0 {
 			sum += uint64(block[0].ts + block[min(2, len(block)-1)].ts)
 		}
 	}

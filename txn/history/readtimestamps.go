@@ -36,7 +36,7 @@ func (t *keyReadTimestamps) getByNumber(number uint32) txn.Timestamp {
 	if number == noNumber {
 		return t.lowWater
 	}
-	return max(t.objects.pages.at(number).readTS, t.lowWater)
+	return max(t.objects.at(number).readTS, t.lowWater)
 }
 
 // raise records a read of a key at ts.
@@ -45,7 +45,7 @@ func (t *keyReadTimestamps) raise(oid string, ts txn.Timestamp) {
 		return
 	}
 	number := t.objects.findOrAdd(oid)
-	previous := t.objects.pages.at(number).readTS
+	previous := t.objects.at(number).readTS
 	if ts <= previous {
 		return
 	}

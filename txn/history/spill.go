@@ -74,7 +74,7 @@ func (b *base) logicalBytes() int64 {
 // Spill makes the next checkpoint write all compacted keys to an empty store. It may be called once, from FormatSpill
 // on. After State.Checkpointed, call Evict.
 func (s *State) Spill(store rows.Store) {
-	all := snapshotData{objects: s.objects.pages.copy(), archive: s.versions.copy()}
+	all := snapshotData{objects: s.objects.copy(), archive: s.versions.copy()}
 	s.versions.attach(store)
 	s.Freeze()
 	s.versions.base.frozen.all = &all // rule: FirstFoldWritesAll
@@ -102,7 +102,7 @@ func (s *versionStore) thaw(folded *base) {
 		return
 	}
 	if !b.spilled {
-		b.unevicted = uint32(len(s.objects.pages.all) * pageItems)
+		b.unevicted = uint32(len(s.objects.all) * pageItems)
 	}
 	b.spilled, b.frozen, b.stored = true, nil, folded.stored
 }
@@ -152,13 +152,13 @@ func (s *versionStore) loadCompacted(o *object, number uint32) {
 // compactKey compacts a key because of its version at ts or, if ts is 0, because of an expiry. It writes one row,
 // however many versions of the key the horizon has passed.
 func (s *versionStore) compactKey(number uint32, ts txn.Timestamp) {
-	o := s.objects.pages.at(number)
+	o := s.objects.at(number)
 	oid, changes := o.oid, s.base != nil && o.hasVersionAt(s.horizon)
 	s.compactObject(number)
 	if !changes {
 		return
 	}
-	switch v := s.of(s.objects.pages.at(number), s.horizon); {
+	switch v := s.of(s.objects.at(number), s.horizon); {
 	case v == &s.absent:
 		s.base.pending.set(oid, version{}) // rule: RowOfDelete
 	case v.ts == ts:
@@ -168,7 +168,7 @@ func (s *versionStore) compactKey(number uint32, ts txn.Timestamp) {
 
 // recordCompacted writes the row of a key's new compacted version.
 func (s *versionStore) recordCompacted(number uint32, v version) {
-	o := s.objects.pages.at(number)
+	o := s.objects.at(number)
 	v.value = slices.Clip(v.value)
 	if v.ts != o.current.ts {
 		v.value = detach(v.value)
@@ -182,7 +182,7 @@ func (s *versionStore) evict(number uint32) {
 	if !s.base.spilled { // rule: EvictAfterFirstFold
 		return
 	}
-	if o := s.objects.pages.at(number); !o.hasVersions() || o.current.ts > s.horizon {
+	if o := s.objects.at(number); !o.hasVersions() || o.current.ts > s.horizon {
 		return
 	}
 	o := s.objects.pages.mutable(number)

@@ -288,7 +288,7 @@ func (s *versionStore) compactRecent(horizon txn.Timestamp) {
 
 // compactObject compacts one key. An earlier call may already have compacted or removed it.
 func (s *versionStore) compactObject(number uint32) {
-	o, count := s.objects.pages.at(number), 0
+	o, count := s.objects.at(number), 0
 	merged, installed := s.absent, txn.OpNumber(0)
 	for merged = range s.ascend(o, 0, s.horizon) {
 		if s.putHidesInstalled && !merged.isAtomicOp() { // rule: PutHidesInstalled

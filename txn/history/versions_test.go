@@ -79,7 +79,7 @@ func TestManyVersionsInAnyOrder(t *testing.T) {
 			}
 			switch {
 			case i%50 == 0:
-				copies = append(copies, copied{objects: s.objects.pages.copy(), archive: s.copy(), want: slices.Clone(want)})
+				copies = append(copies, copied{objects: s.objects.copy(), archive: s.copy(), want: slices.Clone(want)})
 			case i%70 == 0:
 				s.compact(s.horizon + txn.Timestamp(random.IntN(60)))
 				place, found := slices.BinarySearch(want, s.horizon)

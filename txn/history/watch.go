@@ -120,7 +120,7 @@ func (c *changeCollector) addWritten() {
 		}
 		current = v.ts
 		steps++
-		if o := s.objects.pages.at(v.number); c.watches(o.oid) {
+		if o := s.objects.at(v.number); c.watches(o.oid) {
 			found := Found{OID: o.oid, Value: s.versions.of(o, v.ts).read(v.ts)}
 			if c.watch.NamesOnly {
 				found.Value.Value = nil
