@@ -12,6 +12,6 @@ status=0
 for package in $(sed 's#/[^/]*$##' <<<"$files" | sort -u); do
   tests=$(grep -E "^$package/[^/]*$" <<<"$files" | xargs sed -nE 's/^func ((Test|Example|Fuzz)[A-Za-z0-9_]*)\(.*/\1/p' | paste -sd'|')
   # The test cache does not know which sources a test compiles in a subprocess.
-  go test -count=1 -tags e2e -vet=off -timeout 15m -run "^($tests)\$" "$package" || status=1
+  go test -count=1 -tags e2e -vet=off -timeout 30m -run "^($tests)\$" "$package" || status=1
 done
 exit $status

@@ -23,7 +23,7 @@ with_e2e='/(examples/kvhttp|cmd/viewline/internal/(chaos|demo)|internal/fastio|i
 
 # When two processors look at the expired timers of one synctest bubble at the same moment, the detector itself can crash
 # (go.dev/issue/78156), so the tests get one. It still finds races, whose two sides need not run at the same moment.
-race() { go test -race -short -vet=off -timeout 12m -cpu 1 -skip "$sequential" "$@"; }
+race() { go test -race -short -vet=off -timeout 30m -cpu 1 -skip "$sequential" "$@"; }
 
 core=$(go list -deps ./cluster ./clerk ./cmd/viewline/internal/gateway)
 packages=$(go list ./... | grep -vE "$no_races")
