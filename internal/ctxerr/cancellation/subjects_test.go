@@ -98,6 +98,7 @@ func openManager(t *testing.T, backend string) func(string) trial {
 		never := func(*manage.Status) bool { return false }
 		return trial{target: manager, varies: true, arguments: []any{
 			addresses[1], time.Minute, 1, uint32(1), []uint32{1}, []int{1}, manage.ChangeOptions{DryRun: true}, never,
+			manage.BalanceOptions{By: manage.Bytes, ChangeOptions: manage.ChangeOptions{DryRun: true}},
 		}}
 	}
 }
