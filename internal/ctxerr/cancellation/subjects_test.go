@@ -97,7 +97,11 @@ func openManager(t *testing.T, backend string) func(string) trial {
 		}
 		never := func(*manage.Status) bool { return false }
 		return trial{target: manager, varies: true, arguments: []any{
-			addresses[1], time.Minute, 1, uint32(1), []uint32{1}, []int{1}, manage.ChangeOptions{DryRun: true}, never,
+			addresses[1], time.Minute, 1, uint32(1),
+			[]uint32{1},
+			[]int{1},
+			manage.ChangeOptions{DryRun: true},
+			never,
 			manage.BalanceOptions{By: manage.Bytes, ChangeOptions: manage.ChangeOptions{DryRun: true}},
 		}}
 	}
