@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/signal"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testkit/benchload"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
@@ -109,10 +111,33 @@ func newQuotaFleet(ctx context.Context, b *testing.B, backend string, nodes, sha
 	// A throttled primary must not be taken for a failed one.
 	f.turnFleet = newTurnFleet(b, nodes, nodes*scaleOutKeys,
 		"--shards", strconv.Itoa(shards), "--backend", backend, "--election-timeout", "1s")
+	if shards > 1 { // an only shard stays beside the coordinator's primary
+		f.spreadPrimaries()
+	}
 	for i, group := range f.cgroups {
 		group.write(b, "cgroup.procs", f.node(i).Process.Pid())
 	}
 	return f
+}
+
+// spreadPrimaries gives each shard's primary a node of its own. The planner would take minutes of load to do that.
+func (f *quotaFleet) spreadPrimaries() {
+	replicas := decode[struct{ Replicas []operator.Replica }](f.fleet, "status").Replicas
+	var chosen []operator.Replica
+	for attempt := 0; len(chosen) < f.shards; attempt++ {
+		require.Less(f, attempt, 1000, "the replicas are uneven")
+		chosen = nil
+		for _, i := range rand.Perm(len(replicas)) {
+			r := replicas[i]
+			conflicts := func(other operator.Replica) bool { return other.Group == r.Group || other.Address == r.Address }
+			if r.Group != 0 && !slices.ContainsFunc(chosen, conflicts) {
+				chosen = append(chosen, r)
+			}
+		}
+	}
+	for _, r := range chosen {
+		f.run("transfer", fmt.Sprint(r.Group), fmt.Sprint(r.Replica))
+	}
 }
 
 // setLoad makes the callers read and write two keys, on one shard or on two.
