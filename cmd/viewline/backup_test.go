@@ -91,6 +91,9 @@ func TestBackupUsage(t *testing.T) {
 		{"backup x --rate 0.01", "invalid --rate 0.01: must be at least 0.1"},
 		{"backup x --rate NaN", "invalid --rate NaN"},
 		{"restore x --at yesterday", `invalid --at "yesterday": must be a time`},
+		{"restore x --backend raft", "--backend needs a directory"},
+		{"restore x --into=", "--into needs a directory"},
+		{"restore x --into y --shards 0", "--shards must be from 1"},
 		{"backup list s3:///x", "need s3://BUCKET/PREFIX"},
 		{"init --for-restore --join 1 --address 127.0.0.1:7101", "--for-restore cannot be used with --join"},
 	})
@@ -192,6 +195,51 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 	t.Setenv("VIEWLINE_COORDINATORS", restored.Addr())
 	want(cli.ExitOK, "^1\n$", "get", "a")
 	want(cli.ExitOK, "", "put", "b", "2")
+	require.NoError(t, restored.Close())
+}
+
+func TestRestoreIntoADirectory(t *testing.T) {
+	for _, backend := range []string{"vr", "raft"} {
+		t.Run(backend, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testRestoreIntoADirectory(t, backend) })
+		})
+	}
+}
+
+func testRestoreIntoADirectory(t *testing.T, backend string) {
+	location, directory := tempdir.New(t), tempdir.New(t)
+	want := func(code int, text string, arguments ...string) {
+		t.Helper()
+		got := execute(t, "", arguments...)
+		require.Equal(t, code, got.code, got.err)
+		require.Regexp(t, text, got.out+got.err)
+	}
+	// The credentials belong to the cluster that was lost.
+	restore := []string{
+		"restore", location, "--into", directory, "--backend", backend, "--shards=2", "--identity=old", "--token=old",
+	}
+	want(cli.ExitNotFound, "there is no backup", restore...)
+	other := map[string]string{"vr": "raft", "raft": "vr"}[backend]
+	for _, flag := range []string{"--shards=3", "--backend=" + other, "--placement=hashtag", "--log=bbolt"} {
+		want(cli.ExitRefused, "with other flags", append(restore, flag)...)
+	}
+	founder := forRestore(directory, "127.0.0.1:9001")
+	founder.ForRestore, founder.Join, founder.Expect = false, []string{founder.Listen, "127.0.0.1:9002"}, 2
+	_, err := server.OpenStore(t.Context(), founder)
+	require.ErrorContains(t, err, "is being restored")
+
+	source := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(source.Endpoints(), ","))
+	want(cli.ExitOK, "", "put", "a", "1")
+	want(cli.ExitOK, "", "backup", location)
+	want(cli.ExitOK, "^restored .* 1 keys; run the store with: viewline start --dir .*\n$", restore...)
+	want(cli.ExitRefused, "already contains a store\n.*new or empty directory", restore...)
+
+	restored, err := cluster.Open(t.Context(), directory, cluster.OpenOptions{Network: network})
+	require.NoError(t, err)
+	t.Setenv("VIEWLINE_COORDINATORS", restored.Addr())
+	want(cli.ExitOK, "^1\n$", "get", "a")
+	want(cli.ExitOK, `(?s)("backend": "`+backend+`".*){3}`, "status", "-o", "json")
 	require.NoError(t, restored.Close())
 }
 

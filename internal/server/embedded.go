@@ -169,6 +169,9 @@ func (e *embeddedNetwork) Close() (err error) {
 // DialOptions returns the options with which a client connects to an embedded store inside the process.
 func (s *Store) DialOptions() []grpc.DialOption { return DialThrough(s.embedded, "") }
 
+// Network returns the network on which DialOptions connect.
+func (s *Store) Network() Network { return s.embedded }
+
 // Listen returns the address at which other processes reach an embedded store. If the store has none, it opens a free
 // loopback port and moves the store to it. Calls must not overlap with each other, or with the end of Run.
 func (s *Store) Listen(ctx context.Context) (address string, err error) {

@@ -43,7 +43,8 @@ func ReplicasToAdopt(directory, address string) (configs []*config.NodeConfig, i
 		case err != nil:
 			return nil, false, err
 		case datadir.IsRestoring(cfg.Data):
-			return nil, false, fmt.Errorf("%w: %s is being restored; finish the restore without --join", config.ErrConfig, directory)
+			return nil, false, fmt.Errorf("%w: %s is being restored; finish the restore without --join, "+
+				"such as with viewline restore --into", config.ErrConfig, directory)
 		case config.IsWitness(cfg) || config.WitnessOf(cfg.Members) != 0:
 			return nil, false, fmt.Errorf("%w: %s: viewline start --join does not support groups with a witness", config.ErrConfig, file)
 		case file != filepath.Join(directory, config.NodeName(cfg.Group, cfg.Replica), config.NodeFile):

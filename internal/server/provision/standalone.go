@@ -74,6 +74,21 @@ func (l StoreLayout) Validate() error {
 	return l.at("", "localhost:1").Validate()
 }
 
+// CheckUnfinishedRestore returns ErrLayoutChanged if the directory has a store with another layout that awaits a restore.
+func (l StoreLayout) CheckUnfinishedRestore(directory string) error {
+	stored, _ := config.ReadNodeConfig(StandaloneFiles(directory)[0]) // opening the store reports an error
+	if stored == nil || !datadir.IsRestoring(stored.Data) {
+		return nil
+	}
+	wanted := l.at(directory, stored.Address())
+	if len(stored.Shards) != len(wanted.Shards) || stored.Backend != wanted.Backend ||
+		stored.Placement != wanted.Placement || l.Log != "" && stored.Log != l.Log ||
+		!slices.Equal(stored.Splits, slices.Sorted(slices.Values(l.Splits))) {
+		return fmt.Errorf("%w: an earlier attempt has created %s with other flags", ErrLayoutChanged, directory)
+	}
+	return nil
+}
+
 // at returns the layout of the store in a directory.
 func (l StoreLayout) at(directory, address string) *config.Layout {
 	members := []config.Member{{Replica: 1, Address: address}}

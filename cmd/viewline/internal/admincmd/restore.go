@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -14,7 +16,10 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -45,17 +50,21 @@ func (a *app) withRestoreClerk(ctx context.Context, use func(*clerk.Clerk) error
 }
 
 func (a *app) restoreCommand() *cobra.Command {
-	var at string
+	var at, directory string
+	var layout provision.StoreLayout
 	command := &cobra.Command{
-		Use: "restore LOCATION", Short: "Restore a backup into a new cluster",
-		Long: `Restore the newest backup, or the newest at or before --at, into a new cluster, and verify the
-result. The cluster may have any number of shards, any backend and any placement. It must have been
-created for a restore, and all of its nodes must be running:
+		Use: "restore LOCATION", Short: "Restore a backup into a new store or cluster",
+		Long: `Restore the newest backup, or the newest at or before --at, and verify the result. The target may
+have any number of shards, any backend and any placement.
 
-  viewline start --for-restore --dir NEW      # one node; cluster.Open can open it afterwards
-  viewline init --for-restore CLUSTER.toml    # any other cluster
+With --into, the command creates a single-node store in that directory, which viewline start or
+cluster.Open can then run. Otherwise it writes to a cluster that was created for a restore, all of
+whose nodes must be running:
 
-The cluster rejects other clients until all data is written and verified. If the restore is
+  viewline start --for-restore --dir NEW      # one node
+  viewline init --for-restore CLUSTER.toml    # manual placement
+
+The target rejects other clients until all data is written and verified. If the restore is
 interrupted, rerun it; it starts from the beginning. Keys that have expired since the backup are not
 restored. Afterwards, new timestamps are greater than those in the backup, and older snapshots and
 watch positions are rejected.
@@ -63,38 +72,97 @@ watch positions are rejected.
 ` + locationHelp + `
 
 --timeout applies to connecting, and to notifying all nodes at the end.`,
-		Example: `  viewline restore /mnt/backups
+		Example: `  viewline restore /mnt/backups --into restored --shards 4
   viewline restore /mnt/backups --at 2027-01-31T12:00:00Z`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, arguments []string) error {
-			until, err := parseRestorePoint(at)
-			if err != nil {
-				return err
-			}
-			store, err := a.openLocation(arguments[0])
-			if err != nil {
-				return err
-			}
-			err = a.restore(cmd.Context(), store, until)
-			return cli.Interrupted(cmd.Context(), err, "the cluster is not serving yet; rerun the command to restart the restore")
-		},
 	}
-	command.Flags().StringVar(&at, "at", "", "restore the newest backup at or before this time or timestamp (default: the newest) (VIEWLINE_AT)")
+	flags := command.Flags()
+	flags.StringVar(&at, "at", "", "restore the newest backup at or before this time or timestamp (default: the newest) (VIEWLINE_AT)")
+	flags.StringVar(&directory, "into", "", "create a single-node store in this directory, and restore into that")
+	cli.CommandLineOnly(flags, "into")
+	creating := append(cli.AddLayoutFlags(flags, &layout), "into")
+	command.RunE = func(cmd *cobra.Command, arguments []string) error {
+		if i := slices.IndexFunc(creating, flags.Changed); i >= 0 && directory == "" {
+			return cli.Usagef("--%s needs a directory: pass --into DIRECTORY", creating[i])
+		}
+		until, err := parseRestorePoint(at)
+		if err != nil {
+			return err
+		}
+		store, err := a.openLocation(arguments[0])
+		if err != nil {
+			return err
+		}
+		var result *backup.Restored
+		ctx, state := cmd.Context(), "the cluster is serving"
+		restore := func(ctx context.Context) (err error) {
+			result, err = a.restore(ctx, store, until)
+			return err
+		}
+		if directory == "" {
+			err = restore(ctx)
+		} else {
+			state = a.WithProgramName("run the store with: viewline start --dir ") + keytext.ShellQuote(directory)
+			err = a.withStoreForRestore(ctx, directory, layout, restore)
+		}
+		if err != nil {
+			return cli.Interrupted(ctx, err, "the cluster is not serving yet; rerun the command to restart the restore")
+		}
+		return a.writeRestored(result, state)
+	}
 	return command
 }
 
-func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp) error {
+// withStoreForRestore runs a store without a port while it calls restore. If that fails, the directory stays marked, so
+// that no node takes it for an empty one and founds a cluster.
+func (a *app) withStoreForRestore(
+	ctx context.Context, directory string, layout provision.StoreLayout, restore func(context.Context) error,
+) error {
+	layout, err := a.ParseLayout(layout)
+	if err != nil {
+		return err
+	}
+	if err := layout.CheckUnfinishedRestore(directory); err != nil {
+		return cli.WithHint(err, "pass the same flags, or empty the directory")
+	}
+	logger := slog.New(slog.NewTextHandler(a.Err, &slog.HandlerOptions{Level: slog.LevelError}))
+	store, err := server.OpenStore(ctx, server.StoreOptions{
+		Directory: directory, Layout: layout, ForRestore: true, Embedded: true,
+		Node: server.WithGoMemoryLimit(server.NodeOptions{Logger: logger, Network: a.Network}),
+	})
+	if errors.Is(err, operator.ErrNotForRestore) {
+		return cli.WithHint(err, "nothing was changed; restore into a new or empty directory")
+	} else if err != nil {
+		return err
+	}
+	a.UseEmbedded(store)
+	running, stop := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() {
+		defer stop()
+		ended <- store.Run(running, time.Second)
+	}()
+	err = restore(running)
+	stop()
+	if err = errors.Join(<-ended, err); errors.Is(err, txn.ErrDiskFull) {
+		return cli.WithHint(err, "enlarge the disk, and run the command again")
+	}
+	return err
+}
+
+// restore returns no result if the data was already restored, and some nodes only had to be notified.
+func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp) (*backup.Restored, error) {
 	bounded, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	groups, err := a.Groups(bounded)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	pending, err := operator.AwaitRestoring(bounded, func() []operator.Replica {
 		return operator.Survey(bounded, groups, a.DialOptions...)
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var result *backup.Restored
 	if pending {
@@ -114,15 +182,12 @@ func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp)
 		})
 		progress.Clear()
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
 	finishing, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	if err := operator.EndRestore(finishing, groups[0].Cluster, groups, a.DialOptions...); err != nil {
-		return err
-	}
-	return a.writeRestored(result)
+	return result, operator.EndRestore(finishing, groups[0].Cluster, groups, a.DialOptions...)
 }
 
 // resetTimeout bounds each reset of the history, which may have to wait for a failover.
@@ -144,8 +209,7 @@ func (a *app) historyReset(groups []operator.Group) func(context.Context, txn.Ti
 	}
 }
 
-// writeRestored prints the result. It is nil if the data was already restored and some nodes only had to be notified.
-func (a *app) writeRestored(result *backup.Restored) error {
+func (a *app) writeRestored(result *backup.Restored, state string) error {
 	switch {
 	case a.Output == "json" && result == nil:
 		return a.WriteJSON(struct{}{})
@@ -155,7 +219,8 @@ func (a *app) writeRestored(result *backup.Restored) error {
 		_, err := fmt.Fprintln(a.Out, "the data was already restored; all nodes are now serving")
 		return err
 	default:
-		_, err := fmt.Fprintf(a.Out, "restored the state as of %s, timestamp %d: %d keys; the cluster is serving\n", formatTime(result.Time), result.Timestamp, result.Objects)
+		_, err := fmt.Fprintf(a.Out, "restored the state as of %s, timestamp %d: %d keys; %s\n",
+			formatTime(result.Time), result.Timestamp, result.Objects, state)
 		return err
 	}
 }

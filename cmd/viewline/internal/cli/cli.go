@@ -86,6 +86,12 @@ type App struct {
 	ignored   chan os.Signal
 }
 
+// UseEmbedded makes the command connect to a store in this process, whichever cluster the flags name.
+func (a *App) UseEmbedded(store *server.Store) {
+	a.Coordinators, a.Network, a.DialOptions = []string{store.Address}, store.Network(), store.DialOptions()
+	a.Identity, a.token = "", ""
+}
+
 // Run builds a command tree with newRoot, adds the global flags, executes one command line, and returns its exit code.
 func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(*App) *cobra.Command) int {
 	a := &App{Streams: streams, arguments: arguments, DialOptions: server.DialThrough(streams.Network, "")}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 )
 
@@ -31,26 +30,17 @@ func (f *clusterFlags) add(flags *pflag.FlagSet) {
 	flags.IntVar(&f.expect, "expect", 0, "found a cluster once all N nodes of --join are running and empty (VIEWLINE_EXPECT)")
 	flags.StringVar(&f.tokenFile, "token-file", "", "use TLS, and found or join the cluster with the join token in this file; see viewline nodes token (VIEWLINE_TOKEN_FILE)")
 	flags.StringVar(&f.zone, "zone", "", "failure domain of this node, such as a rack; the default is its host (VIEWLINE_ZONE)")
-	flags.IntVar(&f.layout.Shards, "shards", 1, "number of shards of a new cluster")
-	flags.StringVar(&f.layout.Backend, "backend", config.BackendVR, "replication backend of a new cluster: vr or raft")
 	flags.StringVar(&f.layout.Durability, "durability", "sync", "durability of a new cluster: sync or, with --expect 3 or more, async or memory")
-	flags.StringVar(&f.layout.Log, "log", "", "log store of a new cluster: wal or bbolt (default: wal)")
-	flags.StringVar(&f.layout.Placement, "placement", config.PlacementHash, "key placement of a new cluster: hash, hashtag or range")
-	flags.StringArrayVar(&f.layout.Splits, "split", nil, "with --placement range: a key at which a range begins; repeat it for each shard after the first")
-	// Other commands read these variables, which must not change a store that start creates.
-	cli.CommandLineOnly(flags, "shards", "backend", "durability", "log", "placement", "split")
+	cli.CommandLineOnly(flags, "durability")
+	cli.AddLayoutFlags(flags, &f.layout)
 }
 
 // withJoin adds the flags to the options of the node. done must be called when the node has opened.
 func (a *app) withJoin(f *clusterFlags, options *server.StoreOptions) (done func(), err error) {
-	if f.layout.Shards < 1 {
-		return nil, cli.Usagef("--shards must be from 1 to %d", config.ShardsMax)
+	if options.Layout, err = a.ParseLayout(f.layout); err != nil {
+		return nil, err
 	}
-	if f.layout.Splits, err = a.KeyFormat.ParseKeys(f.layout.Splits...); err != nil {
-		return nil, fmt.Errorf("--split: %w", err)
-	}
-	config.NormalizeKeywords(&f.layout.Backend, &f.layout.Durability, &f.layout.Log, &f.layout.Placement)
-	options.Join, options.Expect, options.Zone, options.Layout = f.addresses, f.expect, strings.TrimSpace(f.zone), f.layout
+	options.Join, options.Expect, options.Zone = f.addresses, f.expect, strings.TrimSpace(f.zone)
 	var mu sync.Mutex
 	var timer *time.Timer
 	opened := false
@@ -81,6 +71,9 @@ func (a *app) writeManaged(directory string, store *server.Store, next string, c
 	state := "Ready"
 	if store.Forming {
 		state = "It refuses clients until all expected nodes have joined. Listening"
+	}
+	if store.Created {
+		state = "It has founded a new, empty cluster. " + state
 	}
 	insecure, _ := insecureFlag(store.Address)
 	if store.TLS {

@@ -1,0 +1,37 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/pflag"
+
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+)
+
+// AddLayoutFlags adds the flags that describe a new store, and returns their names.
+func AddLayoutFlags(flags *pflag.FlagSet, layout *provision.StoreLayout) []string {
+	flags.IntVar(&layout.Shards, "shards", 1, "number of shards of a new cluster")
+	flags.StringVar(&layout.Backend, "backend", config.BackendVR, "replication backend of a new cluster: vr or raft")
+	flags.StringVar(&layout.Log, "log", "", "log store of a new cluster: wal or bbolt (default: wal)")
+	flags.StringVar(&layout.Placement, "placement", config.PlacementHash,
+		"key placement of a new cluster: hash, hashtag or range")
+	flags.StringArrayVar(&layout.Splits, "split", nil,
+		"with --placement range: a key at which a range begins; repeat it for each shard after the first")
+	// Other commands read these variables, which must not change a new store.
+	names := []string{"shards", "backend", "log", "placement", "split"}
+	CommandLineOnly(flags, names...)
+	return names
+}
+
+// ParseLayout returns the layout that the values of AddLayoutFlags describe.
+func (a *App) ParseLayout(layout provision.StoreLayout) (_ provision.StoreLayout, err error) {
+	if layout.Shards < 1 {
+		return layout, Usagef("--shards must be from 1 to %d", config.ShardsMax)
+	}
+	if layout.Splits, err = a.KeyFormat.ParseKeys(layout.Splits...); err != nil {
+		return layout, fmt.Errorf("--split: %w", err)
+	}
+	config.NormalizeKeywords(&layout.Backend, &layout.Durability, &layout.Log, &layout.Placement)
+	return layout, nil
+}
