@@ -13,6 +13,9 @@ tokenSecret: ""
 # At least 3. Drain nodes before you lower it.
 nodes: 3
 
+# Whether nodes whose volumes are all empty form a new, empty cluster. Set it to false once the cluster has formed.
+bootstrap: true
+
 # These apply only when the cluster forms.
 backend: vr # or raft
 shards: 1
@@ -25,7 +28,7 @@ electionTimeout: ""
 # More flags for viewline start, such as --history=10m.
 extraArgs: []
 
-# Each node's volume. Kubernetes does not allow an upgrade to change these.
+# Each node's volume. Kubernetes does not allow an upgrade to change these; docs/operate/CONTAINERS.md has the steps.
 storage:
   size: 10Gi
   className: ""
@@ -38,7 +41,7 @@ resources:
 # Never schedule two nodes on one machine, and avoid it for gateways. Disable it only for a trial.
 antiAffinity: true
 
-# These apply to the pods of both nodes and gateways.
+# These apply to all pods.
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
@@ -59,8 +62,8 @@ readinessDelaySeconds: 35
 
 gateway:
   replicas: 2
-  # Set one of these, so that gateways start without the join token: the fingerprint that viewline cert show prints,
-  # or an existing Secret with the cluster's CA certificate under the key "ca.crt".
+  # Set one of these, so that gateways and backups start without the join token: the fingerprint that viewline cert show
+  # prints, or an existing Secret with the cluster's CA certificate under the key "ca.crt".
   caFingerprint: ""
   caSecret: ""
   # An existing kubernetes.io/tls Secret, for HTTPS. Without it, callers' tokens and data are not encrypted.
@@ -70,3 +73,37 @@ gateway:
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 1Gi}
+
+backup:
+  # A cron schedule for full backups, such as "0 3 * * *". Without it, there is no CronJob.
+  schedule: ""
+  # s3://BUCKET/PREFIX, or a directory in the claim, such as /backups/first. Each cluster needs its own.
+  location: ""
+  # An existing PersistentVolumeClaim to mount at /backups. It needs room for keepFull + 1 backups. If its storage
+  # ignores fsGroup, as NFS may, let user 65532 write to it.
+  claim: ""
+  # An existing Secret whose key "token" is the token of a user with the grant read:. The default is NAME-backup.
+  tokenSecret: ""
+  # For S3: an existing Secret with variables such as AWS_ACCESS_KEY_ID, or a service account for credentials=role.
+  envSecret: ""
+  serviceAccountName: ""
+  # More annotations for the pods of jobs, such as one that disables a sidecar.
+  podAnnotations: {}
+  # How many backups to keep. 0 keeps all.
+  keepFull: 7
+  # An alert fires if no backup has succeeded for this long.
+  maxAge: 26h
+  # A job fails after this long, so that it does not block the next one.
+  deadlineSeconds: 82800
+  # More flags for viewline backup, such as --rate=50.
+  extraArgs: []
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 1Gi}
+
+restore:
+  # While this is set, a new release has only a Job, which restores this location into the first node's volume. It uses
+  # claim, envSecret, serviceAccountName and podAnnotations of backup. The new cluster has sync durability.
+  location: ""
+  # More flags for viewline restore, such as --at=2027-01-31T12:00:00Z.
+  extraArgs: []

@@ -40,7 +40,8 @@ values.yaml.
 {{- $values := (first .).Values -}}
 metadata:
   labels: {{ $labels }}
-  {{- with $values.podAnnotations }}
+  {{- $ofJobs := has (last .) (list "backup" "restore") | ternary ($values.backup).podAnnotations nil }}
+  {{- with merge dict (default dict $ofJobs) (default dict $values.podAnnotations) }}
   annotations: {{ toJson . }}
   {{- end }}
 spec:
@@ -71,9 +72,115 @@ image: {{ required "set image to the viewline image in your registry" .Values.im
 securityContext: {{ include "viewline.override" (list $security .Values.securityContext) }}
 {{- end }}
 
-{{- define "viewline.tokenVolume" -}}
+{{- define "viewline.tokenSecret" -}}
+{{ .Values.tokenSecret | default (print (include "viewline.name" .) "-token") }}
+{{- end }}
+
+{{/* "true" if empty nodes may form a new cluster, and otherwise empty. */}}
+{{- define "viewline.bootstrap" -}}
+{{ if ne (toString .Values.bootstrap) "false" }}true{{ end }}
+{{- end }}
+
+{{/* The spec of a node's volume claim. */}}
+{{- define "viewline.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .Values.storage.className }}
+storageClassName: {{ quote . }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ quote .Values.storage.size }}
+{{- end }}
+
+{{/* The init container, if any, that puts ca.crt into the volume "ca", so that no client sees the join token. */}}
+{{- define "viewline.fetchCA" -}}
+{{- $fingerprint := .Values.gateway.caFingerprint -}}
+{{- if not .Values.gateway.caSecret -}}
+- name: fetch-ca
+  {{- include "viewline.container" . | nindent 2 }}
+  args:
+    - cert
+    - fetch
+    - --coordinators={{ include "viewline.addresses" . }}
+    {{- if $fingerprint }}
+    - {{ print "--ca-fingerprint=" $fingerprint | toJson }}
+    {{- else }}
+    - --token-file=/run/secrets/viewline/token
+    {{- end }}
+    - --out=/var/lib/viewline
+    - --timeout=5m
+  resources: {{ toJson .Values.gateway.resources }}
+  volumeMounts:
+    - {name: ca, mountPath: /var/lib/viewline}
+    {{- if not $fingerprint }}
+    - {name: token, mountPath: /run/secrets/viewline, readOnly: true}
+    {{- end }}
+{{- else if $fingerprint -}}
+{{- fail "set only one of gateway.caSecret and gateway.caFingerprint" -}}
+{{- end -}}
+{{- end }}
+
+{{/* The volumes of a pod with viewline.fetchCA. */}}
+{{- define "viewline.caVolumes" -}}
+{{- with .Values.gateway.caSecret -}}
+- name: ca
+  secret: {secretName: {{ quote . }}, defaultMode: 0440, items: [{key: ca.crt, path: ca.crt}]}
+{{- else -}}
+- {name: ca, emptyDir: {}}
+{{- if not .Values.gateway.caFingerprint }}
 - name: token
-  secret:
-    secretName: {{ .Values.tokenSecret | default (print (include "viewline.name" .) "-token") | quote }}
-    defaultMode: 0440
+  secret: {secretName: {{ include "viewline.tokenSecret" . | quote }}, defaultMode: 0440}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The values of backup as JSON, with the defaults that --reuse-values would miss. */}}
+{{- define "viewline.backup" -}}
+{{- $defaults := dict "keepFull" 7 "maxAge" "26h" "deadlineSeconds" 82800 "resources" .Values.gateway.resources -}}
+{{- include "viewline.override" (list $defaults .Values.backup) -}}
+{{- end }}
+
+{{/*
+A location as an argument. The argument is a list of the context and "backup" or "restore". A directory outside the
+claim would disappear with its pod.
+*/}}
+{{- define "viewline.location" -}}
+{{- $values := (first .).Values -}}
+{{- $location := (get $values (last .)).location | default "" -}}
+{{- $inClaim := and ($values.backup).claim (hasPrefix "/backups/" (print (clean $location) "/")) -}}
+{{- if not (or $inClaim (hasPrefix "s3://" $location)) -}}
+{{- fail (printf "set %s.location to s3://BUCKET/PREFIX, or to /backups/NAME together with backup.claim" (last .)) -}}
+{{- end -}}
+{{- toJson $location -}}
+{{- end }}
+
+{{/* The start of a pod template that reaches the backups, up to its volumes. The argument is as for viewline.labels. */}}
+{{- define "viewline.backupPod" -}}
+{{- $backup := (first .).Values.backup | default dict -}}
+{{ include "viewline.pod" . }}
+  restartPolicy: Never
+  {{- with $backup.serviceAccountName }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
+  volumes:
+    {{- with $backup.claim }}
+    - name: backups
+      persistentVolumeClaim: {claimName: {{ quote . }} }
+    {{- end }}
+    - {name: tmp, emptyDir: {}}
+{{- end }}
+
+{{/* The start of a container of viewline.backupPod, up to its mounts. */}}
+{{- define "viewline.backupContainer" -}}
+{{ include "viewline.container" . }}
+terminationMessagePolicy: FallbackToLogsOnError
+{{- with (.Values.backup).envSecret }}
+envFrom:
+  - secretRef: {name: {{ quote . }} }
+{{- end }}
+volumeMounts:
+  {{- if (.Values.backup).claim }}
+  - {name: backups, mountPath: /backups}
+  {{- end }}
+  - {name: tmp, mountPath: /tmp}
 {{- end }}

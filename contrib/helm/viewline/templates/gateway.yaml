@@ -2,9 +2,7 @@
 {{- $name := print (include "viewline.name" .) "-gateway" -}}
 {{- $host := print $name "." .Release.Namespace -}}
 {{- $tls := .Values.gateway.tlsSecret -}}
-{{- $caSecret := .Values.gateway.caSecret -}}
-{{- $fingerprint := .Values.gateway.caFingerprint -}}
-{{- if and $caSecret $fingerprint }}{{ fail "set only one of gateway.caSecret and gateway.caFingerprint" }}{{ end -}}
+{{- if not (.Values.restore).location }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -46,27 +44,9 @@ spec:
                 labelSelector:
                   matchLabels: {{ $labels }}
       {{- end }}
-      {{- if not $caSecret }}
+      {{- with include "viewline.fetchCA" . }}
       initContainers:
-        - name: fetch-ca # so that the gateway never sees the join token or a key of the cluster
-          {{- include "viewline.container" . | nindent 10 }}
-          args:
-            - cert
-            - fetch
-            - --coordinators={{ include "viewline.addresses" . }}
-            {{- if $fingerprint }}
-            - {{ print "--ca-fingerprint=" $fingerprint | toJson }}
-            {{- else }}
-            - --token-file=/run/secrets/viewline/token
-            {{- end }}
-            - --out=/var/lib/viewline
-            - --timeout=5m
-          resources: {{ toJson .Values.gateway.resources }}
-          volumeMounts:
-            - {name: ca, mountPath: /var/lib/viewline}
-            {{- if not $fingerprint }}
-            - {name: token, mountPath: /run/secrets/viewline, readOnly: true}
-            {{- end }}
+        {{- . | nindent 8 }}
       {{- end }}
       containers:
         - name: gateway
@@ -104,16 +84,9 @@ spec:
             - {name: tls, mountPath: /run/secrets/tls, readOnly: true}
             {{- end }}
       volumes:
-        {{- if $caSecret }}
-        - name: ca
-          secret: {secretName: {{ quote $caSecret }}, defaultMode: 0440, items: [{key: ca.crt, path: ca.crt}]}
-        {{- else }}
-        - {name: ca, emptyDir: {}}
-        {{- end }}
-        {{- if not (or $caSecret $fingerprint) }}
-        {{- include "viewline.tokenVolume" . | nindent 8 }}
-        {{- end }}
+        {{- include "viewline.caVolumes" . | nindent 8 }}
         {{- if $tls }}
         - name: tls
           secret: {secretName: {{ quote $tls }}, defaultMode: 0440}
         {{- end }}
+{{- end }}

@@ -1,4 +1,6 @@
 {{- $labels := include "viewline.labels" (list . "node") -}}
+{{- $backup := include "viewline.backup" . | fromJson -}}
+{{- if not (.Values.restore).location }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -53,7 +55,7 @@ spec:
             - --admin=:9101
             - --advertise=$(POD_NAME).{{ include "viewline.domain" . }}:7001
             - --join=$(VIEWLINE_COORDINATORS)
-            - --expect=3
+            - --expect={{ if include "viewline.bootstrap" . }}3{{ else }}0{{ end }}
             - --token-file=/run/secrets/viewline/token
             - --backend={{ .Values.backend }}
             - --shards={{ .Values.shards }}
@@ -76,6 +78,10 @@ spec:
               value: {{ include "viewline.addresses" . }}
             - name: VIEWLINE_IDENTITY
               value: /var/lib/viewline/tls
+            {{- if $backup.schedule }}
+            - name: VIEWLINE_BACKUP_MAX_AGE
+              value: {{ quote $backup.maxAge }}
+            {{- end }}
           ports:
             - {name: node, containerPort: 7001}
             - {name: admin, containerPort: 9101}
@@ -102,15 +108,11 @@ spec:
             - {name: tmp, mountPath: /tmp} # for commands such as viewline export
       volumes:
         - {name: tmp, emptyDir: {}}
-        {{- include "viewline.tokenVolume" . | nindent 8 }}
+        - name: token # a node that has joined needs none, and any other exits with an error
+          secret: {secretName: {{ include "viewline.tokenSecret" . | quote }}, defaultMode: 0440, optional: true}
   volumeClaimTemplates:
     - metadata:
         name: data
       spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ quote .Values.storage.size }}
+        {{- include "viewline.claim" . | nindent 8 }}
+{{- end }}
