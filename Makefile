@@ -13,7 +13,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(go run ./internal/testutil/sized mutants || echo ./...)
 
-.PHONY: full-cluster small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations auto-shards sick-nodes fault-pairs blocked-calls call-sites mixed mixed-versions programs sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-scale-out bench-aged bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
+.PHONY: full-cluster small-volumes repeat long-targets help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms small-machines bench-disk operations auto-shards sick-nodes fault-pairs blocked-calls call-sites mixed mixed-versions programs sustained-state containers growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-scale-out bench-aged bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
 
 define HELP
 Build
@@ -202,8 +202,8 @@ mixed-versions: ## chaos and the mixed workload with nodes and clerks of the lat
 sustained-state: ## one state machine under ten minutes of load in virtual time: its memory, and outcomes at 100,000 commits/s
 	VIEWLINE_TEST_LONG=1 go test ./txn/history -run '^TestLong' -v -timeout 30m
 
-deployments: build ## validate the Compose file and the Helm chart, and run their commands in namespaces: seven minutes; needs root on Linux; DEPLOYMENTS="-run TestHelm/raft" selects tests
-	VIEWLINE_TEST_BINARY=$(TOOLS)/viewline scripts/deployments.sh $(DEPLOYMENTS)
+containers: ## run the manual's procedures on real Docker, Kubernetes and systemd: under 30 minutes for each backend, resumable; needs root on Linux; takes CASES="compose/vr kubernetes/raft", SEED and DNS_TTL
+	scripts/containers.sh $(CASES) $(if $(SEED),-seed $(SEED)) $(if $(DNS_TTL),-dns-ttl $(DNS_TTL))
 
 growth: ## under load, grow one node to five, replace each, and go from 2 shards to 8 and back, on both backends
 	VIEWLINE_TEST_LONG=1 go test -tags e2e ./cmd/viewline -run '^TestGrowthUnderLoad$$' -v -count 1 -timeout 30m

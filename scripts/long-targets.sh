@@ -29,7 +29,6 @@ forms=(
   "growth"
   "backups"
   "monitoring"
-  "deployments"
   "bench-workloads CASES=smallbank"
   "bench-clients"
   "sustained-state"

@@ -20,6 +20,8 @@ jobs:
       - name: Print the inputs that failed
         if: failure()
         run: git ls-files -oz --exclude-standard '*/testdata/fuzz/*' | xargs -0r tail -vn +1
+  containers:
+    uses: ./.github/workflows/containers.yml
   long-targets:
     runs-on: ubuntu-24.04
     timeout-minutes: 240

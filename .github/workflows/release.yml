@@ -7,8 +7,10 @@ permissions:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+  containers:
+    uses: ./.github/workflows/containers.yml
   publish:
-    needs: ci
+    needs: [ci, containers]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

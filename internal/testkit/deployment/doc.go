@@ -1,6 +1,6 @@
-// Package deployment tests the Compose file and the Helm chart in contrib without a container engine. Run the tests
-// with `make deployments`.
+// Package deployment runs the manual's procedures on real Docker, Kubernetes and systemd, beside a client that checks
+// every commit. Run the tests with `make containers`.
 //
-// Helm and Compose render the files. The tests then stand in for the engine, the kubelet, the controllers and DNS: they
-// run the rendered arguments, environment, mounts and probes in Linux namespaces.
+// lab.sh starts an engine in namespaces, and runs the test there. The test reads its commands from the manual, and runs
+// the procedures in a seeded order, each from the state that the last one has left.
 package deployment

@@ -5,56 +5,83 @@ package deployment
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strconv"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
+// disruption says which requests may fail during a procedure. None allows a lost or repeated commit.
+type disruption int
+
+const (
+	noFailures disruption = iota
+	// gatewayRestart allows requests without a response.
+	gatewayRestart
+	outage
+)
+
+var errResponse = errors.New("the gateway has responded with an error")
+
 // load increments four counters in each transaction, through the gateway. After each commit, all of them must equal the
 // number of commits, so it detects a lost, partial or repeated transaction.
 type load struct {
-	*deployment
-	token   string
-	commits int
+	// Mutex is held during a transaction and its retries, so locking it pauses the load with an exact count.
+	sync.Mutex
+	gateway, token string
+	commits        int
 }
 
-// during runs the load while step runs, and until one more transaction has committed. It returns the failed requests.
-func (l *load) during(name string, step func()) (failures []error) {
-	l.Helper()
-	began, before, slowest := time.Now(), l.commits, time.Duration(0)
-	stepping, end := context.WithCancel(l.Context())
+// connect waits until every node knows a new user's token.
+func (l *load) connect(gateway, token string) {
+	l.gateway, l.token = gateway, token
+	time.Sleep(10 * time.Second)
+}
+
+// during runs the load while step runs, and until one more transaction has committed.
+func (l *load) during(t *testing.T, tolerated disruption, step func()) {
+	before, slowest, failures := l.commits, time.Duration(0), []error(nil)
+	stepping, end := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer end()
 	running.Go(func() {
-		for last := false; !last && !l.Failed(); time.Sleep(50 * time.Millisecond) {
+		for last := false; !last && !t.Failed(); time.Sleep(100 * time.Millisecond) {
 			last = stepping.Err() != nil
+			l.Lock()
 			start := time.Now()
-			for err := l.increment(); err != nil && !l.Failed(); err = l.increment() {
-				failures = append(failures, err)
-				assert.Less(l, time.Since(start), time.Minute+l.names.lag, "%s: %v", name, err)
+			for !t.Failed() {
+				err := l.increment(t)
+				if err == nil {
+					break
+				}
+				failures = append(failures, fmt.Errorf("%s: %w", time.Now().Format(time.TimeOnly), err))
+				assert.Less(t, time.Since(start), awaitTimeout, err)
 				time.Sleep(200 * time.Millisecond)
 			}
 			slowest = max(slowest, time.Since(start))
+			l.Unlock()
 		}
 	})
 	step()
 	end()
 	running.Wait()
-	require.False(l, l.Failed(), name)
-	l.Logf("%s: %s: %.1f s, %d commits, the slowest in %.1f s, %d failed requests",
-		l.Name(), name, time.Since(began).Seconds(), l.commits-before, slowest.Seconds(), len(failures))
-	return failures
+	t.Logf("%d commits, the slowest in %.1f s; %d failed requests", l.commits-before, slowest.Seconds(), len(failures))
+	if err := errors.Join(failures...); tolerated == noFailures || tolerated == gatewayRestart && errors.Is(err, errResponse) {
+		require.NoError(t, err)
+	}
 }
 
 // increment may be retried after an error, because it then uses the same idempotency key.
-func (l *load) increment() error {
+func (l *load) increment(t *testing.T) error {
 	want := strconv.Itoa(l.commits + 1)
 	_, err := l.post("/v1/commit", http.Header{"Idempotency-Key": {want}}, `{"writes": [
 		{"op": "add", "key": "a", "number": 1}, {"op": "add", "key": "b", "number": 1},
@@ -67,18 +94,28 @@ func (l *load) increment() error {
 		return err
 	}
 	var read struct{ Keys []struct{ Value string } }
-	assert.NoError(l, json.Unmarshal([]byte(body), &read))
-	assert.Equal(l, []struct{ Value string }{{want}, {want}, {want}, {want}}, read.Keys)
+	assert.NoError(t, json.Unmarshal(body, &read))
+	assert.Equal(t, []struct{ Value string }{{want}, {want}, {want}, {want}}, read.Keys)
 	l.commits++
 	return nil
 }
 
-func (l *load) post(path string, header http.Header, body string) (string, error) {
-	request, err := http.NewRequest(http.MethodPost, l.gatewayURL+path, strings.NewReader(body))
+// post uses a new connection, so that the engine routes each request, and net/http repeats none.
+func (l *load) post(path string, header http.Header, body string) ([]byte, error) {
+	request, err := http.NewRequest(http.MethodPost, "http://"+l.gateway+":7080"+path, strings.NewReader(body))
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", path, err)
+		return nil, err
 	}
-	request.Header = header
 	header.Set("Authorization", "Bearer "+l.token)
-	return l.request(l.gateway, nil, request)
+	request.Header, request.Close = header, true
+	response, err := (&http.Client{Timeout: 15 * time.Second}).Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%w: %s %s", errResponse, response.Status, text)
+	}
+	return text, err
 }

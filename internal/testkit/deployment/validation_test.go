@@ -3,7 +3,6 @@
 package deployment
 
 import (
-	"os"
 	"strings"
 	"testing"
 
@@ -11,108 +10,86 @@ import (
 )
 
 // optionalValues selects the branches of the templates that the defaults do not.
-const optionalValues = "--set=backend=raft,nodes=5,antiAffinity=false,tokenSecret=other,storage.className=fast," +
+const optionalValues = "backend=raft,nodes=5,antiAffinity=false,tokenSecret=other,storage.className=fast," +
 	"extraArgs={--history=10m},gateway.tlsSecret=https,gateway.extraArgs={--timeout=5s},nodeSelector.disk=ssd," +
 	"imagePullSecrets[0].name=registry,tolerations[0].operator=Exists,leases=false,electionTimeout=1.5s," +
 	"gateway.caFingerprint=ab,podAnnotations.team=a,priorityClassName=high,podSecurityContext.runAsUser=1000," +
 	"securityContext.readOnlyRootFilesystem=false"
 
-// firstRelease is the commit of 1.0.0, the first release with a chart.
-const firstRelease = "3b84b0c5"
+const (
+	backupValues = "backup.schedule=@daily,backup.claim=backups,backup.location=/backups"
+	s3Values     = "backup.schedule=@daily,backup.location=s3://bucket,backup.envSecret=s3,backup.keepFull=0," +
+		"backup.serviceAccountName=role,backup.extraArgs={--rate=0},gateway.caSecret=ca"
+)
 
-const kubeconfig = `current-context: test
-contexts: [{name: test, context: {cluster: test, user: test}}]
-clusters: [{name: test, cluster: {server: "https://127.0.0.1:6443", insecure-skip-tls-verify: true}}]
-users: [{name: test, user: {token: test}}]
-`
-
-// startAPIServer starts an API server without controllers, on the loopback address of the site's own network.
-func startAPIServer(s *site) {
-	require.NoError(s, writeFile(s.path(".kube/config"), kubeconfig))
-	require.NoError(s, writeFile(s.path("users.csv"), "test,test,test,system:masters\n"))
-	s.background("etcd", s.network.Do, s.tool("etcd", "--data-dir", s.path("etcd")))
-	s.background("apiserver", s.network.Do, s.tool("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379",
-		"--bind-address=127.0.0.1", "--advertise-address="+nameServerAddress, "--cert-dir="+s.path("apiserver"),
-		"--token-auth-file="+s.path("users.csv"), "--service-cluster-ip-range=10.96.0.0/24",
-		"--service-account-issuer=test", "--service-account-key-file="+s.path("ca/ca.crt"),
-		"--service-account-signing-key-file="+s.path("ca/ca.key")))
-	s.await("the API server is ready", func() error {
-		_, err := output(s.network.Do, s.tool("kubectl", "get", "--raw=/readyz"))
-		return err
-	})
+// newChartOperator defines the shell function render, which takes a name and values.
+func newChartOperator(t *testing.T) *operator {
+	o := newOperator(t, kubernetes)
+	o.functions = "chart=" + *current + `/contrib/helm/viewline
+		render() { helm template "$1" $chart --set image=viewline:first --set "${@:2}"; }
+		validate() { kubectl create --dry-run=server --validate=strict --warnings-as-errors -f -; }
+	`
+	return o
 }
 
-func TestValidChart(t *testing.T) {
-	const image = "--set=image=viewline:first" // without a tag, the default imagePullPolicy would differ
-	s := newNamespace(t)
-	startAPIServer(s)
-	s.run("kubectl", "label", "namespace", "default", "pod-security.kubernetes.io/warn=restricted")
-	validate := func(manifests string) error {
-		create := s.tool("kubectl", "create", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f-")
-		create.Stdin = strings.NewReader(manifests)
-		_, err := output(s.network.Do, create)
-		return err
+func TestKubernetesAcceptsTheChart(t *testing.T) {
+	o := newChartOperator(t)
+	for _, values := range []string{
+		"", optionalValues, backupValues, s3Values, s3Values + ",bootstrap=false,restore.location=s3://bucket",
+	} {
+		o.run("helm lint --strict $chart --set image=viewline --set '%s'; render %s '%[1]s' | validate",
+			values, strings.Repeat("a", 52))
 	}
-	for _, values := range []string{image, optionalValues, "--set=gateway.caSecret=ca"} {
-		s.run("helm", "lint", "--strict", chart, image, values)
-		rendered := s.run("helm", "template", "viewline", chart, image, values)
-		require.NoError(t, validate(rendered))
-		require.ErrorContains(t, validate(strings.ReplaceAll(rendered, `"fsGroup":`, `"group":`)), "unknown field")
-		require.ErrorContains(t, validate(strings.ReplaceAll(rendered, `["ALL"]`, "[]")), "PodSecurity")
-	}
+	o.refuse("unknown field", `render db '' | sed s/fsGroup/group/ | validate`)
+	o.refuse("PodSecurity", `render db '' | sed s/ALL/KILL/ | validate`)
 	for _, value := range []string{
 		"image=", "nodes=2", "backend=paxos", "replicas=5", "leases=no", "electionTimeout=500", "electionTimeout=1sec",
-		"podAnnotations={a}", "gateway.caSecret=ca,gateway.caFingerprint=ab",
+		"podAnnotations={a}", "gateway.caSecret=ca,gateway.caFingerprint=ab", "bootstrap=no",
+		"bootstrap=true,restore.location=s3://bucket", "restore.location=/backups,bootstrap=false",
+		"backup.location=/backups,backup.schedule=@daily",
+		"backup.location=/backups/../tmp,backup.claim=backups,backup.schedule=@daily",
 	} {
-		_, err := output(s.network.Do, s.tool("helm", "template", chart, image, "--set", value))
-		require.ErrorContains(t, err, strings.Split(value, "=")[0])
+		o.refuse(strings.Split(value, "=")[0], "render db '"+value+"'")
 	}
-
-	s.run("kubectl", "create", "secret", "generic", "viewline-token", "--from-file", s.path("viewline-token/token"))
-	podsAndToken := func() string {
-		return s.run("kubectl", "get", "statefulset/viewline", "deployment/viewline-gateway", "secret/viewline-token",
-			"-o", "jsonpath={.items[*].spec.template}{.items[*].data}")
-	}
-	// Unlike a new installation, an upgrade with --reuse-values has only the values of the old chart.
-	s.run("git", "-c", "safe.directory=*", "-C", chart, "archive", "-o", s.path("released.tar"), firstRelease, ".")
-	require.NoError(t, os.Mkdir(s.path("released"), 0o700))
-	s.run("tar", "-xf", s.path("released.tar"), "-C", s.path("released"))
-	s.run("helm", "install", "viewline", s.path("released"), image)
-	security := func() []string { // the order of the matches varies
-		return strings.Fields(s.run("kubectl", "get", "statefulset/viewline", "deployment/viewline-gateway",
-			"-o", "jsonpath={..securityContext} {..args} {..volumes}"))
-	}
-	released := security()
-	for _, values := range []string{"--reuse-values", "--reset-then-reuse-values"} {
-		s.run("helm", "upgrade", "viewline", chart, values)
-		require.ElementsMatch(t, released, security(), values)
-	}
-	installed := podsAndToken()
-	s.run("helm", "upgrade", "viewline", chart, "--reuse-values", "--set=nodes=5")
-	require.Equal(t, installed, podsAndToken(), "scaling must not restart pods")
-	s.run("helm", "upgrade", "viewline", chart, "--reuse-values", "--set=image=viewline:next")
-	upgraded := podsAndToken()
-	require.Contains(t, upgraded, "viewline:next")
-
-	// The steps for a shell in a volume. Only controllers would create the account, and finish --cascade=orphan.
-	s.run("kubectl", "create", "serviceaccount", "default")
-	s.run("kubectl", "delete", "statefulset", "viewline")
-	s.run("kubectl", "create", "--validate=strict", "--warnings-as-errors", "-f", chart+"/../shell.yaml")
-	s.run("helm", "upgrade", "viewline", chart, "--reuse-values")
-	require.Equal(t, upgraded, podsAndToken())
 }
 
-func TestChartPodSettings(t *testing.T) {
-	s := newSite(t, 0)
-	for template, component := range map[string]string{"nodes": "node", "gateway": "gateway"} {
-		render := func(values string) string {
-			return s.run("helm", "template", "viewline", chart, "--set=image=viewline", values,
-				"--show-only=templates/"+template+".yaml")
+// Unlike a new installation, an upgrade with --reuse-values has only the values of the old chart.
+func TestKubernetesValuesKeepTheirMeaning(t *testing.T) {
+	o := newChartOperator(t)
+	// It omits the two intended differences.
+	o.functions += `pods() { kubectl get -n old sts/db deployment/db-gateway -o json |
+		jq '[.items[].spec | .template, .volumeClaimTemplates] | del(..|.optional?)' | sed s/?stopped=ignore//; }
+	`
+	o.run("kubectl create namespace old; kubectl create quota none -n old --hard pods=0")
+	for _, release := range []struct{ commit, values string }{
+		{"3b84b0c5", ""}, {"c8f2caf8", optionalValues}, {"c8f2caf8", "gateway.caSecret=ca"},
+	} {
+		o.run(`git -C %s archive --prefix db/ -o $PWD/db.tgz %s:contrib/helm/viewline
+			helm install -n old db db.tgz --set image=viewline:1.0.0 --set '%s'`, *previous, release.commit, release.values)
+		pods := "pods"
+		if release.values == "" { // 1.1.0 has changed the probes and the scheduling
+			pods += " | jq '[.. | objects | .securityContext, .args, .volumes | values]'"
+		}
+		released := o.run("%s", pods)
+		for _, flags := range []string{"--reuse-values --set nodes=7", "--reset-then-reuse-values"} {
+			require.Contains(t, o.run("helm upgrade -n old db $chart %s", flags), "Set image too")
+			require.Equal(t, released, o.run("%s", pods), flags)
+		}
+		o.run("helm uninstall -n old db")
+	}
+	o.run("kubectl delete namespace old --wait=false")
+}
+
+func TestKubernetesPodSettings(t *testing.T) {
+	o := newChartOperator(t)
+	for template, component := range map[string]string{"nodes": "node", "gateway": "gateway", "backup": "backup"} {
+		render := func(flag string) string {
+			return o.run("render db %s '%s' --show-only templates/%s.yaml", backupValues, flag, template)
 		}
 		require.Regexp(t, `component":"`+component+`".*topology.kubernetes.io/zone.*ScheduleAnyway`, render("--set="))
 		require.NotContains(t, render("--set-json=topologySpreadConstraints=[]"), "topologySpreadConstraints")
 		require.NotContains(t, render("--set=podSecurityContext.fsGroup=null"), `"fsGroup":65532`)
-		rendered := render(optionalValues)
+		rendered := render("--set=" + optionalValues)
 		for _, want := range []string{
 			`annotations: {"team":"a"}`, `priorityClassName: "high"`, `"runAsNonRoot":true,"runAsUser":1000`,
 			`{"drop":["ALL"]},"readOnlyRootFilesystem":false`,
@@ -123,24 +100,31 @@ func TestChartPodSettings(t *testing.T) {
 	}
 }
 
-func TestChartNames(t *testing.T) {
-	const image = "--set=image=viewline"
-	s, longest := newSite(t, 0), strings.Repeat("a", 52)
-	require.Equal(t, s.run("helm", "template", longest, chart, image),
-		s.run("helm", "template", "parent", chart, image, "--set=enabled=true,fullnameOverride="+longest))
-	_, err := output(s.network.Do, s.tool("helm", "template", longest+"a", chart, image))
-	require.ErrorContains(t, err, "over 52 characters")
-	_, err = output(s.network.Do, s.tool("helm", "template", "db.prod", chart, image))
-	require.ErrorContains(t, err, `"db.prod" cannot name a Service`)
-	s.run("helm", "template", "db.prod", chart, image, "--set=fullnameOverride=db-prod")
+func TestKubernetesRestoreHasTheLayoutOfTheNodes(t *testing.T) {
+	rendered := newChartOperator(t).run("render db 'bootstrap=false,restore.location=s3://bucket,podAnnotations.a=all," +
+		"backup.podAnnotations.b=jobs,shards=2,extraArgs={--placement=range,--history=1m,--split=m}'")
+	require.Regexp(t, `--shards=2\W+placement=range\W+split=m`, rendered)
+	require.Contains(t, rendered, `annotations: {"a":"all","b":"jobs"}`)
 }
 
-func TestValidComposeFile(t *testing.T) {
-	s := newSite(t, 0)
-	s.run("docker-compose", "-f", composeFile, "config", "--quiet")
-	text, err := os.ReadFile(composeFile)
-	require.NoError(t, err)
-	require.NoError(t, writeFile(s.path("typo.yaml"), strings.ReplaceAll(string(text), "read_only:", "readonly:")))
-	_, err = output(s.network.Do, s.tool("docker-compose", "-f", s.path("typo.yaml"), "config", "--quiet"))
-	require.ErrorContains(t, err, "readonly")
+func TestKubernetesNames(t *testing.T) {
+	o, longest := newChartOperator(t), strings.Repeat("a", 52)
+	require.Equal(t, o.run("render %s ''", longest), o.run("render parent enabled=true,fullnameOverride=%s", longest))
+	o.refuse("over 52 characters", "render a"+longest+" ''")
+	o.refuse(`"db.prod" cannot name a Service`, "render db.prod ''")
+	o.run("render db.prod fullnameOverride=db-prod")
+}
+
+func TestComposeVariablesKeepTheirMeaning(t *testing.T) {
+	o := newOperator(t, compose)
+	for _, variables := range []string{
+		"", "VIEWLINE_{MEMORY_LIMIT=3g,BACKEND=raft,SHARDS=7,LEASES=false,ELECTION_TIMEOUT=2s,CA_FINGERPRINT=ab}",
+	} {
+		render := func(release string) string {
+			return o.run(`env VIEWLINE_IMAGE=other %s docker compose -f %s/contrib/compose/compose.yaml config --format json |
+				jq '.services[] | .volumes |= first | del(.secrets, .tmpfs, .environment.VIEWLINE_BACKUP_MAX_AGE)'`,
+				variables, release)
+		}
+		require.Equal(t, render(*previous), render(*current))
+	}
 }
