@@ -20,7 +20,7 @@ import (
 // Options configure a Clerk. Only Coordinators is required.
 type Options struct {
 	// Coordinators are the addresses (host:port) of one or more coordinator replicas. One reachable replica is
-	// enough.
+	// enough. If Identity has only ca.crt and Cluster is zero, the hosts must be those in the nodes' certificates.
 	Coordinators []string
 	// Cluster is the expected cluster id; zero accepts any cluster.
 	Cluster [16]byte
@@ -172,7 +172,7 @@ func (o *Options) loadIdentity() error {
 		return fmt.Errorf("%w: Identity: %w", ErrOptions, err)
 	}
 	o.certificates = source
-	with := grpc.WithTransportCredentials(source.Client(certs.ClientOptions{Cluster: o.Cluster, Anonymous: o.Token != ""}))
+	with := source.DialOption(certs.ClientOptions{Cluster: o.Cluster, Anonymous: o.Token != ""})
 	o.DialOptions = append([]grpc.DialOption{with}, o.DialOptions...)
 	return nil
 }

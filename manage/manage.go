@@ -73,7 +73,7 @@ func Dial(ctx context.Context, options Options) (*Client, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: Identity: %w", clerk.ErrOptions, err)
 		}
-		options.DialOptions = append([]grpc.DialOption{grpc.WithTransportCredentials(source.Client(certs.ClientOptions{}))}, options.DialOptions...)
+		options.DialOptions = append([]grpc.DialOption{source.DialOption(certs.ClientOptions{})}, options.DialOptions...)
 	}
 	addresses := slices.Clone(options.Coordinators)
 	for i := range addresses {

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -28,11 +30,26 @@ const (
 // ErrPeer means that the other end of a connection has no valid certificate for its address.
 var ErrPeer = sentinel.New("the node is not trusted")
 
-// ErrPeerExpired is an ErrPeer for a node whose certificate, or a CA above it, has expired.
-var ErrPeerExpired = sentinel.New("the node's certificate needs to be renewed")
+// Causes of an ErrPeer. Others are ErrUnknownCA and ErrNotYetValid.
+var (
+	// ErrPeerExpired: the node's certificate, or a CA above it, has expired.
+	ErrPeerExpired = sentinel.New("the node's certificate needs to be renewed")
+	// ErrPeerCluster: a trusted CA has certified the node for another cluster.
+	ErrPeerCluster = sentinel.New("the certificate is for another cluster")
+	// ErrPeerAddress: the certificate is valid, but does not name the dialed address.
+	ErrPeerAddress = sentinel.New("the certificate is for another address")
+	// ErrPeerAlias is the ErrPeerAddress of a client that has AnyAddress, but does not know its cluster.
+	ErrPeerAlias = sentinel.Errorf("%w, and ca.crt alone does not identify the cluster", ErrPeerAddress)
+	// ErrPeerPlaintext: the server has responded without TLS.
+	ErrPeerPlaintext = sentinel.New("does not use TLS")
+	// ErrPeerProtocol: the server has a node's certificate, but does not serve gRPC.
+	ErrPeerProtocol = sentinel.New("does not support HTTP/2")
+)
 
-// ErrPeerAddress is an ErrPeer for a node of the right cluster whose certificate is for another address.
-var ErrPeerAddress = sentinel.New("another node of the cluster has this address")
+// HasCause is errors.Is for the error of a handshake, of which gRPC keeps only the text.
+func HasCause(err, cause error) bool {
+	return err != nil && strings.Contains(err.Error(), cause.Error())
+}
 
 // ClientOptions control which servers a client trusts.
 type ClientOptions struct {
@@ -41,7 +58,8 @@ type ClientOptions struct {
 	Cluster [16]byte
 	// Exact requires the node's certificate to name the dialed HOST:PORT. Otherwise the host is enough.
 	Exact bool
-	// AnyAddress accepts every node of the cluster, whichever address was dialed.
+	// AnyAddress accepts every node of the cluster, whichever address was dialed. It has no effect unless the client
+	// knows its cluster. The id in a CA's certificate does not count, because several clusters may share the CA.
 	AnyAddress bool
 	// Prefer falls back to plaintext for the next attempts if a node does not use TLS. It is for migrating a cluster to TLS.
 	Prefer bool
@@ -63,6 +81,31 @@ func (s *Source) Client(options ClientOptions) credentials.TransportCredentials 
 	return &client{source: s, options: options, plaintextUntil: map[string]time.Time{}}
 }
 
+// dialOption has a client's credentials, and their replacement for AllowAlias.
+type dialOption struct {
+	grpc.DialOption
+	anyAddress grpc.DialOption
+}
+
+// DialOption returns the credentials of Client as an option that AllowAlias recognizes.
+func (s *Source) DialOption(options ClientOptions) grpc.DialOption {
+	strict := grpc.WithTransportCredentials(s.Client(options))
+	options.AnyAddress = true
+	return dialOption{strict, grpc.WithTransportCredentials(s.Client(options))}
+}
+
+// AllowAlias returns a copy of dial in which the credentials from DialOption have AnyAddress. It is only for finding
+// the cluster: a request for a particular node must not follow an outdated name to another one.
+func AllowAlias(dial []grpc.DialOption) []grpc.DialOption {
+	dial = slices.Clone(dial)
+	for i, option := range dial {
+		if own, is := option.(dialOption); is {
+			dial[i] = own.anyAddress
+		}
+	}
+	return dial
+}
+
 // DialNodes returns the option for a node's connections to the other nodes of its cluster.
 func (s *Source) DialNodes(cluster [16]byte, prefer bool) grpc.DialOption {
 	return grpc.WithTransportCredentials(s.Client(ClientOptions{Cluster: cluster, Exact: true, Prefer: prefer}))
@@ -76,14 +119,14 @@ func (c *client) ClientHandshake(ctx context.Context, address string, raw net.Co
 	connection := tls.Client(raw, c.source.Identity().clientConfig(address, &c.options, protocol))
 	err := connection.HandshakeContext(ctx)
 	if err == nil && connection.ConnectionState().NegotiatedProtocol != protocol {
-		err = fmt.Errorf("%w: %s does not support HTTP/2", ErrPeer, address)
+		err = fmt.Errorf("%w: %s %w", ErrPeer, address, ErrPeerProtocol)
 	}
 	if err == nil {
 		return connection, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, access.Identity{Kind: access.Node}, nil}, nil
 	}
 	if plaintext := (tls.RecordHeaderError{}); errors.As(err, &plaintext) {
 		c.fallBackToPlaintext(address)
-		err = fmt.Errorf("%w: %s does not use TLS", ErrPeer, address)
+		err = fmt.Errorf("%w: %s %w", ErrPeer, address, ErrPeerPlaintext)
 	}
 	return nil, nil, errors.Join(err, connection.Close())
 }
@@ -139,8 +182,14 @@ func (i *Identity) checkServer(chain []*x509.Certificate, address, host string, 
 	case names.User != "":
 		return fmt.Errorf("%w: %s presents the certificate of user %s", ErrPeer, address, names.User)
 	case cluster != "" && names.Cluster != cluster:
-		return fmt.Errorf("%w: %s belongs to cluster %s, not %s", ErrPeer, address, names.Cluster, cluster)
-	case options.AnyAddress, names.HasAddress(address), !options.Exact && chain[0].VerifyHostname(host) == nil:
+		return fmt.Errorf("%w: %s belongs to cluster %s, not %s: %w",
+			ErrPeer, address, names.Cluster, cluster, ErrPeerCluster)
+	case names.HasAddress(address), !options.Exact && chain[0].VerifyHostname(host) == nil:
+		return nil
+	case options.AnyAddress && cluster == "":
+		return fmt.Errorf("%w: %s: %w; use %s if that is a node of your cluster",
+			ErrPeer, address, ErrPeerAlias, names.Addresses[0])
+	case options.AnyAddress:
 		return nil
 	}
 	return fmt.Errorf("%w: %s presents the certificate of %v: %w", ErrPeer, address, names, ErrPeerAddress)

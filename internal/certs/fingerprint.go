@@ -68,7 +68,7 @@ func FetchTrusted(ctx context.Context, raw net.Conn, fingerprints []Fingerprint)
 	})
 	switch err := connection.Handshake(); {
 	case errors.As(err, new(tls.RecordHeaderError)):
-		return nil, fmt.Errorf("%w: it does not use TLS", ErrPeer)
+		return nil, fmt.Errorf("%w: it %w", ErrPeer, ErrPeerPlaintext)
 	case err != nil && strings.Contains(err.Error(), "no application protocol"): // a received alert has no type
 		return nil, ErrNotServed
 	case err != nil:

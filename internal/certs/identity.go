@@ -67,6 +67,9 @@ var (
 	ErrNotYetValid = sentinel.New("the certificate is not valid yet")
 )
 
+// ErrUnknownCA means that no trusted CA has signed a certificate.
+var ErrUnknownCA = sentinel.New("not signed by a CA in " + AuthoritiesFile)
+
 func checkValidityPeriod(certificate *x509.Certificate, now time.Time) error {
 	switch { // include the local time: the error may be sent to a peer, and either clock may be wrong
 	case now.After(certificate.NotAfter):
@@ -204,10 +207,11 @@ func (i *Identity) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now
 	case err == nil:
 		return names, validityOf(chains), nil
 	case errors.As(err, &unknown) && i.Cluster != "" && i.Cluster != names.Cluster:
-		return Names{}, Validity{}, fmt.Errorf("the certificate of %v, cluster %s, was not signed by a CA in %s of cluster %s",
-			names, names.Cluster, AuthoritiesFile, i.Cluster)
+		return Names{}, Validity{}, fmt.Errorf("the certificate of %v, cluster %s, was %w of cluster %s",
+			names, names.Cluster, ErrUnknownCA, i.Cluster)
 	case errors.As(err, &unknown):
-		return Names{}, Validity{}, fmt.Errorf("the certificate of %v, cluster %s, was not signed by a CA in %s", names, names.Cluster, AuthoritiesFile)
+		return Names{}, Validity{}, fmt.Errorf("the certificate of %v, cluster %s, was %w",
+			names, names.Cluster, ErrUnknownCA)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return Names{}, Validity{}, fmt.Errorf("the CA %q: %w", invalid.Cert.Subject, checkValidityPeriod(invalid.Cert, now))
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:

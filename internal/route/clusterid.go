@@ -87,10 +87,10 @@ func (r *Router) noteID(address string, id []byte) bool {
 func (r *Router) surveyDecided() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	known, current := 0, r.current.Load()
+	known := 0
 	for _, address := range r.survey.addresses {
 		_, answered := r.survey.ids[address]
-		if answered || current != nil && slices.ContainsFunc(current.Members(CoordinatorGroup), func(m Member) bool { return m.Address == address }) {
+		if answered || r.isCoordinator(address) {
 			known++
 		}
 	}
@@ -145,7 +145,11 @@ func (r *Router) compareIDs() {
 // nodeStatus returns the status of the node at an address, or nil if it does not respond. groups, if any,
 // select its replicas.
 func (r *Router) nodeStatus(address string, groups ...uint32) *pb.NodeStatusResponse {
-	connection, err := r.connect(address)
+	dial := r.options.Dial
+	if r.mayBeAlias(address) {
+		dial = certs.AllowAlias(dial)
+	}
+	connection, err := r.connect(address, dial)
 	if err != nil {
 		return nil
 	}
@@ -176,9 +180,8 @@ func (r *Router) foreignCluster(address string, err error) string {
 			string(id) != string(own[:]) {
 			return fmt.Sprintf("%s: this is cluster %x, not %x", address, id, own)
 		}
-	case strings.Contains(message, certs.ErrPeerExpired.Error()),
-		strings.Contains(message, certs.ErrPeerAddress.Error()):
-	case strings.Contains(message, certs.ErrPeer.Error()):
+	case certs.HasCause(err, certs.ErrPeerExpired), certs.HasCause(err, certs.ErrPeerAddress):
+	case certs.HasCause(err, certs.ErrPeer):
 		return fmt.Sprintf("%s, so it may not be of cluster %x", r.classify(address, err).text, r.Cluster())
 	}
 	return ""

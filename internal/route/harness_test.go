@@ -94,9 +94,11 @@ type fakeNode struct {
 }
 
 // node starts a node that serves the coordinator's map, and serves requests with handle.
-func (w *world) node(address string, handle func(received)) *fakeNode {
+func (w *world) node(address string, handle func(received), options ...grpc.ServerOption) *fakeNode {
+	options = append(options,
+		grpc.MaxRecvMsgSize(32<<20), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second}))
 	n := &fakeNode{
-		world: w, address: address, listener: bufconn.Listen(1 << 20), server: grpc.NewServer(grpc.MaxRecvMsgSize(32<<20), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second})),
+		world: w, address: address, listener: bufconn.Listen(1 << 20), server: grpc.NewServer(options...),
 		handle: handle, changed: make(chan struct{}), cluster: theCluster[:],
 	}
 	pb.RegisterSessionServiceServer(n.server, n)

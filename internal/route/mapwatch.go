@@ -25,7 +25,10 @@ func (r *Router) watchMap() {
 	w.setAddresses(nil, r.options.Coordinators)
 	for r.ctx.Err() == nil {
 		address := w.next(time.Duration(r.now()))
-		moved, err := r.subscribe(w, address)
+		moved, err := r.subscribe(w, address, false)
+		if certs.HasCause(err, certs.ErrPeerAddress) && r.mayBeAlias(address) {
+			moved, err = r.subscribe(w, address, true)
+		}
 		if !w.placement && requiresPlacement(err) {
 			w.placement = true
 			continue
@@ -43,10 +46,26 @@ func (r *Router) watchMap() {
 	}
 }
 
+// mayBeAlias reports whether an address serves only to find the cluster, so that any of its nodes may respond there.
+func (r *Router) mayBeAlias(address string) bool {
+	return slices.Contains(r.options.Coordinators, address) && !r.isCoordinator(address)
+}
+
+// isCoordinator reports whether there is a map, and it has a member of the coordinator at an address.
+func (r *Router) isCoordinator(address string) bool {
+	current := r.current.Load()
+	return current != nil &&
+		slices.ContainsFunc(current.Members(CoordinatorGroup), func(m Member) bool { return m.Address == address })
+}
+
 // subscribe receives the updates of one coordinator replica. It returns when the stream ends or stalls, or with moved
-// set when another replica should be used.
-func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error) {
-	connection, err := r.connect(address, r.options.MapDial...)
+// set when another replica should be used. With alias, the node's certificate need not name the address.
+func (r *Router) subscribe(w *mapWatcher, address string, alias bool) (moved bool, err error) {
+	dial := slices.Concat(r.options.Dial, r.options.MapDial)
+	if alias {
+		dial = certs.AllowAlias(dial)
+	}
+	connection, err := r.connect(address, dial)
 	if err != nil {
 		return false, err
 	}
@@ -74,6 +93,9 @@ func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error
 		r.subscription = subscription{address: address, heard: r.now(), end: cancel}
 		r.mu.Unlock()
 		if err = r.applyUpdate(w, update); err == nil && w.heard(address, r.coordinatorPrimary(update), !update.GetNotMember(), time.Duration(r.now())) {
+			return true, nil
+		}
+		if err == nil && alias && r.isCoordinator(address) { // a member's outdated name has led to another node
 			return true, nil
 		}
 	}
@@ -398,7 +420,7 @@ func (r *Router) classify(address string, err error) probeResult {
 	switch _, refusal, refused := strings.Cut(message, "Error while dialing: "); {
 	case refused:
 		return probeResult{text: address + ": " + strings.TrimSuffix(refusal, `"`), refused: true}
-	case strings.Contains(message, certs.ErrPeer.Error()): // unlikely to change soon
+	case certs.HasCause(err, certs.ErrPeer): // unlikely to change soon
 		_, why, _ := strings.Cut(message, "handshake failed: ")
 		return probeResult{text: strings.TrimSuffix(why, `"`), refused: true}
 	case status.Code(err) == codes.FailedPrecondition:

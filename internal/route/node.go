@@ -103,7 +103,7 @@ func (n *node) isUnresponsive() bool { return n.ignoring || n.lastFailure.err !=
 func (n *node) hasQueued() bool { return slices.ContainsFunc(n.groups, (*group).hasQueued) }
 
 // connect makes one attempt to connect; the caller decides about retries.
-func (r *Router) connect(address string, overrides ...grpc.DialOption) (Connection, error) {
+func (r *Router) connect(address string, dial []grpc.DialOption) (Connection, error) {
 	if r.options.Connect != nil {
 		return r.options.Connect(address)
 	}
@@ -121,7 +121,7 @@ func (r *Router) connect(address string, overrides ...grpc.DialOption) (Connecti
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(txn.MessageBytesMax), grpc.MaxCallSendMsgSize(txn.MessageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 2 * r.connecting.of(address)}), // the caller's timer expires first
-	}, r.options.Dial, overrides)...)
+	}, dial)...)
 }
 
 // disconnect closes a connection in the background, because gRPC waits for seconds if the node has stopped reading.
@@ -160,7 +160,7 @@ func (r *Router) run(n *node) {
 // runStream connects once, and exchanges requests and responses until the stream ends. It reports whether a response
 // was received.
 func (r *Router) runStream(n *node) (lived bool, err error) {
-	connection, err := r.connect(n.address)
+	connection, err := r.connect(n.address, r.options.Dial)
 	if err != nil {
 		return false, err
 	}

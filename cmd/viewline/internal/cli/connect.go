@@ -152,7 +152,7 @@ func (a *App) loadIdentity(warnWithin time.Duration) error {
 		return err
 	}
 	a.authenticated = true
-	a.DialOptions = append(a.DialOptions, grpc.WithTransportCredentials(source.Client(certs.ClientOptions{Anonymous: a.token != ""})))
+	a.DialOptions = append(a.DialOptions, source.DialOption(certs.ClientOptions{Anonymous: a.token != ""}))
 	if a.token != "" {
 		a.DialOptions = append(a.DialOptions, grpc.WithPerRPCCredentials(access.Bearer(a.token)))
 	}

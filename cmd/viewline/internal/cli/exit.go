@@ -42,12 +42,32 @@ func classifyCertificateError(err error) (code int, hint string) {
 		return ExitUsage, "inspect the directory with: viewline cert show " + filepath.Dir(file.File)
 	case errors.Is(err, certs.ErrName):
 		return ExitUsage, ""
-	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeerExpired.Error()):
-		return ExitUnavailable, "renew the node's certificate and copy it to the node: viewline cert node HOST:PORT --renew; if its CA has expired, see docs/operate/SECURITY.md"
-	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeer.Error()): // gRPC does not preserve the wrapped error
-		return ExitUnavailable, "pass an identity directory of that cluster with --identity; its ca.crt lists the trusted CAs"
 	}
 	return 0, ""
+}
+
+// untrustedNodeHint returns the hint for a certs.ErrPeer.
+func untrustedNodeHint(err error) string {
+	switch {
+	case certs.HasCause(err, certs.ErrPeerExpired):
+		return "renew the node's certificate and copy it to the node: viewline cert node HOST:PORT --renew; " +
+			"if its CA has expired, see docs/operate/SECURITY.md"
+	case certs.HasCause(err, certs.ErrNotYetValid):
+		return "check the clocks of this machine and of the one that issued the certificate"
+	case certs.HasCause(err, certs.ErrPeerAlias):
+		return "pass the node's advertised address with --coordinators; other names need a certificate in --identity"
+	case certs.HasCause(err, certs.ErrPeerAddress):
+		return "the name may be outdated in DNS: retry, and check where it leads from this machine"
+	case certs.HasCause(err, certs.ErrPeerCluster):
+		return "--coordinators and --identity belong to different clusters: correct one of them"
+	case certs.HasCause(err, certs.ErrUnknownCA):
+		return "pass an identity directory of that cluster with --identity; its ca.crt lists the trusted CAs"
+	case certs.HasCause(err, certs.ErrPeerPlaintext):
+		return "check the address; for a cluster without TLS, omit --identity and unset VIEWLINE_IDENTITY"
+	case certs.HasCause(err, certs.ErrPeerProtocol):
+		return "check the port, and that no proxy in front of the node terminates TLS"
+	}
+	return "the server has no valid node certificate: check the address, or issue one: viewline cert node HOST:PORT"
 }
 
 // The exit codes. Scripts rely on them; ExitCodesHelp documents them.
@@ -336,6 +356,9 @@ func (c errorClass) hintFor(err error) string {
 			return "use fewer clients, or restart the node with a higher limit of open files"
 		}
 		return "the cluster is overloaded: retry later, increase --timeout, or look for a contended key with: viewline hot"
+	}
+	if c.code == ExitUnavailable && certs.HasCause(err, certs.ErrPeer) {
+		return untrustedNodeHint(err)
 	}
 	return c.hint
 }

@@ -71,7 +71,6 @@ func TestClassify(t *testing.T) {
 		{InterruptedRequest(canceledContext(), clerk.ErrUnavailable), ExitInterrupted, ""},
 		{InterruptedRequest(canceledContext(), &clerk.UnknownError{Attempt: attempt, Cause: context.Canceled}), ExitUnknown, "viewline outcome " + attempt.String()},
 		{ErrNoCoordinator, ExitUnavailable, "start the coordinator's nodes"},
-		{fmt.Errorf("%w: %s", ErrNoCoordinator, certs.ErrPeer.Error()), ExitUnavailable, "pass an identity directory of that cluster"},
 		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}, ExitRefused, "another address"},
 		{errInsecure, ExitRefused, "--insecure"},
 		{&fs.PathError{Op: "open", Path: "LOCK", Err: syscall.EACCES}, ExitServer, "as the user who owns these files"},
@@ -122,5 +121,25 @@ func TestTransientStartErrorsAreNotUsageErrors(t *testing.T) {
 	} {
 		code, _ := Classify(err, "viewline node")
 		require.Equal(t, want, code, err)
+	}
+}
+
+func TestEachCauseOfAnUntrustedNodeHasItsHint(t *testing.T) {
+	for cause, want := range map[error]string{
+		certs.ErrPeerExpired:   "--renew",
+		certs.ErrNotYetValid:   "clocks",
+		certs.ErrPeerAlias:     "advertised address",
+		certs.ErrPeerAddress:   "DNS",
+		certs.ErrPeerCluster:   "different clusters",
+		certs.ErrUnknownCA:     "pass an identity directory of that cluster",
+		certs.ErrPeerPlaintext: "omit --identity",
+		certs.ErrPeerProtocol:  "proxy",
+		certs.ErrName:          "no valid node certificate",
+	} {
+		for _, class := range []error{ErrNoCoordinator, clerk.ErrUnavailable} {
+			code, hint := Classify(fmt.Errorf("%w: %s: %s", class, certs.ErrPeer.Error(), cause.Error()), "viewline get")
+			require.Equal(t, ExitUnavailable, code)
+			require.Contains(t, hint, want)
+		}
 	}
 }

@@ -54,7 +54,7 @@ func (g *Gateway) newReadyDial() ([]grpc.DialOption, error) {
 		if err != nil {
 			return nil, err
 		}
-		anonymous := source.Client(certs.ClientOptions{Cluster: o.Cluster, Anonymous: true})
+		anonymous := source.Client(certs.ClientOptions{Cluster: o.Cluster, Anonymous: true, AnyAddress: true})
 		dial = append(dial, grpc.WithTransportCredentials(anonymous))
 	}
 	return append(dial, o.DialOptions...), nil

@@ -1,10 +1,13 @@
 package gateway
 
 import (
+	"context"
+	"net"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
@@ -37,6 +40,14 @@ func testReadiness(t *testing.T, c *cluster.Cluster) {
 	f.do(200, "GET", "/healthz", "")
 	network.Heal()
 	require.Equal(t, 200, ready().status)
+
+	aliased := c.ClerkOptions()
+	aliased.Coordinators, aliased.Insecure = []string{"service:7001"}, true
+	aliased.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		return network.Dial(ctx, "", options.Coordinators[0])
+	})}
+	f = serve(t, c, Options{Clerk: aliased})
+	require.Equal(t, "ok\n", ready().body)
 
 	network.SetLookupTime(5 * time.Second)
 	f = serve(t, c, Options{Clerk: options})
