@@ -1,10 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"path/filepath"
 	"slices"
@@ -363,14 +363,6 @@ func (c errorClass) hintFor(err error) string {
 	return c.hint
 }
 
-const permissionHint = "run the command as the user who owns these files, or change their owner"
-
-// isPermissionDenied reports whether err is a file permission error.
-func isPermissionDenied(err error) bool {
-	var file *fs.PathError
-	return errors.As(err, &file) && errors.Is(file, fs.ErrPermission)
-}
-
 // isTooLargeForShard reports whether a transaction has aborted at a limit that a retry would exceed again.
 func isTooLargeForShard(err error) bool {
 	is := func(target error) bool { return errors.Is(err, target) }
@@ -398,6 +390,14 @@ func (e hintedError) Unwrap() error { return e.error }
 // Classify returns the exit code for an error, and a hint on what to do next, if there is one. command is the path of
 // the command that failed, such as "viewline get".
 func Classify(err error, command string, tools ...ToolErrors) (code int, hint string) {
+	code, hint = classify(err, command, tools...)
+	if code == ExitUsage || code == ExitServer {
+		hint = cmp.Or(mountHint(err), hint)
+	}
+	return code, hint
+}
+
+func classify(err error, command string, tools ...ToolErrors) (code int, hint string) {
 	var usage usageError
 	var insecure *rpc.InsecureListenError
 	var identity *datadir.IdentityError
@@ -435,7 +435,7 @@ func Classify(err error, command string, tools ...ToolErrors) (code int, hint st
 	case isTransientAtBoot(err):
 		return ExitServer, "this may be temporary: restart the node once the machine's clock is set and its network is up"
 	case isPermissionDenied(err) && errors.Is(err, config.ErrConfig):
-		return ExitUsage, permissionHint
+		return ExitUsage, permissionHint()
 	}
 	if code, hint := classifyCertificateError(err); code != 0 {
 		return code, hint
@@ -451,7 +451,7 @@ func Classify(err error, command string, tools ...ToolErrors) (code int, hint st
 		return ExitUnavailable, "increase --timeout"
 	}
 	if isPermissionDenied(err) {
-		return ExitServer, permissionHint
+		return ExitServer, permissionHint()
 	}
 	return ExitServer, ""
 }
