@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	historyLinesMax = 1000
+	defaultHistoryFile = "~/.viewline_history"
+	historyLinesMax    = 1000
 	// historyTrimBytes is the size above which the file is rewritten with only the last lines.
 	historyTrimBytes = 1 << 20
 	// historyFileBytesMax exceeds historyLinesMax lines of the maximum length.
@@ -23,23 +24,29 @@ const (
 type history struct {
 	lines    []string // oldest first
 	file     string   // "" if lines are not saved
+	optional bool     // it is the default file
 	warnings io.Writer
 }
 
 // openHistory loads a history file. After an error it warns, and keeps the history only in memory.
 func openHistory(file string, warnings io.Writer) *history {
-	h := &history{file: file, warnings: warnings}
+	h := &history{file: file, optional: file == defaultHistoryFile, warnings: warnings}
 	if file != "" {
 		h.check(h.load())
 	}
 	return h
 }
 
+// check stops saving after an error. It does not warn if the default file cannot be created, because containers and
+// service accounts usually have no writable home directory.
 func (h *history) check(err error) {
-	if err != nil {
-		fmt.Fprintf(h.warnings, "warning: the history is not saved: %v\n", err)
-		h.file = ""
+	if err == nil {
+		return
 	}
+	if _, missing := os.Lstat(h.file); missing == nil || !h.optional {
+		fmt.Fprintf(h.warnings, "warning: the history is not saved: %v\n", err)
+	}
+	h.file = ""
 }
 
 func (h *history) load() error {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -191,6 +192,20 @@ func TestHistoryFile(t *testing.T) {
 	h.record("get b")
 	require.Equal(t, 2, h.Len())
 	require.Equal(t, 1, strings.Count(warnings.String(), "the history is not saved"))
+}
+
+func TestDefaultHistoryNeedsNoWritableHome(t *testing.T) {
+	occupied := t.TempDir()
+	require.NoError(t, os.Mkdir(filepath.Join(occupied, filepath.Base(defaultHistoryFile)), 0o700))
+	for home, warns := range map[string]bool{"": false, filepath.Join(occupied, "missing"): false, occupied: true} {
+		t.Setenv("HOME", home)
+		t.Setenv("USERPROFILE", home)
+		var warnings bytes.Buffer
+		h := openHistory(defaultHistoryFile, &warnings)
+		h.record("get a")
+		require.Equal(t, "get a", h.At(0))
+		require.Equal(t, warns, warnings.Len() > 0, home)
+	}
 }
 
 func TestTypeAheadIsBounded(t *testing.T) {
