@@ -195,12 +195,16 @@ func (a *app) stopCommand() *cobra.Command {
 	command := a.changeNodeCommand(&cobra.Command{
 		Use: "stop NODE", Short: "Shut a node down gracefully",
 		Long: `Shut a node down as SIGTERM does, unless a group needs it for its majority. The node keeps its
-replicas until it is dead; for a longer absence, hold it first. A service manager may restart it.`,
+replicas until it is dead; for a longer absence, hold it first.
+
+A container engine, such as Docker or Kubernetes, or a service manager may restart the node at once.
+To keep such a node down, check with --dry-run that no group needs it, and stop it there instead.`,
 	}, change)
 	change.run = func(ctx context.Context, c *manage.Client, node string) (*manage.Status, string, error) {
 		a.warnOfForce(ctx, c.Stop, node, change.options, "they stop serving until it returns")
 		status, err := c.Stop(ctx, node, change.options)
-		return status, node + " has stopped.", err
+		const restart = "A container engine or service manager may restart it at once; to keep it down, stop it there."
+		return status, node + " has stopped.\n" + restart, err
 	}
 	change.addForce(command)
 	return command
