@@ -28,7 +28,7 @@ func permissionHint() string {
 
 // mountHint returns the hint for a file that is read-only or hidden whoever owns it, and otherwise "".
 func mountHint(err error) string {
-	const allow = "add the directory to ReadWritePaths= with systemctl edit; see docs/operate/OPERATING.md"
+	const allow = "add the directory to ReadWritePaths= with systemctl edit; see docs/operate/INSTALL.md"
 	switch {
 	case errors.Is(err, syscall.EROFS) && isSystemdService():
 		return "the unit's sandbox may make this path read-only: " + allow

@@ -23,9 +23,9 @@ func TestHintsForAnUnwritableDirectory(t *testing.T) {
 		cause                     error
 		want                      string
 	}{
-		{"1f", self, "/srv/viewline", syscall.EROFS, "ReadWritePaths=.*OPERATING.md"},
+		{"1f", self, "/srv/viewline", syscall.EROFS, "ReadWritePaths=.*INSTALL.md"},
 		{"1f", "", "/srv/viewline", syscall.EROFS, "ReadWritePaths="},
-		{"1f", self, "/home/viewline", syscall.EACCES, "ProtectHome=.*ReadWritePaths=.*OPERATING.md"},
+		{"1f", self, "/home/viewline", syscall.EACCES, "ProtectHome=.*ReadWritePaths=.*INSTALL.md"},
 		{"1f", self, "/root", syscall.EACCES, "ProtectHome="},
 		{"1f", self, "/homework", syscall.EACCES, owner},
 		{"1f", parent, "/home/viewline", syscall.EACCES, owner},
