@@ -79,6 +79,7 @@ func unmoved() map[string]string {
 
 		"viewline_shard_held_back_bytes":         unmovedLate,
 		"viewline_shard_reads_handed_back_total": unmovedLate,
+		"viewline_coordinator_map_members":       unmovedLate,
 		"viewline_coordinator_map_version":       unmovedLate,
 		"viewline_coordinator_low_marks_total":   unmovedLate,
 		"viewline_shard_bound_refreshes_total":   unmovedLate,
@@ -105,8 +106,18 @@ func unmoved() map[string]string {
 		"viewline_coordinator_waiting":                     unmovedMoments,
 		"viewline_shard_unended":                           unmovedMoments,
 	}
+	maps.Copy(still, backupMetrics())
 	maps.Copy(still, untried())
 	maps.Copy(still, unspilled())
+	return still
+}
+
+// backupMetrics lists the metrics of backups.
+func backupMetrics() map[string]string {
+	still := map[string]string{}
+	for _, name := range []string{"max_age", "expected_since_timestamp", "last_success_timestamp"} {
+		still["viewline_node_backup_"+name+"_seconds"] = "it needs the commands; see TestNodesExportTheLastBackup"
+	}
 	return still
 }
 
@@ -268,7 +279,7 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 		delete(exempt, name)
 		for _, m := range after.families[name].GetMetric() {
 			for _, label := range m.GetLabel() {
-				allowed := []string{"group", "replica", "kind", "output", "path", "reason", "state"}
+				allowed := []string{"group", "map_group", "replica", "kind", "output", "path", "reason", "state"}
 				require.Contains(t, allowed, label.GetName(), "%s: a label may not name keys or transactions", name)
 			}
 		}

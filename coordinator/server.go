@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"strconv"
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/env"
@@ -122,6 +123,10 @@ func (s *Server) Describe(status *pb.ReplicaStatus, _ bool) {
 		version, waiting := uint64(0), 0
 		if current := s.state.Map(); current != nil {
 			version = current.Version
+			status.Counters["map_members.0"] = uint64(len(current.Coordinator.Members))
+			for _, shard := range current.Shards {
+				status.Counters["map_members."+strconv.FormatUint(uint64(shard.ID), 10)] = uint64(len(shard.Members))
+			}
 		}
 		if s.term != nil {
 			waiting = len(s.term.waiting) + len(s.term.round)

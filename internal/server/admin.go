@@ -118,6 +118,7 @@ func (n *RunningNode) openAdmin() (err error) {
 func (n *RunningNode) counters() map[string]uint64 {
 	counted := n.rpc.Counters()
 	counted["dropped_lines.log"] = n.options.logQueue.Dropped()
+	counted["backup_max_age_milliseconds"] = uint64(n.options.backupMaxAge.Milliseconds())
 	if n.audit != nil {
 		counted["dropped_lines.audit"] = n.audit.queue.Dropped()
 	}

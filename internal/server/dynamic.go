@@ -91,6 +91,9 @@ func (n *RunningNode) removeReplica(r *localReplica) error {
 // startTasks starts the tasks of a replica that has been opened.
 func (r *localReplica) startTasks() {
 	r.tasks.start(r.keepSettingsRecorded)
+	if r.config.Group == config.CoordinatorGroup {
+		r.trackBackups()
+	}
 	r.tasks.start(func(ctx context.Context) {
 		if err := r.keepOpen(ctx); err != nil {
 			r.node.end(err)

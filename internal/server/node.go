@@ -60,6 +60,7 @@ type NodeOptions struct {
 
 	logQueue         *logqueue.Queue   // in front of Logger; see queueLog
 	setGoMemoryLimit func(int64) int64 // see WithGoMemoryLimit
+	backupMaxAge     time.Duration     // see WithBackupMaxAge
 
 	withoutTap bool // for the baseline of BenchmarkTrace
 	// In tests, memoryBudget replaces the budget of MemoryAuto, and movePartBytes the default of coordinator.Options.
@@ -126,6 +127,7 @@ type RunningNode struct {
 	journal  backend.Journal // see localReplica.journal
 	caches   rowCaches
 	disks    diskBudget
+	backups  backupTracker
 	audit    *auditFile // nil if none is configured
 	// files is the budget of open files, and descriptors are the share of the tables.
 	files       *openfiles.Budget
@@ -187,6 +189,7 @@ func startReplicas(
 	n.opening, n.stopOpening = context.WithCancel(context.Background())
 	defer context.AfterFunc(ctx, n.stopOpening)()
 	n.journal.Logger, n.caches = options.Logger, &pebblerows.Caches{Memory: n.cacheMemory, MemoryMax: n.memoryBudget}
+	n.backups.reported = make(chan struct{}, 1)
 	measureMemory(&n.processMemory)
 	names := make([]string, len(configs))
 	for i, cfg := range configs {
@@ -308,7 +311,7 @@ func (n *RunningNode) openRPC() (err error) {
 		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.store != nil && n.store.Forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS), Enroll: n.enrollFunc(),
 		Managed: func() bool { return n.agent.Load() != nil }, DiskSpace: n.diskSpace, Vitals: n.vitalCounters,
-		AuditQueue: n.options.logQueue,
+		AuditQueue: n.options.logQueue, RecordBackup: n.backups.recordSuccess,
 	}
 	if n.latencies != nil {
 		options.RequestObserver = n.latencies.RequestObserver

@@ -55,11 +55,12 @@ func (n *RunningNode) diskState() health.Disk {
 	return disk
 }
 
-// vitalCounters returns the vitals that other nodes compare with their own.
+// vitalCounters returns the vitals and backup times that other nodes compare with their own.
 func (n *RunningNode) vitalCounters() map[string]uint64 {
-	disk := n.diskState()
+	disk, backups := n.diskState(), n.backups.current()
 	counted := map[string]uint64{
 		"disk_delay_milliseconds": uint64(disk.Delay), "disk_read_delay_milliseconds": uint64(disk.ReadDelay),
+		backupExpectedSince: backups.expectedSince, backupLastSuccess: backups.lastSuccess,
 	}
 	if n.router != nil {
 		contact := n.router.contact()

@@ -17,6 +17,8 @@ const (
 	Known
 	// Granted is every node, and a user with grants for all keys of the request.
 	Granted
+	// FullReader is every node, and a user who may read all keys.
+	FullReader
 	// Administrator is every node, and a user with the administer grant.
 	Administrator
 	// OnlyNode is a node, and no user.
@@ -32,6 +34,8 @@ func OfMethod(name string) Role {
 		pb.SessionService_Session_FullMethodName, // OfRequest decides about each request
 		pb.MapService_WatchMap_FullMethodName, pb.AdminService_NodeStatus_FullMethodName, pb.AdminService_Membership_FullMethodName:
 		return Known
+	case pb.AdminService_ReportBackup_FullMethodName:
+		return FullReader
 	case pb.AdminService_TransferPrimary_FullMethodName, pb.AdminService_Reconfigure_FullMethodName, pb.AdminService_RaiseFormat_FullMethodName,
 		pb.AdminService_EndRestore_FullMethodName, pb.AdminService_ResetHistory_FullMethodName,
 		pb.NodeService_Probe_FullMethodName, pb.NodeService_StopNode_FullMethodName,
@@ -68,6 +72,8 @@ func Deed(method string) string {
 		return "end a restore"
 	case pb.AdminService_ResetHistory_FullMethodName:
 		return "restore a backup"
+	case pb.AdminService_ReportBackup_FullMethodName:
+		return "report a backup"
 	case pb.AdminService_UndecidedTxns_FullMethodName:
 		return "see the transactions of others"
 	case pb.AdminService_HotObjects_FullMethodName:

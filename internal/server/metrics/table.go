@@ -221,6 +221,7 @@ func coordinatorMetrics() []metric {
 		counter("coordinator_moved_bytes_total", "moved_bytes", "Bytes that the moves of this replica have copied."),
 		gauges("coordinator_plan_steps", "state", "steps.", "Steps of the planner, by state: running, queued or blocked. 0 except on the primary."),
 		gauge("coordinator_map_version", "map_version", "Version of the shard map; 0 before the first one."),
+		gauges("coordinator_map_members", "map_group", "map_members.", "Members of each group in the shard map."),
 	}
 }
 
@@ -237,6 +238,12 @@ func nodeMetrics() []metric {
 		clock, clock.alias("node_clock_seconds"),
 		expiry, expiry.alias("node_certificate_ends_seconds"),
 		gauge("node_certificate_lifetime_seconds", "certificate_lifetime", "Validity period of the node's certificate, or of its CA if that is longer and expires first; absent without TLS."),
+		secondsGauge("node_backup_max_age_seconds", "backup_max_age_milliseconds",
+			"Value of --backup-max-age; 0 if no backups are expected."),
+		gauge("node_backup_expected_since_timestamp_seconds", "backup_expected_since",
+			"Unix time at which the cluster first ran with --backup-max-age, or 0. Kept by the coordinator's nodes."),
+		gauge("node_backup_last_success_timestamp_seconds", "backup_last_success",
+			"Unix time at which the last successful backup ended, or 0. Kept by the coordinator's nodes."),
 		secondsGauge("node_disk_delay_seconds", "disk_delay_milliseconds",
 			"Longest duration of a pending disk operation or a recent log write, beyond what its size explains."),
 		secondsGauge("node_coordinator_silence_seconds", "coordinator_silence_milliseconds",

@@ -95,6 +95,20 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	return described
 }
 
+// ReportBackup records that a backup of this cluster has just succeeded.
+func (a *adminServer) ReportBackup(
+	_ context.Context, request *pb.ReportBackupRequest,
+) (*pb.ReportBackupResponse, error) {
+	options := &a.node.options
+	if string(request.GetCluster()) != string(options.Cluster[:]) {
+		return nil, status.Errorf(codes.FailedPrecondition, "this is cluster %x", options.Cluster)
+	}
+	if options.RecordBackup != nil {
+		options.RecordBackup()
+	}
+	return &pb.ReportBackupResponse{}, nil
+}
+
 // transferTimeout limits a TransferPrimary call.
 const transferTimeout = 10 * time.Second
 

@@ -180,8 +180,13 @@ func (c *caller) authorizeCall(method string, request any) error {
 	switch {
 	case err != nil:
 		return err
-	case role == roles.Known, role == roles.Administrator && rights.Administers():
+	case role == roles.Known, role == roles.Administrator && rights.Administers(),
+		role == roles.FullReader && rights.ReadsRange(nil, nil):
 		return nil
+	case role == roles.FullReader:
+		return &roles.DeniedError{
+			User: c.identity.Name, What: roles.Deed(method), Grant: "read:", Unknown: rights == nil,
+		}
 	case role == roles.Administrator:
 		return &roles.DeniedError{User: c.identity.Name, What: roles.Deed(method), Grant: "administer", Unknown: rights == nil}
 	default:

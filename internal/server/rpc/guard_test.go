@@ -101,6 +101,22 @@ func TestStateHashRequiresAdministrator(t *testing.T) {
 	require.ErrorContains(t, bob.authorizeCall(method, &pb.NodeStatusRequest{StateHash: true}), "viewline user grant bob administer")
 }
 
+func TestReportingABackupRequiresReadingAllKeys(t *testing.T) {
+	g := NewGuard([]string{"root"}, nil)
+	g.Renew(tableOf(t, 1,
+		grants.User{Name: "alice"}.Grant(grants.Grant{Right: grants.Read}),
+		grants.User{Name: "bob"}.Grant(grants.Grant{Right: grants.Write, Prefix: "a"}),
+	), time.Now())
+	report := func(kind access.Kind, name string) error {
+		return g.callerOf(as(kind, name)).authorizeCall(pb.AdminService_ReportBackup_FullMethodName, nil)
+	}
+	require.NoError(t, report(access.User, "root"))
+	require.NoError(t, report(access.User, "alice"))
+	require.ErrorContains(t, report(access.User, "bob"), "may not report a backup (viewline user grant bob read:)")
+	require.ErrorContains(t, report(access.User, "carol"), "viewline user add carol read:")
+	require.ErrorIs(t, report(access.Stranger, ""), errUnauthenticated)
+}
+
 // A user can access only the granted keys, and a change applies from the next request. After ten seconds without a fresh user
 // table, only nodes and the administrators in node.toml are served.
 func TestGrantsInAStream(t *testing.T) {

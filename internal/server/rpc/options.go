@@ -136,6 +136,8 @@ type Options struct {
 	DiskSpace func() (free, total uint64, known bool)
 	// Vitals, if set, returns further counters of the node.
 	Vitals func() map[string]uint64
+	// RecordBackup, if set, is called when a client reports a successful backup. It must not block.
+	RecordBackup func()
 }
 
 // Validate returns an ErrOptions or *InsecureListenError for the first invalid option, or nil.

@@ -1879,6 +1879,86 @@ func (x *HotObject) GetQueueWaitMaxMicros() uint64 {
 	return 0
 }
 
+type ReportBackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // 16 bytes; must be the node's cluster id
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportBackupRequest) Reset() {
+	*x = ReportBackupRequest{}
+	mi := &file_viewline_v1_admin_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportBackupRequest) ProtoMessage() {}
+
+func (x *ReportBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_admin_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportBackupRequest.ProtoReflect.Descriptor instead.
+func (*ReportBackupRequest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ReportBackupRequest) GetCluster() []byte {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+type ReportBackupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportBackupResponse) Reset() {
+	*x = ReportBackupResponse{}
+	mi := &file_viewline_v1_admin_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportBackupResponse) ProtoMessage() {}
+
+func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_admin_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportBackupResponse.ProtoReflect.Descriptor instead.
+func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{26}
+}
+
 var File_viewline_v1_admin_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_admin_proto_rawDesc = "" +
@@ -2049,7 +2129,10 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\vqueue_waits\x18\x04 \x01(\x04R\n" +
 	"queueWaits\x12*\n" +
 	"\x11queue_wait_micros\x18\x05 \x01(\x04R\x0fqueueWaitMicros\x121\n" +
-	"\x15queue_wait_max_micros\x18\x06 \x01(\x04R\x12queueWaitMaxMicros2\x93\a\n" +
+	"\x15queue_wait_max_micros\x18\x06 \x01(\x04R\x12queueWaitMaxMicros\"/\n" +
+	"\x13ReportBackupRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\fR\acluster\"\x16\n" +
+	"\x14ReportBackupResponse2\xe8\a\n" +
 	"\fAdminService\x12M\n" +
 	"\n" +
 	"NodeStatus\x12\x1e.viewline.v1.NodeStatusRequest\x1a\x1f.viewline.v1.NodeStatusResponse\x12\\\n" +
@@ -2065,7 +2148,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x05Trace\x12\x19.viewline.v1.TraceRequest\x1a\x1a.viewline.v1.TraceResponse0\x01\x12M\n" +
 	"\n" +
 	"EndRestore\x12\x1e.viewline.v1.EndRestoreRequest\x1a\x1f.viewline.v1.EndRestoreResponse\x12S\n" +
-	"\fResetHistory\x12 .viewline.v1.ResetHistoryRequest\x1a!.viewline.v1.ResetHistoryResponseB;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
+	"\fResetHistory\x12 .viewline.v1.ResetHistoryRequest\x1a!.viewline.v1.ResetHistoryResponse\x12S\n" +
+	"\fReportBackup\x12 .viewline.v1.ReportBackupRequest\x1a!.viewline.v1.ReportBackupResponseB;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
 
 var (
 	file_viewline_v1_admin_proto_rawDescOnce sync.Once
@@ -2079,7 +2163,7 @@ func file_viewline_v1_admin_proto_rawDescGZIP() []byte {
 	return file_viewline_v1_admin_proto_rawDescData
 }
 
-var file_viewline_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_viewline_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_viewline_v1_admin_proto_goTypes = []any{
 	(*EndRestoreRequest)(nil),       // 0: viewline.v1.EndRestoreRequest
 	(*EndRestoreResponse)(nil),      // 1: viewline.v1.EndRestoreResponse
@@ -2106,32 +2190,34 @@ var file_viewline_v1_admin_proto_goTypes = []any{
 	(*HotObjectsRequest)(nil),       // 22: viewline.v1.HotObjectsRequest
 	(*HotObjectsResponse)(nil),      // 23: viewline.v1.HotObjectsResponse
 	(*HotObject)(nil),               // 24: viewline.v1.HotObject
-	nil,                             // 25: viewline.v1.ReplicaStatus.CountersEntry
-	nil,                             // 26: viewline.v1.ReplicaStatus.SettingsEntry
-	nil,                             // 27: viewline.v1.NodeStatusResponse.CountersEntry
-	(*Error)(nil),                   // 28: viewline.v1.Error
-	(*TraceRequest)(nil),            // 29: viewline.v1.TraceRequest
-	(*TraceResponse)(nil),           // 30: viewline.v1.TraceResponse
+	(*ReportBackupRequest)(nil),     // 25: viewline.v1.ReportBackupRequest
+	(*ReportBackupResponse)(nil),    // 26: viewline.v1.ReportBackupResponse
+	nil,                             // 27: viewline.v1.ReplicaStatus.CountersEntry
+	nil,                             // 28: viewline.v1.ReplicaStatus.SettingsEntry
+	nil,                             // 29: viewline.v1.NodeStatusResponse.CountersEntry
+	(*Error)(nil),                   // 30: viewline.v1.Error
+	(*TraceRequest)(nil),            // 31: viewline.v1.TraceRequest
+	(*TraceResponse)(nil),           // 32: viewline.v1.TraceResponse
 }
 var file_viewline_v1_admin_proto_depIdxs = []int32{
-	28, // 0: viewline.v1.ResetHistoryResponse.error:type_name -> viewline.v1.Error
-	25, // 1: viewline.v1.ReplicaStatus.counters:type_name -> viewline.v1.ReplicaStatus.CountersEntry
-	26, // 2: viewline.v1.ReplicaStatus.settings:type_name -> viewline.v1.ReplicaStatus.SettingsEntry
+	30, // 0: viewline.v1.ResetHistoryResponse.error:type_name -> viewline.v1.Error
+	27, // 1: viewline.v1.ReplicaStatus.counters:type_name -> viewline.v1.ReplicaStatus.CountersEntry
+	28, // 2: viewline.v1.ReplicaStatus.settings:type_name -> viewline.v1.ReplicaStatus.SettingsEntry
 	5,  // 3: viewline.v1.NodeStatusResponse.replicas:type_name -> viewline.v1.ReplicaStatus
-	27, // 4: viewline.v1.NodeStatusResponse.counters:type_name -> viewline.v1.NodeStatusResponse.CountersEntry
-	28, // 5: viewline.v1.TransferPrimaryResponse.error:type_name -> viewline.v1.Error
-	28, // 6: viewline.v1.MembershipResponse.error:type_name -> viewline.v1.Error
+	29, // 4: viewline.v1.NodeStatusResponse.counters:type_name -> viewline.v1.NodeStatusResponse.CountersEntry
+	30, // 5: viewline.v1.TransferPrimaryResponse.error:type_name -> viewline.v1.Error
+	30, // 6: viewline.v1.MembershipResponse.error:type_name -> viewline.v1.Error
 	9,  // 7: viewline.v1.MembershipResponse.members:type_name -> viewline.v1.GroupMember
 	9,  // 8: viewline.v1.MembershipResponse.self:type_name -> viewline.v1.GroupMember
 	9,  // 9: viewline.v1.ReconfigureRequest.members:type_name -> viewline.v1.GroupMember
-	28, // 10: viewline.v1.ReconfigureResponse.error:type_name -> viewline.v1.Error
+	30, // 10: viewline.v1.ReconfigureResponse.error:type_name -> viewline.v1.Error
 	14, // 11: viewline.v1.ReconfigureResponse.replicas:type_name -> viewline.v1.ReplicaReport
 	9,  // 12: viewline.v1.ReplicaReport.member:type_name -> viewline.v1.GroupMember
-	28, // 13: viewline.v1.RaiseFormatResponse.error:type_name -> viewline.v1.Error
-	28, // 14: viewline.v1.ConfirmFormatResponse.error:type_name -> viewline.v1.Error
-	28, // 15: viewline.v1.UndecidedTxnsResponse.error:type_name -> viewline.v1.Error
+	30, // 13: viewline.v1.RaiseFormatResponse.error:type_name -> viewline.v1.Error
+	30, // 14: viewline.v1.ConfirmFormatResponse.error:type_name -> viewline.v1.Error
+	30, // 15: viewline.v1.UndecidedTxnsResponse.error:type_name -> viewline.v1.Error
 	21, // 16: viewline.v1.UndecidedTxnsResponse.txns:type_name -> viewline.v1.UndecidedTxn
-	28, // 17: viewline.v1.HotObjectsResponse.error:type_name -> viewline.v1.Error
+	30, // 17: viewline.v1.HotObjectsResponse.error:type_name -> viewline.v1.Error
 	24, // 18: viewline.v1.HotObjectsResponse.objects:type_name -> viewline.v1.HotObject
 	4,  // 19: viewline.v1.AdminService.NodeStatus:input_type -> viewline.v1.NodeStatusRequest
 	7,  // 20: viewline.v1.AdminService.TransferPrimary:input_type -> viewline.v1.TransferPrimaryRequest
@@ -2141,22 +2227,24 @@ var file_viewline_v1_admin_proto_depIdxs = []int32{
 	17, // 24: viewline.v1.AdminService.ConfirmFormat:input_type -> viewline.v1.ConfirmFormatRequest
 	19, // 25: viewline.v1.AdminService.UndecidedTxns:input_type -> viewline.v1.UndecidedTxnsRequest
 	22, // 26: viewline.v1.AdminService.HotObjects:input_type -> viewline.v1.HotObjectsRequest
-	29, // 27: viewline.v1.AdminService.Trace:input_type -> viewline.v1.TraceRequest
+	31, // 27: viewline.v1.AdminService.Trace:input_type -> viewline.v1.TraceRequest
 	0,  // 28: viewline.v1.AdminService.EndRestore:input_type -> viewline.v1.EndRestoreRequest
 	2,  // 29: viewline.v1.AdminService.ResetHistory:input_type -> viewline.v1.ResetHistoryRequest
-	6,  // 30: viewline.v1.AdminService.NodeStatus:output_type -> viewline.v1.NodeStatusResponse
-	8,  // 31: viewline.v1.AdminService.TransferPrimary:output_type -> viewline.v1.TransferPrimaryResponse
-	11, // 32: viewline.v1.AdminService.Membership:output_type -> viewline.v1.MembershipResponse
-	13, // 33: viewline.v1.AdminService.Reconfigure:output_type -> viewline.v1.ReconfigureResponse
-	16, // 34: viewline.v1.AdminService.RaiseFormat:output_type -> viewline.v1.RaiseFormatResponse
-	18, // 35: viewline.v1.AdminService.ConfirmFormat:output_type -> viewline.v1.ConfirmFormatResponse
-	20, // 36: viewline.v1.AdminService.UndecidedTxns:output_type -> viewline.v1.UndecidedTxnsResponse
-	23, // 37: viewline.v1.AdminService.HotObjects:output_type -> viewline.v1.HotObjectsResponse
-	30, // 38: viewline.v1.AdminService.Trace:output_type -> viewline.v1.TraceResponse
-	1,  // 39: viewline.v1.AdminService.EndRestore:output_type -> viewline.v1.EndRestoreResponse
-	3,  // 40: viewline.v1.AdminService.ResetHistory:output_type -> viewline.v1.ResetHistoryResponse
-	30, // [30:41] is the sub-list for method output_type
-	19, // [19:30] is the sub-list for method input_type
+	25, // 30: viewline.v1.AdminService.ReportBackup:input_type -> viewline.v1.ReportBackupRequest
+	6,  // 31: viewline.v1.AdminService.NodeStatus:output_type -> viewline.v1.NodeStatusResponse
+	8,  // 32: viewline.v1.AdminService.TransferPrimary:output_type -> viewline.v1.TransferPrimaryResponse
+	11, // 33: viewline.v1.AdminService.Membership:output_type -> viewline.v1.MembershipResponse
+	13, // 34: viewline.v1.AdminService.Reconfigure:output_type -> viewline.v1.ReconfigureResponse
+	16, // 35: viewline.v1.AdminService.RaiseFormat:output_type -> viewline.v1.RaiseFormatResponse
+	18, // 36: viewline.v1.AdminService.ConfirmFormat:output_type -> viewline.v1.ConfirmFormatResponse
+	20, // 37: viewline.v1.AdminService.UndecidedTxns:output_type -> viewline.v1.UndecidedTxnsResponse
+	23, // 38: viewline.v1.AdminService.HotObjects:output_type -> viewline.v1.HotObjectsResponse
+	32, // 39: viewline.v1.AdminService.Trace:output_type -> viewline.v1.TraceResponse
+	1,  // 40: viewline.v1.AdminService.EndRestore:output_type -> viewline.v1.EndRestoreResponse
+	3,  // 41: viewline.v1.AdminService.ResetHistory:output_type -> viewline.v1.ResetHistoryResponse
+	26, // 42: viewline.v1.AdminService.ReportBackup:output_type -> viewline.v1.ReportBackupResponse
+	31, // [31:43] is the sub-list for method output_type
+	19, // [19:31] is the sub-list for method input_type
 	19, // [19:19] is the sub-list for extension type_name
 	19, // [19:19] is the sub-list for extension extendee
 	0,  // [0:19] is the sub-list for field type_name
@@ -2175,7 +2263,7 @@ func file_viewline_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_admin_proto_rawDesc), len(file_viewline_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -30,6 +30,7 @@ const (
 	AdminService_Trace_FullMethodName           = "/viewline.v1.AdminService/Trace"
 	AdminService_EndRestore_FullMethodName      = "/viewline.v1.AdminService/EndRestore"
 	AdminService_ResetHistory_FullMethodName    = "/viewline.v1.AdminService/ResetHistory"
+	AdminService_ReportBackup_FullMethodName    = "/viewline.v1.AdminService/ReportBackup"
 )
 
 // AdminServiceClient is the client API for AdminService service.
@@ -67,6 +68,9 @@ type AdminServiceClient interface {
 	// ResetHistory makes the coordinator issue only timestamps above a floor, or makes a shard discard all old versions.
 	// The local replica must be the primary, and its node must be in restore mode.
 	ResetHistory(ctx context.Context, in *ResetHistoryRequest, opts ...grpc.CallOption) (*ResetHistoryResponse, error)
+	// ReportBackup tells a node of the coordinator that a backup has just succeeded. The node records the time of its own
+	// clock, for its metrics. The caller must be allowed to read all keys.
+	ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error)
 }
 
 type adminServiceClient struct {
@@ -196,6 +200,16 @@ func (c *adminServiceClient) ResetHistory(ctx context.Context, in *ResetHistoryR
 	return out, nil
 }
 
+func (c *adminServiceClient) ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportBackupResponse)
+	err := c.cc.Invoke(ctx, AdminService_ReportBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServiceServer is the server API for AdminService service.
 // All implementations must embed UnimplementedAdminServiceServer
 // for forward compatibility.
@@ -231,6 +245,9 @@ type AdminServiceServer interface {
 	// ResetHistory makes the coordinator issue only timestamps above a floor, or makes a shard discard all old versions.
 	// The local replica must be the primary, and its node must be in restore mode.
 	ResetHistory(context.Context, *ResetHistoryRequest) (*ResetHistoryResponse, error)
+	// ReportBackup tells a node of the coordinator that a backup has just succeeded. The node records the time of its own
+	// clock, for its metrics. The caller must be allowed to read all keys.
+	ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error)
 	mustEmbedUnimplementedAdminServiceServer()
 }
 
@@ -273,6 +290,9 @@ func (UnimplementedAdminServiceServer) EndRestore(context.Context, *EndRestoreRe
 }
 func (UnimplementedAdminServiceServer) ResetHistory(context.Context, *ResetHistoryRequest) (*ResetHistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResetHistory not implemented")
+}
+func (UnimplementedAdminServiceServer) ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportBackup not implemented")
 }
 func (UnimplementedAdminServiceServer) mustEmbedUnimplementedAdminServiceServer() {}
 func (UnimplementedAdminServiceServer) testEmbeddedByValue()                      {}
@@ -486,6 +506,24 @@ func _AdminService_ResetHistory_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ReportBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ReportBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ReportBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ReportBackup(ctx, req.(*ReportBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // AdminService_ServiceDesc is the grpc.ServiceDesc for AdminService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -532,6 +570,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResetHistory",
 			Handler:    _AdminService_ResetHistory_Handler,
+		},
+		{
+			MethodName: "ReportBackup",
+			Handler:    _AdminService_ReportBackup_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

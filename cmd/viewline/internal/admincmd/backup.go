@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
 	"github.com/viewline/viewline/internal/buildinfo"
+	"github.com/viewline/viewline/internal/operator"
 )
 
 // locationHelp is the help text for the LOCATION argument.
@@ -115,6 +116,9 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	if err != nil {
 		return err
 	}
+	if err := a.reportBackup(ctx); err != nil {
+		fmt.Fprintf(a.Err, "warning: the backup succeeded, but the cluster's metrics may not show it: %v\n", err)
+	}
 	if metricsFile != "" {
 		if err := backup.WriteMetrics(metricsFile, c.Cluster(), result); err != nil {
 			return fmt.Errorf("the backup succeeded, but --metrics-file could not be written: %w", err)
@@ -125,6 +129,20 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	}
 	_, err = fmt.Fprintf(a.Out, "saved the state as of %s, timestamp %d: %d keys, %s\n", formatTime(result.Time), result.Timestamp, result.Objects, cli.FormatBytes(result.Bytes))
 	return err
+}
+
+// reportTimeout is the longest time by which a hung node delays the end of a backup.
+const reportTimeout = 5 * time.Second
+
+// reportBackup tells the cluster that a backup has succeeded.
+func (a *app) reportBackup(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	groups, err := a.Groups(ctx)
+	if err != nil {
+		return err
+	}
+	return operator.ReportBackup(ctx, groups[0], a.DialOptions...)
 }
 
 const reliableAdvice = "rely only on a full backup by 1.1.0 or later"

@@ -32,7 +32,24 @@ type nodeFlags struct {
 	logLevel, logFormat string
 	drain               time.Duration
 	refuseDamage        bool
+	backupMaxAge        maxAgeFlag
 }
+
+// maxAgeFlag is a duration that may be empty, as an unset variable of a Compose file is.
+type maxAgeFlag struct{ time.Duration }
+
+// Set implements pflag.Value.
+func (f *maxAgeFlag) Set(text string) error {
+	age, err := time.ParseDuration(cmp.Or(strings.TrimSpace(text), "0"))
+	if err != nil || age != 0 && age < time.Second {
+		return errors.New("must be a duration of at least 1s, such as 26h, or 0 for none")
+	}
+	f.Duration = age
+	return nil
+}
+
+// Type implements pflag.Value.
+func (*maxAgeFlag) Type() string { return "duration" }
 
 const nodeHelp = `Flags override environment variables, which override node.toml, which overrides the defaults. On
 SIGINT or SIGTERM, the node completes the requests in flight and shuts down. SIGHUP is ignored;
@@ -116,7 +133,18 @@ func (f *nodeFlags) addProcess(flags *pflag.FlagSet, logLevel string) {
 		"port 0 picks a free port (VIEWLINE_ADMIN)")
 	flags.BoolVar(&f.refuseDamage, "refuse-damage", false,
 		"exit if a log or checkpoint is damaged, instead of repairing it from other replicas (VIEWLINE_REFUSE_DAMAGE)")
+	flags.Var(&f.backupMaxAge, "backup-max-age",
+		"raise the Prometheus alert ViewlineBackupOverdue if no backup succeeds for this long; "+
+			"0 expects no backups (VIEWLINE_BACKUP_MAX_AGE)")
 	f.addLogAndDrain(flags, logLevel)
+}
+
+// nodeOptions returns the options that the flags of addProcess set.
+func (f *nodeFlags) nodeOptions(a *app, logger *slog.Logger) server.NodeOptions {
+	options := server.NodeOptions{
+		Logger: logger, Insecure: a.Insecure, Network: a.Network, RefuseDamage: f.refuseDamage,
+	}
+	return server.WithGoMemoryLimit(server.WithBackupMaxAge(options, f.backupMaxAge.Duration))
 }
 
 // addLogAndDrain registers the flags that gateway shares too.
@@ -136,9 +164,7 @@ func (a *app) runNode(ctx context.Context, f *nodeFlags, files []string, configs
 	defer stop()
 	go threads.Adapt(adapting) // a process-wide setting, so it belongs to the command and not to the server
 	go server.PaceCollector(adapting)
-	err = server.RunReplicas(ctx, configs, server.WithGoMemoryLimit(server.NodeOptions{
-		Logger: logger, Insecure: a.Insecure, RefuseDamage: f.refuseDamage,
-	}), f.drain)
+	err = server.RunReplicas(ctx, configs, f.nodeOptions(a, logger), f.drain)
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return err
 	}

@@ -114,10 +114,7 @@ func (a *app) start(ctx context.Context, f *startFlags, logger *slog.Logger) (er
 	go server.PaceCollector(ctx)
 	store, err := a.openStore(ctx, f, server.StoreOptions{
 		Directory: f.directory, Listen: f.listen, Advertise: f.advertise, Admin: f.admin, ForRestore: f.forRestore,
-		Node: server.WithGoMemoryLimit(server.NodeOptions{
-			Logger: logger, Insecure: a.Insecure, Network: a.Network,
-			RefuseDamage: f.refuseDamage,
-		}),
+		Node: f.nodeOptions(a, logger),
 	})
 	if err != nil && ctx.Err() != nil { // the node may have served already, so this is a shutdown like any other
 		logger.Info("stopped while starting", "error", err)
