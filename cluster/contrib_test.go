@@ -3,6 +3,7 @@
 package cluster_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,11 +22,17 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/manage"
 )
 
 // contrib has the files for operators.
 const contrib = "../contrib"
+
+const alertRules = contrib + "/prometheus/alerts.yml"
 
 // TestUnit: systemd accepts the services.
 func TestUnit(t *testing.T) {
@@ -50,7 +57,7 @@ func testUnit(t *testing.T, name string) {
 // The alerting rules pass their unit tests.
 func TestAlerts(t *testing.T) {
 	promtool := tool(t, "promtool")
-	output(t, promtool, "check", "rules", filepath.Join(contrib, "prometheus", "alerts.yml"))
+	output(t, promtool, "check", "rules", alertRules)
 	output(t, promtool, "test", "rules", filepath.Join(contrib, "prometheus", "alerts_test.yml"))
 }
 
@@ -99,14 +106,89 @@ func TestAlertsOfARealCluster(t *testing.T) {
 			"ViewlineNodeDown": 2, "ViewlineReplicaDown": 1, "ViewlineNoneToSpare": 1, "ViewlineNoPrimary": 1,
 		}))
 
-		rules, err := filepath.Abs(filepath.Join(contrib, "prometheus", "alerts.yml"))
-		require.NoError(t, err)
-		tests, err := json.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": "15s", "tests": cases}) // JSON is YAML
-		require.NoError(t, err)
-		file := filepath.Join(t.TempDir(), "tests.yml")
-		require.NoError(t, os.WriteFile(file, tests, 0o600))
-		output(t, promtool, "test", "rules", file)
+		coordinator := map[string]string{"coordinator": all[cluster.NodeName(0, 1)]}
+		cases = append(cases, alertCase(t, "never scraped", coordinator, map[string]int{"ViewlineNoPrimary": 1}))
+		testRules(t, promtool, "1m", cases...)
 	})
+}
+
+// No alert fires for a shard that is new, has no slots or was removed, or for a removed node.
+func TestNoAlertsForDeliberateChanges(t *testing.T) {
+	onBackends(t, func(t *testing.T, backend string) {
+		promtool := tool(t, "promtool")
+		addresses, admins := startJoined(t, backend, 4)
+		ctx, none := within(t), manage.ChangeOptions{}
+		c, err := manage.Dial(ctx, manage.Options{Coordinators: addresses, DialOptions: onNetwork})
+		require.NoError(t, err)
+		defer c.Close()
+		var cases []any
+		scrapeAfter := func(_ any, err error) {
+			require.NoError(t, err)
+			_, err = c.WaitForMoves(ctx, nil)
+			require.NoError(t, err)
+			_, err = c.Wait(ctx, (*manage.Status).Settled)
+			require.NoError(t, err)
+			for name, address := range admins {
+				awaitReady(t, address, http.StatusOK, name)
+			}
+			cases = append(cases, alertCase(t, "change "+strconv.Itoa(len(cases)), admins, nil))
+		}
+		isMapped := func() bool {
+			_, text := ask(t, admins[addresses[0]], "/metrics")
+			return strings.Contains(text, `map_group="2"`)
+		}
+		delete(admins, addresses[3])
+		_, err = c.Drain(ctx, addresses[3], none)
+		require.NoError(t, err)
+		_, err = c.Wait(ctx, (*manage.Status).Settled)
+		require.NoError(t, err)
+		scrapeAfter(c.Remove(ctx, addresses[3], none))
+		scrapeAfter(c.AddShards(ctx, 1, none))
+		require.True(t, isMapped())
+		scrapeAfter(c.RemoveShards(ctx, []uint32{2}, none))
+		testutil.Within(t, func() bool { return !isMapped() }, testTimeout, time.Second, "the shard is removed")
+		scrapeAfter(nil, nil)
+		testRules(t, promtool, "5m", cases...)
+	})
+}
+
+// startJoined starts nodes as viewline start does, and returns their addresses and the admin port of each.
+func startJoined(t *testing.T, backend string, nodes int) (addresses []string, admins map[string]string) {
+	admins = map[string]string{}
+	for range nodes {
+		free, err := network.Listen("127.0.0.1:0")
+		require.NoError(t, err)
+		require.NoError(t, free.Close())
+		store, err := server.OpenStore(t.Context(), server.StoreOptions{
+			Directory: tempdir.New(t), Listen: "127.0.0.1:0", Admin: free.Addr().String(), Join: addresses,
+			Layout: provision.StoreLayout{Backend: backend},
+			Node: server.WithMemoryBudget(server.NodeOptions{Network: network, Tuning: server.Tuning{
+				ThresholdLag: 2 * time.Second, VersionHorizonLag: 4 * time.Second, RecordHorizonLag: 4 * time.Second,
+				HeartbeatInterval:    200 * time.Millisecond, // slow heartbeats make virtual time cheap
+				ViewChangeTimeoutMin: 600 * time.Millisecond, ViewChangeTimeoutMax: 1200 * time.Millisecond,
+			}}, 4<<30),
+		})
+		require.NoError(t, err)
+		ended := make(chan error, 1)
+		go func() { ended <- store.Run(t.Context(), 0) }()
+		t.Cleanup(func() { <-ended })
+		addresses, admins[store.Address] = append(addresses, store.Address), free.Addr().String()
+	}
+	return addresses, admins
+}
+
+// testRules runs promtool tests of the shipped rules.
+func testRules(t *testing.T, promtool, interval string, cases ...any) {
+	t.Helper()
+	rules, err := filepath.Abs(alertRules)
+	require.NoError(t, err)
+	tests, err := json.Marshal(map[string]any{ // JSON is YAML
+		"rule_files": []string{rules}, "evaluation_interval": interval, "tests": cases,
+	})
+	require.NoError(t, err)
+	file := filepath.Join(t.TempDir(), "tests.yml")
+	require.NoError(t, os.WriteFile(file, tests, 0o600))
+	output(t, promtool, "test", "rules", file)
 }
 
 // awaitReady waits until /readyz answers with this code.
@@ -141,6 +223,8 @@ var sample = regexp.MustCompile(`(?m)^(viewline_\w+)(?:\{(.*)\})? (\S+)$`)
 func alertCase(t *testing.T, name string, nodes map[string]string, fire map[string]int) any {
 	t.Helper()
 	const unchanged = "+0x60"
+	rules, err := os.ReadFile(alertRules)
+	require.NoError(t, err)
 	var series []map[string]string
 	add := func(metric, labels, value string) {
 		series = append(series, map[string]string{"series": metric + "{" + labels + "}", "values": value + unchanged})
@@ -154,6 +238,9 @@ func alertCase(t *testing.T, name string, nodes map[string]string, fire map[stri
 		}
 		add("up", instance, "1")
 		for _, found := range sample.FindAllStringSubmatch(text, -1) {
+			if !bytes.Contains(rules, []byte(found[1])) {
+				continue // to save time
+			}
 			if found[1] == "viewline_disk_free_bytes" {
 				found[3] = "1e12" // the result must not depend on this machine's free space
 			}

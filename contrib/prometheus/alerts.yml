@@ -3,30 +3,64 @@
 groups:
   - name: viewline
     rules:
+      # The groups that should exist, and their sizes. A replica of the coordinator that is not ready may have an
+      # outdated map. While none is ready, the map cannot change, so the last result stays. Releases up to 1.1.0 do not
+      # export the map; the alerts then rely on the replicas that they see.
+      - record: viewline:map_members
+        expr: |
+          max by (cluster, group) (label_replace(
+            viewline_coordinator_map_members and ignoring (map_group) viewline_ready == 1,
+            "group", "$1", "map_group", "(.*)"
+          ))
+          or (
+            viewline:map_members and on (cluster) up{job="viewline"}
+            unless on (cluster) viewline_ready{group="0"} == 1
+          )
+
+      # Shards that have replicas, but are not in the map: they are being added, or have been removed.
+      - record: viewline:unmapped_groups
+        expr: |
+          group by (cluster, group) (viewline_ready) and on (cluster) viewline:map_members
+          unless viewline:map_members
+
       - alert: ViewlineNodeDown
         expr: up{job="viewline"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.instance }} is unreachable."
-          description: "Restart it, or replace its replicas if the machine is lost."
+          description: "Restart it, or replace its replicas if the machine is lost. If it was removed, delete its target."
 
-      # Service discovery removes the targets of deleted pods, which silences the other alerts.
+      # Service discovery removes the targets of deleted pods, which silences the other alerts. A cluster may have
+      # been deleted on purpose, so its own alert ends after an hour.
       - alert: ViewlineNoTargets
-        expr: absent(up{job="viewline"})
+        expr: |
+          group by (cluster) (last_over_time(up{job="viewline"}[1h])) unless on (cluster) up{job="viewline"}
+          or on () absent(up{job="viewline"})
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The job viewline has no targets, so no node is monitored."
+          summary: "The job viewline has no targets{{ with $labels.cluster }} in cluster {{ . }}{{ end }}."
           description: "Check that the nodes exist, and the job's name and service discovery."
 
       - alert: ViewlineReplicaDown
-        expr: viewline_ready == 0
+        expr: viewline_ready == 0 unless on (cluster, group) viewline:unmapped_groups
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Replica {{ $labels.replica }} of group {{ $labels.group }} is not ready."
           description: "See /readyz of {{ $labels.instance }} and `viewline status` for the reason."
+
+      # While a target is down, ViewlineNodeDown explains what is missing.
+      - alert: ViewlineReplicaMissing
+        expr: |
+          viewline:map_members - count by (cluster, group) (viewline_ready) > 0
+          unless on (cluster) up{job="viewline"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No target has {{ $value }} of the replicas of group {{ $labels.group }}."
+          description: "`viewline status` lists their nodes. Check that they run, and that the job finds them."
 
       - alert: ViewlineNodeSick
         expr: max by (cluster, instance, reason) (viewline_sick) == 1
@@ -39,21 +73,24 @@ groups:
       # A group of one or two never tolerates a failure, so it is excluded.
       - alert: ViewlineNoneToSpare
         expr: |
-          sum by (cluster, group) (viewline_ready) <= floor(max by (cluster, group) (viewline_replication_members) / 2) + 1
-          and max by (cluster, group) (viewline_replication_members) > 2
+          sum by (cluster, group) (viewline_ready) <= 1 + floor(
+            ((viewline:map_members or on (cluster) max by (cluster, group) (viewline_replication_members)) > 2) / 2
+          )
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Group {{ $labels.group }} loses its quorum if one more replica fails."
           description: "`viewline status` shows which replicas are missing."
 
-      # A group whose nodes are all down has no series, so the alert's own series keeps it firing. It resolves when the group serves
-      # again, or when the cluster's targets are removed.
+      # Without a map, a group that has no series is expected for an hour, and after that while a target is down.
       - alert: ViewlineNoPrimary
         expr: |
-          (
-            group by (cluster, group) (last_over_time(viewline_replication_members[1h]))
-            or group by (cluster, group) (last_over_time(ALERTS{alertname="ViewlineNoPrimary", alertstate="firing"}[1h]))
+          group by (cluster, group) (
+            viewline:map_members or on (cluster) (
+              last_over_time(viewline_replication_members[1h])
+              or last_over_time(ALERTS{alertname="ViewlineNoPrimary", alertstate="firing"}[1h])
+              and on (cluster) up{job="viewline"} == 0
+            )
           )
           and on (cluster) up{job="viewline"}
           unless sum by (cluster, group) (viewline_serving) > 0
@@ -64,7 +101,7 @@ groups:
           description: "`viewline status` shows which replicas it needs."
 
       - alert: ViewlineLag
-        expr: viewline_replication_lag_operations > 5000
+        expr: viewline_replication_lag_operations > 5000 unless on (cluster, group) viewline:unmapped_groups
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -118,6 +155,7 @@ groups:
         expr: |
           viewline_shard_data_bytes > 0.9 * viewline_shard_memory_max_bytes and viewline_shard_memory_max_bytes > 0
           unless viewline_shard_can_spill == 1
+          unless on (cluster, group) viewline:unmapped_groups
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -126,9 +164,12 @@ groups:
 
       - alert: ViewlineShardCannotGrow
         expr: |
-          viewline_shard_disk_spare_bytes == 0
-          or viewline_shard_disk_full == 1 and viewline_shard_can_spill == 1
-          and (viewline_shard_spilled == 1 or viewline_shard_data_bytes > 0.9 * (viewline_shard_memory_max_bytes > 0))
+          (
+            viewline_shard_disk_spare_bytes == 0
+            or viewline_shard_disk_full == 1 and viewline_shard_can_spill == 1
+            and (viewline_shard_spilled == 1 or viewline_shard_data_bytes > 0.9 * (viewline_shard_memory_max_bytes > 0))
+          )
+          unless on (cluster, group) viewline:unmapped_groups
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -167,8 +208,9 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           description: "Renew it in the node's identity directory; no restart is needed. `viewline cert show` reports whether the CA is what expires."
 
+      # Here and in the alerts on moves, a replica that is not ready is ignored, because its state may be outdated.
       - alert: ViewlineInDoubt
-        expr: max by (cluster, group) (viewline_oldest_prepared_seconds) > 60
+        expr: max by (cluster, group) (viewline_oldest_prepared_seconds unless viewline_ready == 0) > 60
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -200,7 +242,9 @@ groups:
           description: "`viewline plan` says what is missing."
 
       - alert: ViewlineMovesFailing
-        expr: max by (cluster) (viewline_coordinator_slots_to_move) > 0 and sum by (cluster) (increase(viewline_coordinator_moves_total{outcome="cancelled"}[15m])) >= 3
+        expr: |
+          max by (cluster) (viewline_coordinator_slots_to_move unless viewline_ready == 0) > 0
+          and sum by (cluster) (increase(viewline_coordinator_moves_total{outcome="cancelled"}[15m])) >= 3
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -209,7 +253,7 @@ groups:
 
       - alert: ViewlineMoveStalled
         expr: |
-          max by (cluster) (viewline_coordinator_slots_to_move) > 0
+          max by (cluster) (viewline_coordinator_slots_to_move unless viewline_ready == 0) > 0
           unless on (cluster) increase(viewline_coordinator_moved_bytes_total[5m]) > 0
           unless on (cluster) increase(viewline_coordinator_moves_total[5m]) > 0
         for: 10m
@@ -217,6 +261,20 @@ groups:
         annotations:
           summary: "A move makes no progress, and {{ $value }} slots wait."
           description: "`viewline shard` names the shard that it waits for: restore that shard."
+
+      # Before the first backup, the age counts from when backups were first expected. The ranges bridge restarts. A
+      # success far in the future comes from a node with a wrong clock.
+      - alert: ViewlineBackupOverdue
+        expr: |
+          time() - (
+            max by (cluster) (last_over_time(viewline_node_backup_last_success_timestamp_seconds[10m]) > 0 < time() + 3600)
+            or min by (cluster) (last_over_time(viewline_node_backup_expected_since_timestamp_seconds[10m]) > 0)
+          ) > max by (cluster) (last_over_time(viewline_node_backup_max_age_seconds[10m]) > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No backup has succeeded for {{ $value | humanizeDuration }}."
+          description: "Check the output of the job that runs `viewline backup`."
 
       # The metric comes from `viewline backup --metrics-file`, through the textfile collector of node_exporter: see docs/operate/BACKUP.md.
       - alert: ViewlineBackupTooOld

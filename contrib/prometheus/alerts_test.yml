@@ -1,5 +1,5 @@
 # `promtool test rules alerts_test.yml`: which alerts fire in each case, and no others.
-# cluster/contrib_test.go tests the same rules with what a real cluster exports.
+# cluster/alerts_test.go tests every rule while things disappear, and cluster/contrib_test.go with real clusters.
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:
@@ -168,7 +168,59 @@ tests:
         exp_samples:
           - {labels: '{cluster="x"}', value: 1}
           - {labels: '{cluster="y"}', value: 1}
-      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 3h20m, exp_samples: []}
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 3h20m
+        exp_samples:
+          - {labels: '{alertname="ViewlineNoTargets", cluster="y"}', value: 1}
+
+  - name: without a map, a removed shard is forgotten after an hour, like a cluster without targets
+    interval: 1m
+    input_series:
+      - *target
+      - {series: 'viewline_replication_members{instance="a", group="2"}', values: 1 stale}
+      - {series: 'up{job="viewline", cluster="y"}', values: 1 stale}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 61m, exp_samples: []}
+
+  - name: b is cut off during a move, shard 2 is removed, and then the other nodes vanish
+    interval: 1m
+    input_series:
+      - {series: 'up{job="viewline", instance="b"}', values: 1x20}
+      - {series: 'viewline_ready{instance="a", group="0"}', values: 1x4 stale}
+      - {series: 'viewline_coordinator_map_members{instance="a", group="0", map_group="1"}', values: 3x4 stale}
+      - {series: 'viewline_coordinator_map_members{instance="a", group="0", map_group="2"}', values: 3x2 stale}
+      - {series: 'viewline_ready{instance="b", group="0"}', values: 1 0x20}
+      - {series: 'viewline_coordinator_map_members{instance="b", group="0", map_group="2"}', values: 3x20}
+      - {series: 'viewline_coordinator_slots_to_move{instance="b", group="0"}', values: 9x20}
+      - {series: 'viewline_ready{instance="b", group="2"}', values: 1 0x20}
+      - {series: 'viewline_replication_members{instance="b", group="2"}', values: 3x20}
+      - {series: 'viewline_oldest_prepared_seconds{instance="b", group="2"}', values: 0+60x20}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing", group!="0"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ViewlineNoPrimary", group="1"}', value: 1}
+
+  - name: backups are overdue despite restarts and a wrong clock, but not if the cluster is restored or expects none
+    interval: 1m
+    input_series:
+      - *target
+      - {series: 'viewline_node_backup_max_age_seconds{cluster="restarts"}', values: 300x6 stale 300x2 stale 300x2 stale}
+      - {series: 'viewline_node_backup_last_success_timestamp_seconds{cluster="restarts"}', values: 1x6 stale 1x2 stale 1x2 stale}
+      - {series: 'viewline_node_backup_max_age_seconds{cluster="clock"}', values: 300x15}
+      - {series: 'viewline_node_backup_last_success_timestamp_seconds{cluster="clock", instance="a"}', values: 1x15}
+      - {series: 'viewline_node_backup_last_success_timestamp_seconds{cluster="clock", instance="b"}', values: 90000x15}
+      - {series: 'viewline_node_backup_max_age_seconds{cluster="restored"}', values: 300x15}
+      - {series: 'viewline_node_backup_last_success_timestamp_seconds{cluster="restored"}', values: 1x12 0x2}
+      - {series: 'viewline_node_backup_expected_since_timestamp_seconds{cluster="restored"}', values: 1x12 780x2}
+      - {series: 'viewline_node_backup_max_age_seconds{cluster="none"}', values: 300x12 0x2}
+      - {series: 'viewline_node_backup_last_success_timestamp_seconds{cluster="none"}', values: 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="ViewlineBackupOverdue", cluster="restarts"}', value: 1}
+          - {labels: '{alertname="ViewlineBackupOverdue", cluster="clock"}', value: 1}
 
   - name: one cluster was backed up 27 hours ago, another 25 hours ago
     interval: 15s
