@@ -74,8 +74,12 @@ func (l StoreLayout) Validate() error {
 	return l.at("", "localhost:1").Validate()
 }
 
-// CheckUnfinishedRestore returns ErrLayoutChanged if the directory has a store with another layout that awaits a restore.
-func (l StoreLayout) CheckUnfinishedRestore(directory string) error {
+// CheckRestoreTarget returns an error if the directory belongs to a node of a cluster, or has a store with another layout
+// that awaits a restore.
+func (l StoreLayout) CheckRestoreTarget(directory string) error {
+	if datadir.Exists(directory, recordFile) || HasJoinCA(directory) {
+		return fmt.Errorf("%w: %s already contains a store", operator.ErrNotForRestore, directory)
+	}
 	stored, _ := config.ReadNodeConfig(StandaloneFiles(directory)[0]) // opening the store reports an error
 	if stored == nil || !datadir.IsRestoring(stored.Data) {
 		return nil

@@ -239,7 +239,7 @@ func (c *containers) restore() {
 		kubectl wait cronjob/viewline-backup --timeout 2m --for jsonpath={.status.lastScheduleTime}
 		kubectl wait jobs --all --timeout 2m --for condition=Complete`))
 	restore := regexp.MustCompile(`(?s)(docker compose run|helm upgrade).*`).FindString(c.section("Restore a backup"))
-	c.refuse(c.pick("in use", "needs a new deployment"), restore)
+	c.refuse(c.pick("already contains a store", "needs a new deployment"), restore)
 
 	// Neither the loss of all volumes nor a failed restore ends in an empty cluster.
 	c.follow("Store a new join token")

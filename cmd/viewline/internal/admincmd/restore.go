@@ -122,8 +122,9 @@ func (a *app) withStoreForRestore(
 	if err != nil {
 		return err
 	}
-	if err := layout.CheckUnfinishedRestore(directory); err != nil {
-		return cli.WithHint(err, "pass the same flags, or empty the directory")
+	const useAnother = "nothing was changed; restore into a new or empty directory"
+	if err := layout.CheckRestoreTarget(directory); err != nil {
+		return cli.WithHint(err, useAnother)
 	}
 	logger := slog.New(slog.NewTextHandler(a.Err, &slog.HandlerOptions{Level: slog.LevelError}))
 	store, err := server.OpenStore(ctx, server.StoreOptions{
@@ -131,7 +132,7 @@ func (a *app) withStoreForRestore(
 		Node: server.WithGoMemoryLimit(server.NodeOptions{Logger: logger, Network: a.Network}),
 	})
 	if errors.Is(err, operator.ErrNotForRestore) {
-		return cli.WithHint(err, "nothing was changed; restore into a new or empty directory")
+		return cli.WithHint(err, useAnother)
 	} else if err != nil {
 		return err
 	}
