@@ -232,7 +232,7 @@ func testRestoreIntoADirectory(t *testing.T, backend string) {
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(source.Endpoints(), ","))
 	want(cli.ExitOK, "", "put", "a", "1")
 	want(cli.ExitOK, "", "backup", location)
-	want(cli.ExitOK, "^restored .* 1 keys; run the store with: viewline start --dir .*\n$", restore...)
+	want(cli.ExitOK, "^restored .* 1 keys; a node can now start with --dir .*\n$", restore...)
 	want(cli.ExitRefused, "already contains a store\n.*new or empty directory", restore...)
 
 	restored, err := cluster.Open(t.Context(), directory, cluster.OpenOptions{Network: network})

@@ -220,9 +220,9 @@ func (c *containers) scheduleBackups() {
 		c.follow("Schedule backups", "first", c.location)
 	}
 	c.scheduled = true
-	c.follow("Get the administrator's identity")
-	metrics := fmt.Sprintf(`for address in $(%s); do
-		curl -fsS --cacert admin/ca.crt --cert admin/tls.crt --key admin/tls.key --connect-to ::$address: https://localhost:9101/metrics
+	c.follow("Scrape the metrics")
+	metrics := fmt.Sprintf(`cd prometheus; for address in $(%s); do
+		curl -fsS --cacert ca.crt --cert tls.crt --key tls.key --connect-to ::$address: https://localhost:9101/metrics
 	done | grep ^viewline_node_backup`, c.pick(
 		"docker inspect -f {{.NetworkSettings.Networks.viewline_default.IPAddress}} viewline-node{1,2,3}-1",
 		"kubectl get pods -l app.kubernetes.io/component=node -o jsonpath={..podIP}"))

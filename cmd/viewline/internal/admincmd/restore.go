@@ -102,10 +102,12 @@ watch positions are rejected.
 		if directory == "" {
 			err = restore(ctx)
 		} else {
-			state = a.WithProgramName("run the store with: viewline start --dir ") + keytext.ShellQuote(directory)
+			state = "a node can now start with --dir " + keytext.ShellQuote(directory)
 			err = a.withStoreForRestore(ctx, directory, layout, restore)
 		}
-		if err != nil {
+		if errors.Is(err, backup.ErrNone) {
+			return cli.WithHint(err, "check the location")
+		} else if err != nil {
 			return cli.Interrupted(ctx, err, "the cluster is not serving yet; rerun the command to restart the restore")
 		}
 		return a.writeRestored(result, state)
