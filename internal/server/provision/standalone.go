@@ -74,8 +74,8 @@ func (l StoreLayout) Validate() error {
 	return l.at("", "localhost:1").Validate()
 }
 
-// CheckRestoreTarget returns an error if the directory belongs to a node of a cluster, or has a store with another layout
-// that awaits a restore.
+// CheckRestoreTarget returns an error if the directory belongs to a node of a cluster, or has a store with another
+// layout that awaits a restore.
 func (l StoreLayout) CheckRestoreTarget(directory string) error {
 	if datadir.Exists(directory, recordFile) || HasJoinCA(directory) {
 		return fmt.Errorf("%w: %s already contains a store", operator.ErrNotForRestore, directory)

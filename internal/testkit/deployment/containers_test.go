@@ -27,7 +27,8 @@ func TestCompose(t *testing.T) {
 	c := newContainers(t, compose)
 	c.directory += "/contrib/compose"
 	c.diagnosis = "docker compose ps --all; docker compose logs --tail 40"
-	c.run("printf 'VIEWLINE_BACKEND=%s\nVIEWLINE_SHARDS=%d\nVIEWLINE_MEMORY_LIMIT=1g' >.env", *backend, 2+c.random.IntN(3))
+	c.run("printf 'VIEWLINE_BACKEND=%s\nVIEWLINE_SHARDS=%d\nVIEWLINE_MEMORY_LIMIT=1g' >.env",
+		*backend, 2+c.random.IntN(3))
 	c.installAndUpgrade(gatewayRestart)
 	c.operate()
 }
@@ -42,7 +43,8 @@ func TestKubernetes(t *testing.T) {
 		*backend, 2+c.random.IntN(3))
 	c.installAndUpgrade(noFailures)
 	c.perform(procedure{"change the DNS cache", noFailures, func() {
-		c.run("cache-dns %d; echo readinessDelaySeconds: %d >>settings.yaml; configure -f settings.yaml", *dnsTTL, *dnsTTL+5)
+		c.run("cache-dns %d; echo readinessDelaySeconds: %d >>settings.yaml; configure -f settings.yaml",
+			*dnsTTL, *dnsTTL+5)
 	}})
 	c.operate(
 		procedure{"scale", noFailures, c.scale},
@@ -246,7 +248,8 @@ func (c *containers) restore() {
 	c.run("%s", c.pick("docker compose down --volumes; docker compose up --detach node{1,2,3}",
 		"kubectl delete pvc,pods -l app.kubernetes.io/component=node"))
 	c.awaitLog("waiting to join")
-	require.NotContains(c, c.run("%s", c.pick("sleep 10; docker compose logs", "sleep 15; kubectl logs viewline-0")), "founded")
+	logs := c.run("sleep %d; %s", *dnsTTL+10, c.pick("docker compose logs", "kubectl logs viewline-0"))
+	require.NotContains(c, logs, "founded")
 	c.follow("Uninstall")
 	c.refuse(c.pick("there is no backup", "viewline-restore"), c.section("Restore a backup", "first", "misspelled"))
 

@@ -23,7 +23,8 @@ has_cgroup2() { [ -e /sys/fs/cgroup/cgroup.controllers ]; }
 create_cgroups() {
   local controllers path group
   while IFS=: read -r _ controllers path; do
-    if has_cgroup2; then path=; elif [ -z "$controllers" ]; then continue; fi # in v2, only the root has both processes and children
+    # In v2, only the root can have both processes and children with controllers.
+    if has_cgroup2; then path=; elif [ -z "$controllers" ]; then continue; fi
     group=/sys/fs/cgroup/${controllers#name=}$path/${VIEWLINE_LAB##*/}
     mkdir "$group"
     cgroups+=("$group")

@@ -75,7 +75,8 @@ func (l *load) during(t *testing.T, tolerated disruption, step func()) {
 	end()
 	running.Wait()
 	t.Logf("%d commits, the slowest in %.1f s; %d failed requests", l.commits-before, slowest.Seconds(), len(failures))
-	if err := errors.Join(failures...); tolerated == noFailures || tolerated == gatewayRestart && errors.Is(err, errResponse) {
+	err := errors.Join(failures...)
+	if tolerated == noFailures || tolerated == gatewayRestart && errors.Is(err, errResponse) {
 		require.NoError(t, err)
 	}
 }

@@ -27,6 +27,7 @@ func TestSystemd(t *testing.T) {
 		m.on("db1", strings.Join(m.setup("db1")[:2], "")+"systemctl daemon-reload")
 		m.restart()
 		m.run("vl upgrade")
+		require.NotContains(m, m.run("vl status -o json"), `"`+m.versionOf(*previous))
 	}})
 	m.performShuffled([]procedure{
 		{"delete the token", noFailures, func() {
@@ -45,8 +46,8 @@ func TestSystemd(t *testing.T) {
 	})
 	m.step("purge", func() {
 		m.load.during(m.T, noFailures, func() {
-			state := m.on("db3", "dpkg --purge viewline >&2; test -d /var/lib/viewline/tls; systemctl show -P ActiveState viewline")
-			require.Equal(m, "inactive", state)
+			m.on("db3", "dpkg --purge viewline; test -d /var/lib/viewline/tls")
+			require.Equal(m, "inactive", m.on("db3", "systemctl show -P ActiveState viewline"))
 		})
 	})
 }
@@ -58,7 +59,8 @@ func (m machines) on(name, script string) string {
 
 // setup returns the lines that install a machine.
 func (m machines) setup(name string) []string {
-	return strings.SplitAfter(m.section("Run under systemd", "HOST", name, "--shards", "--backend "+*backend+" --shards"), "\n")
+	script := m.section("Run under systemd", "HOST", name, "--shards", "--backend "+*backend+" --shards")
+	return strings.SplitAfter(script, "\n")
 }
 
 // copyRelease unpacks the archive, and installs the packages.
