@@ -89,10 +89,14 @@ func (s *site) checkCopies() {
 			}
 		}
 	}
+	current := s.currentMap()
+	if current == nil { // no node is connected; a later call checks the deletions
+		return
+	}
 	for _, id := range deleted {
 		gone := s.copies[id]
 		delete(s.copies, id)
-		if s.currentMap().Members(id.group) == nil {
+		if current.Members(id.group) == nil {
 			continue
 		}
 		for _, m := range s.newestMembership(id.group).Members {
