@@ -93,8 +93,8 @@ func (m machines) restart() {
 
 // moveDirectory first changes only the variable, for which the log must name the remedy.
 func (m machines) moveDirectory(name, parent string) {
+	m.run("vl nodes token --for 1h | on %s install -o viewline -m 400 /dev/stdin /etc/viewline/token", name)
 	m.on(name, "install -d -o viewline "+parent+"/first; echo VIEWLINE_DIR="+parent+`/first >>/etc/viewline/viewline.env
-		install -o viewline -m 400 token /etc/viewline/ # an empty directory needs it
 		systemctl restart viewline`)
 	m.await("ReadWritePaths=", "on "+name+" journalctl -u viewline")
 	m.on(name, m.section("Use another data directory", "/srv", parent))
