@@ -252,7 +252,7 @@ chaos-spill: build ## 20 minutes of faults and moves on each backend, with more 
 benchmarks: ## measure again and rewrite docs/results and the figures in the docs: about four hours, resumable; needs etcd, PostgreSQL and cgroups; ONLY=moves,tracing selects tables, PUBLISH="--help" lists flags
 	go run ./bench/internal/publish $(if $(ONLY),--only $(ONLY) --publish) $(PUBLISH)
 
-readme: ## regenerate the tables and plots of docs/reference/BENCHMARKS.md and README.md from docs/results
+readme: ## regenerate the tables and plots of docs/measure/BENCHMARKS.md and README.md from docs/results
 	go run ./bench/internal/publish --docs
 
 bench: ## run only the short sweeps of `make benchmarks`, and publish nothing: half an hour, resumable
@@ -276,7 +276,7 @@ bench-trace: ## print the CPU time of a commit with an unused tap and with a sub
 bench-histograms: ## print the CPU time of the latency histograms as a share of a commit's: 15 seconds
 	go test -vet=off ./internal/server -run '^$$' -bench '^BenchmarkHistograms$$' -benchtime 3x
 
-bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/reference/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
+bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/measure/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
 	go run ./bench/internal/scale --viewline $(TOOLS)/viewline --commit $$(git describe --always --dirty --abbrev=8) $(SCALE)
 
 bench-scale-out: ## compare six real nodes with three, each with a CPU quota: eight minutes; needs the right to create cgroups; takes CASES=vr/1, ROUNDS and QUOTA
@@ -308,7 +308,7 @@ bench-postgres: build ## compare with replicated PostgreSQL in interleaved runs:
 bench-release: ## compare this tree with the latest release: about 15 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="c8f2caf8 6 --shards 2" sets the release, pairs and flags, NEW another commit or program, and NEW_ENV its environment
 	scripts/bench-release.sh $(RELEASE)
 
-bench-protocols: ## compare VR with Raft, one difference at a time, and rewrite docs/guide/VR-OR-RAFT.md: twelve minutes, resumable; PROTOCOLS="--help" lists flags
+bench-protocols: ## compare VR with Raft, one difference at a time, and rewrite docs/measure/VR-OR-RAFT.md: twelve minutes, resumable; PROTOCOLS="--help" lists flags
 	cd bench/peers && go build -buildvcs=false -o $(TOOLS)/bench-protocols ./protocols
 	$(TOOLS)/bench-protocols --commit $$(git describe --always --dirty --abbrev=8) $(PROTOCOLS)
 

@@ -100,7 +100,7 @@ func FuzzParseSchedules(f *testing.F) {
 	})
 }
 
-// The number is that of docs/guide/MEASURING.md.
+// The number is that of docs/measure/MEASURING.md.
 func TestLimitOfARoundTrip(t *testing.T) {
 	const regions = "replica 1 in a\nreplica 2 in a\nreplica 3 in b\nclients in b\na b "
 	_, err := ParseRegions(strings.NewReader(regions + "500ms"))

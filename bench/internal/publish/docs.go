@@ -48,8 +48,8 @@ func generateDocs(root string) (map[string]string, error) {
 	var readmeErr, pageErr error
 	files["README.md"], readmeErr = runner.WithBlocks(
 		filepath.Join(root, "README.md"), map[string]string{"speed": speed})
-	files["docs/reference/BENCHMARKS.md"], pageErr = runner.WithBlocks(
-		filepath.Join(root, "docs/reference/BENCHMARKS.md"), blocks)
+	files["docs/measure/BENCHMARKS.md"], pageErr = runner.WithBlocks(
+		filepath.Join(root, "docs/measure/BENCHMARKS.md"), blocks)
 	return files, errors.Join(r.err, readmeErr, pageErr)
 }
 

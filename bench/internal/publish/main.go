@@ -1,4 +1,4 @@
-// Command publish makes the measurements of docs/reference/BENCHMARKS.md with one build, writes them to docs/results, and regenerates
+// Command publish makes the measurements of docs/measure/BENCHMARKS.md with one build, writes them to docs/results, and regenerates
 // the tables and plots of the documents. `make benchmarks` runs it in the repository's root. Start reading at plan.
 package main
 

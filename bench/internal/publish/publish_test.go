@@ -80,7 +80,7 @@ func TestPublish(t *testing.T) {
 	require.NoError(t, publish(copied, files))
 	for name, want := range map[string][]string{
 		"README.md":                       {"up to 300 MiB with VR, and 300 MiB with Raft"},
-		"docs/reference/BENCHMARKS.md":    {"commit fedcba9,", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,000 | 300 |"},
+		"docs/measure/BENCHMARKS.md":    {"commit fedcba9,", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,000 | 300 |"},
 		"docs/plots/shards.svg":           {"with hash tags"},
 		"docs/plots/sustained-rate.svg":   {`<polyline points="79.2,50.0 `, " 620.0,50.0\""},
 		"docs/plots/sustained-memory.svg": {">300<", ">15<"},
@@ -165,7 +165,7 @@ echo >>"$0.calls"; calls=$(wc -l <"$0.calls")
 	require.NoError(t, err)
 	require.NoError(t, copyDocs(root, p.path("copy")))
 	require.NoError(t, publish(p.path("copy"), files))
-	page, err := os.ReadFile(p.path("copy/docs/reference/BENCHMARKS.md"))
+	page, err := os.ReadFile(p.path("copy/docs/measure/BENCHMARKS.md"))
 	require.NoError(t, err)
 	require.Contains(t, string(page), "s | 1 | 2 |\n| balancing, s | 0.5 | 0.5 |\n| 256 shards: forming, s | 4 | 8 |")
 	require.Contains(t, string(page), "commit fedcba9, 1 run; 1 run was repeated for a busy host.")

@@ -15,7 +15,7 @@ import (
 
 const (
 	resultsFile = "docs/results/protocols.csv"
-	pageFile    = "docs/guide/VR-OR-RAFT.md"
+	pageFile    = "docs/measure/VR-OR-RAFT.md"
 )
 
 // generateDocs returns the content of every file that is derived from the results, by its path relative to root.

@@ -1,5 +1,5 @@
 // Command protocols compares VR with Raft, one difference at a time, with etcd's Raft library as the control. It writes
-// docs/results/protocols.csv, and the tables and plots of docs/guide/VR-OR-RAFT.md. `make bench-protocols` runs it in
+// docs/results/protocols.csv, and the tables and plots of docs/measure/VR-OR-RAFT.md. `make bench-protocols` runs it in
 // the root of the repository.
 //
 // plan.go lists the settings, measure.go runs them, summary.go computes the figures, and docs.go presents them.
