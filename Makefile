@@ -116,7 +116,7 @@ lint-examples: lint-scripts
 cross: ## type-check everything for macOS and Windows, and vet the code that is specific to them
 	go run ./internal/testutil/typecheck darwin/arm64 windows/amd64
 	for target in darwin/arm64 windows/amd64; do \
-		GOOS=$${target%/*} GOARCH=$${target#*/} go vet $(UNOPTIMIZED) ./internal/platform ./internal/fsutil ./internal/proc || exit 1; \
+		GOOS=$${target%/*} GOARCH=$${target#*/} go vet $(UNOPTIMIZED) ./internal/sys/platform ./internal/sys/fsutil ./internal/sys/proc || exit 1; \
 	done
 
 .PHONY: release release-smoke release-test release-repeat lint-workflows

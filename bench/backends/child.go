@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/ctxerr"
-	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/proc"
 	"github.com/viewline/viewline/replication"
 )
 

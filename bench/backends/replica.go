@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/counters"
-	"github.com/viewline/viewline/internal/platform"
+	"github.com/viewline/viewline/internal/sys/platform"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
 )

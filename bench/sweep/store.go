@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // ErrIncompatible means that a directory has results that are not comparable with this sweep's, or that another process

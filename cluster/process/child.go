@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/proc"
 )
 
 // Node identifies a replica of a group, and so the process that runs it.

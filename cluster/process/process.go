@@ -15,9 +15,9 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/sys/proc"
 )
 
 // logTail is how much of a node's log is shown in an error.

@@ -22,8 +22,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/fastio"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/sys/fastio"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/loopdisk"
 )

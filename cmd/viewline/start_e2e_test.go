@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sys/proc"
 	"github.com/viewline/viewline/internal/testkit/machines"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
 	"github.com/viewline/viewline/txn"

@@ -135,7 +135,7 @@ var globals = []string{
 	"coordinator.noEffect",
 	"coordinator.tookEffect",
 	"internal/buildinfo.linkedRevision", // the linker cannot set a constant
-	"internal/fastio.process",           // the only one with state: its rings bound the descriptors of the whole process
+	"internal/sys/fastio.process",       // the only one with state: its rings bound the descriptors of the whole process
 	"internal/placement.slotHashes",
 	"internal/route.sentinels",
 	"internal/server/datadir.castagnoli",

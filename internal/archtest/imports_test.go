@@ -20,11 +20,11 @@ const module = "github.com/viewline/viewline/"
 var layers = [][]string{
 	{
 		"proto", "keys", "txn", "internal/access", "internal/buildinfo", "internal/certs", "internal/concurrency",
-		"internal/counters", "internal/ctxerr", "internal/diskspace", "internal/diskwatch", "internal/enroll",
-		"internal/enum", "internal/env", "internal/fastio", "internal/frame", "internal/fsutil", "internal/groupname",
+		"internal/counters", "internal/ctxerr", "internal/sys/diskspace", "internal/diskwatch", "internal/enroll",
+		"internal/enum", "internal/env", "internal/sys/fastio", "internal/frame", "internal/sys/fsutil", "internal/groupname",
 		"internal/health", "internal/keytext", "internal/lineage", "internal/logqueue", "internal/lograte",
 		"internal/locktable", "internal/nonnegative",
-		"internal/omit", "internal/placement", "internal/platform", "internal/proc", "internal/protofield",
+		"internal/omit", "internal/placement", "internal/sys/platform", "internal/sys/proc", "internal/protofield",
 		"internal/renewal", "internal/roster", "internal/sentinel", "internal/spec", "internal/testutil",
 		"internal/timeouts",
 		"internal/textfile", "internal/undecided", "internal/waitqueue",

@@ -12,8 +12,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // Store keeps the files of backups.

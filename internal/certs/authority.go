@@ -20,8 +20,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 )
 
 const (

@@ -3,7 +3,7 @@ package plan
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 )
 
 // memoryNeeded returns the memory that a node needs to take a replica. One that can spill needs room only for the

@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/fastio"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/fastio"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"

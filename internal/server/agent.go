@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/internal/roster"
@@ -20,6 +19,7 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/reconcile"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 )
 
 // diskBudget has the claims of a node's shards on its free disk space. It is safe for concurrent use.

@@ -5,10 +5,10 @@ import (
 	"io/fs"
 	"syscall"
 
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // failureClass selects what a node does about the failure of a replica. Every error has exactly one.

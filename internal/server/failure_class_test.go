@@ -15,12 +15,12 @@ import (
 
 	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/filelink"
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/bubble"
 	"github.com/viewline/viewline/manage"

@@ -3,10 +3,10 @@ package server
 import (
 	"context"
 
-	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )

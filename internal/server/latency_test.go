@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/metrics"
+	"github.com/viewline/viewline/internal/sys/platform"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

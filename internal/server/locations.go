@@ -12,8 +12,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/fastio"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/sys/fastio"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )

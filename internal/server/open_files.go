@@ -5,9 +5,9 @@ import (
 	"net"
 
 	"github.com/viewline/viewline/internal/openfiles"
-	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/sys/platform"
 )
 
 // divideOpenFiles creates the node's budget of open files.

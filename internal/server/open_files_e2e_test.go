@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/sys/proc"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 	"github.com/viewline/viewline/manage"

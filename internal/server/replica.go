@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator"
-	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health"
@@ -23,6 +22,7 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"

@@ -10,10 +10,10 @@ import (
 
 	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 const (

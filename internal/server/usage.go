@@ -1,6 +1,6 @@
 package server
 
-import "github.com/viewline/viewline/internal/diskspace"
+import "github.com/viewline/viewline/internal/sys/diskspace"
 
 // diskSpace measures the file system of the node's data. Manually placed replicas may use several; it then reports the
 // one with the least free space.

@@ -9,9 +9,9 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/diskspace"
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 )
 

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication"
 )
 

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/boltfile"
 	"github.com/viewline/viewline/replication/internal/filestore"

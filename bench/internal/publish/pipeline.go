@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sys/proc"
 )
 
 // pipeline makes measurements with one build.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
 	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sys/proc"
 	"github.com/viewline/viewline/internal/testkit/benchload"
 )
 

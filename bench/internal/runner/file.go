@@ -10,8 +10,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // lineMax bounds a line of a File.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"github.com/viewline/viewline/internal/ctxerr"
-	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sys/proc"
 )
 
 // Fingerprint identifies a program by its content, because development builds share a version.

@@ -17,8 +17,8 @@ import (
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/sys/platform"
 )
 
 // The kinds of load.

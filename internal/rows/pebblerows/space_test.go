@@ -16,8 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/testutil"
 )
 

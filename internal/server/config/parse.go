@@ -13,7 +13,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/internal/textfile"
 )
 

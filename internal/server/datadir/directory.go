@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // The entries of a data directory that this package manages.

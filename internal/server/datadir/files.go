@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // Exists reports whether a directory has an entry. It returns true on any error other than "not found", so that an unreadable

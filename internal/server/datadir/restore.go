@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // restoringFile marks a directory that was created for a restore which has not finished.

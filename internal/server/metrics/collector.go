@@ -10,10 +10,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/viewline/viewline/internal/diskspace"
-	"github.com/viewline/viewline/internal/fastio"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/health/local"
+	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/sys/fastio"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )

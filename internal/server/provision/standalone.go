@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // standaloneFile marks the directory of a standalone store. It is written first, so that an interrupted creation is not

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/health/local"
-	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/sys/platform"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"

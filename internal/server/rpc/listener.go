@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/viewline/viewline/internal/fastio"
 	"github.com/viewline/viewline/internal/openfiles"
+	"github.com/viewline/viewline/internal/sys/fastio"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/env"
 	replicahealth "github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/logqueue"
@@ -18,6 +17,7 @@ import (
 	"github.com/viewline/viewline/internal/openfiles"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/service"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"

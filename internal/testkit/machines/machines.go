@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sys/proc"
 )
 
 // Machine runs one node, in one process at a time.

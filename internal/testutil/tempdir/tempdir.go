@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/testutil/bubble"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/diskspace"
-	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 const (

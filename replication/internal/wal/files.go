@@ -6,8 +6,8 @@ import (
 	"io"
 	"os"
 
-	"github.com/viewline/viewline/internal/fastio"
-	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sys/fastio"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // FileSystem abstracts the file operations on segments, so that tests can inject faults.

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/internal/diskspace"
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/repair"
+	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/internal/wal"

@@ -3,8 +3,8 @@ package storage
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"

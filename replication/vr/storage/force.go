@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/filelink"
-	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/force"

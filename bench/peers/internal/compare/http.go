@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sys/proc"
 	"github.com/viewline/viewline/internal/testkit/benchload"
 )
 

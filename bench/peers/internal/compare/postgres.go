@@ -19,7 +19,7 @@ import (
 
 	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sys/proc"
 	"github.com/viewline/viewline/internal/testkit/benchload"
 )
 

@@ -18,8 +18,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/fastio"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/sys/fastio"
 	"github.com/viewline/viewline/internal/testkit/blocker"
 	"github.com/viewline/viewline/internal/testkit/progress"
 )

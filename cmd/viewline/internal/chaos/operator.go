@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sys/proc"
 )
 
 // commandTimeout is the --timeout of the commands.

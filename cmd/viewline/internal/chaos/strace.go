@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sys/proc"
 )
 
 // A kind of sick disk is "sick-OPERATIONS-SYMPTOM", such as sick-fsyncs-slow. strace injects it into the system calls

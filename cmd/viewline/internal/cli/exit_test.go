@@ -15,7 +15,6 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/listing"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
@@ -23,6 +22,7 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/txn"
 )
 

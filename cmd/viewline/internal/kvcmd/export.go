@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
 	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/txn"
 )
 

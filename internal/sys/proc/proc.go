@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/ctxerr"
-	"github.com/viewline/viewline/internal/fastio"
+	"github.com/viewline/viewline/internal/sys/fastio"
 )
 
 // Options configure Start.
