@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/bench/internal/historyfile"
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/benchcli"
-	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 	"github.com/viewline/viewline/txn"
 )

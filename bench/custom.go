@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Workload defines the data, the transactions and the invariant of a benchmark; see Options.Workload. All its keys must

@@ -10,7 +10,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/historyfile"
 	"github.com/viewline/viewline/check"
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 )
 
 // Merge checks the history files of all clients of one run together, and combines their figures. It needs no cluster,

@@ -7,9 +7,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // TargetOf returns a Target for a running cluster. options configure the clerks. The meter queries the replicas of

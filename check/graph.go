@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/enum"
+	"github.com/viewline/viewline/internal/base/enum"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
 )
 

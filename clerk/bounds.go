@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
 )
 

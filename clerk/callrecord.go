@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/timeouts"
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/txn"
 )
 

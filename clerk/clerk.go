@@ -10,7 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/lograte"
+	"github.com/viewline/viewline/internal/logging/lograte"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/undecided"
 	"github.com/viewline/viewline/internal/wire"

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/text/keytext"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

@@ -7,10 +7,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/viewline/viewline/internal/ctxerr"
-	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/text/keytext"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

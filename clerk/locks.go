@@ -8,12 +8,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/locktable"
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/timeouts"
+	"github.com/viewline/viewline/internal/text/keytext"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/timeouts"
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/txn"
 )
 

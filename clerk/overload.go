@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
 )
 

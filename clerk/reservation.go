@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"

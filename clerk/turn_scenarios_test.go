@@ -12,11 +12,11 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/timeouts"
 )
 
 // The harm is the delay of another call, in milliseconds.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/concurrency"
-	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/locktable"
 	"github.com/viewline/viewline/txn"

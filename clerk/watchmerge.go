@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"

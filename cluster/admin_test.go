@@ -264,7 +264,7 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 	exempt := unmoved()
 	exempt["viewline_slots"] = "no slots move; see TestShardsAreAddedAndRemovedUnderLoad of internal/server"
 	exempt["viewline_shard_disk_verified_timestamp_seconds"] = "no shard spills; see the tests of internal/rows/pebblerows"
-	exempt["viewline_node_dropped_log_lines_total"] = "no log output is slow; see the tests of internal/logqueue"
+	exempt["viewline_node_dropped_log_lines_total"] = "no log output is slow; see the tests of internal/logging/logqueue"
 	exempt["viewline_node_large_request_bytes"] = "no large request is in flight; see the tests of internal/server/rpc"
 	for _, name := range []string{"viewline_sick", "viewline_node_disk_delay_seconds"} {
 		exempt[name] = "no disk is slow; see TestALoneNodeReportsItsHungDiskAndWaits of internal/server"

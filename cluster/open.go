@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/logqueue"
+	"github.com/viewline/viewline/internal/logging/logqueue"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/datadir"
 )

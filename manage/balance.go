@@ -8,12 +8,12 @@ import (
 	"math"
 	"slices"
 
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/plan/balance"
 	"github.com/viewline/viewline/internal/plan/measure"
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -3,7 +3,7 @@ package manage
 import (
 	"slices"
 
-	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/text/keytext"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/plan/balance"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 // topCount is the length of the lists of a Profile.

@@ -120,7 +120,7 @@ func (t *target) compile() ([]byte, error) {
 	if t.dirty {
 		revision += "+dirty"
 	}
-	ldflags := "-ldflags=-s -w -X github.com/viewline/viewline/internal/buildinfo.linkedRevision=" + revision
+	ldflags := "-ldflags=-s -w -X github.com/viewline/viewline/internal/base/buildinfo.linkedRevision=" + revision
 	if _, err := t.runGo("build", "-buildvcs=false", ldflags, "-o", path, "./cmd/viewline"); err != nil {
 		return nil, err
 	}

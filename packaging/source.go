@@ -9,7 +9,7 @@ import (
 )
 
 // versionFile is read as text, because importing it would tie this module's dependencies to viewline's.
-const versionFile = "internal/buildinfo/buildinfo.go"
+const versionFile = "internal/base/buildinfo/buildinfo.go"
 
 // source describes the checkout.
 type source struct {

@@ -1,6 +1,6 @@
 package replication
 
-import "github.com/viewline/viewline/internal/sentinel"
+import "github.com/viewline/viewline/internal/base/sentinel"
 
 // ErrCheckpointGone means that the checkpoint of a resumed transfer has been removed. A newer one exists.
 var ErrCheckpointGone = sentinel.New("replication: the checkpoint has been removed")

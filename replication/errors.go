@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/ctxerr"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of Submit and ReadBarrier. All but ErrOutcomeUnknown guarantee that the operation did not happen and never

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of Reconfigure, in addition to ErrNotPrimary, ErrTransferUnderWay, ErrOverloaded and ErrClosed. They

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrTooStale matches every TooStaleError (errors.Is).

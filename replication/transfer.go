@@ -3,7 +3,7 @@ package replication
 import (
 	"context"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of TransferPrimary, in addition to ErrNotPrimary and ErrClosed. They guarantee that the role was not

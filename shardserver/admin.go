@@ -3,7 +3,7 @@ package shardserver
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"

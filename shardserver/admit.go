@@ -3,7 +3,7 @@ package shardserver
 import (
 	"slices"
 
-	"github.com/viewline/viewline/internal/timeouts"
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/lograte"
+	"github.com/viewline/viewline/internal/logging/lograte"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
 	pb "github.com/viewline/viewline/proto/viewline/v1"

@@ -6,8 +6,8 @@ import (
 	"hash/fnv"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/renewal"
-	"github.com/viewline/viewline/internal/timeouts"
 	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"

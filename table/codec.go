@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 // Codec converts rows to and from bytes. Its methods get a pointer to the row's struct, and may be called concurrently.

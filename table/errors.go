@@ -3,7 +3,7 @@ package table
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Methods also return the errors of the clerk, of package keys and of the codec. A missing row is clerk.ErrNotFound.

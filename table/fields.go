@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/keys"
 )
 

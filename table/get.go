@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
 )
 

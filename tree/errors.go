@@ -3,7 +3,7 @@ package tree
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors that a *PathError wraps.

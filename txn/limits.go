@@ -3,7 +3,7 @@ package txn
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // The limits. Sizes are in bytes.

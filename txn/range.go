@@ -3,7 +3,7 @@ package txn
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Range is the keys in [From, To), in byte order. An empty To means no upper bound, so the zero Range contains all

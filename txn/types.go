@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/internal/enum"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/enum"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Timestamp is a point in the order of all transactions: physical milliseconds above an 18-bit counter. The

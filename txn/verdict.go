@@ -1,6 +1,6 @@
 package txn
 
-import "github.com/viewline/viewline/internal/enum"
+import "github.com/viewline/viewline/internal/base/enum"
 
 // Status is the state of an attempt at one shard.
 type Status uint8

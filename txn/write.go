@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Apply returns the result of applying the write to a value, which is nil and not present for an absent key. Numbers

@@ -3,7 +3,7 @@ package backends
 import (
 	"sync"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // errNoAudit means that the kernel cannot trace this process's fsyncs.

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrPolicy matches every PolicyError.

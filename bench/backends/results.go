@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // ErrResults matches every error about a file of results.

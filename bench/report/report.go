@@ -13,7 +13,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // FileName is the page's name in the directory of its sweep.

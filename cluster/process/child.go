@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/proc"
 )
 

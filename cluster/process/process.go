@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"

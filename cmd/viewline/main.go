@@ -41,7 +41,7 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/threads"
-	"github.com/viewline/viewline/internal/logqueue"
+	"github.com/viewline/viewline/internal/logging/logqueue"
 )
 
 func main() {

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 // TestReleasedJoinedClusters reads what each release wrote on each backend: three nodes of `viewline start --join` (n1

@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/servercmd"
 	"github.com/viewline/viewline/cmd/viewline/internal/shell"
 	"github.com/viewline/viewline/cmd/viewline/internal/testcmd"
-	"github.com/viewline/viewline/internal/buildinfo"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 )
 
 // run executes one command line and returns its exit code.

@@ -6,8 +6,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // FailureBytesMax limits Moves.Failure.

@@ -3,8 +3,8 @@ package state
 import (
 	"math"
 
-	"github.com/viewline/viewline/internal/sentinel"
-	"github.com/viewline/viewline/internal/timeouts"
+	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/txn"
 )
 

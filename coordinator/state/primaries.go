@@ -3,7 +3,7 @@ package state
 import (
 	"slices"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors for a report that is rejected.

@@ -18,7 +18,7 @@ import (
 var readsRawCauses = []string{
 	"internal/backup/bucket/bucket.go",
 	"internal/backup/copier.go",
-	"internal/ctxerr/ctxerr.go",
+	"internal/base/ctxerr/ctxerr.go",
 	"internal/env/env.go",
 	"internal/route/mapwatch.go",
 	"internal/route/node.go",

@@ -134,8 +134,8 @@ var globals = []string{
 	"cmd/viewline/internal/gateway.openAPI",
 	"coordinator.noEffect",
 	"coordinator.tookEffect",
-	"internal/buildinfo.linkedRevision", // the linker cannot set a constant
-	"internal/sys/fastio.process",       // the only one with state: its rings bound the descriptors of the whole process
+	"internal/base/buildinfo.linkedRevision", // the linker cannot set a constant
+	"internal/sys/fastio.process",            // the only one with state: its rings bound the descriptors of the whole process
 	"internal/placement.slotHashes",
 	"internal/route.sentinels",
 	"internal/server/datadir.castagnoli",

@@ -19,15 +19,15 @@ const module = "github.com/viewline/viewline/"
 // folder of internal has its own entry.
 var layers = [][]string{
 	{
-		"proto", "keys", "txn", "internal/access", "internal/buildinfo", "internal/certs", "internal/concurrency",
-		"internal/counters", "internal/ctxerr", "internal/sys/diskspace", "internal/diskwatch", "internal/enroll",
-		"internal/enum", "internal/env", "internal/sys/fastio", "internal/frame", "internal/sys/fsutil", "internal/groupname",
-		"internal/health", "internal/keytext", "internal/lineage", "internal/logqueue", "internal/lograte",
-		"internal/locktable", "internal/nonnegative",
+		"proto", "keys", "txn", "internal/access", "internal/base/buildinfo", "internal/certs", "internal/concurrency",
+		"internal/counters", "internal/base/ctxerr", "internal/sys/diskspace", "internal/diskwatch", "internal/enroll",
+		"internal/base/enum", "internal/env", "internal/sys/fastio", "internal/frame", "internal/sys/fsutil", "internal/text/groupname",
+		"internal/health", "internal/text/keytext", "internal/lineage", "internal/logging/logqueue", "internal/logging/lograte",
+		"internal/locktable", "internal/base/nonnegative",
 		"internal/omit", "internal/placement", "internal/sys/platform", "internal/sys/proc", "internal/protofield",
-		"internal/renewal", "internal/roster", "internal/sentinel", "internal/spec", "internal/testutil",
-		"internal/timeouts",
-		"internal/textfile", "internal/undecided", "internal/waitqueue",
+		"internal/renewal", "internal/roster", "internal/base/sentinel", "internal/spec", "internal/testutil",
+		"internal/base/timeouts",
+		"internal/text/textfile", "internal/undecided", "internal/waitqueue",
 	},
 	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/filelink", "internal/repair", "internal/rows"},
 	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/measure", "internal/plan/planwire", "internal/trace", "internal/health/local"},
@@ -35,7 +35,7 @@ var layers = [][]string{
 	{"internal/server", "internal/memnet", "internal/openfiles", "cluster"},
 	{
 		"bench", "sim", "recipes", "table", "tree", "examples", "internal/benchcli", "internal/hostload",
-		"internal/listing", "internal/script", "internal/testkit",
+		"internal/listing", "internal/text/script", "internal/testkit",
 	},
 	{"cmd", "internal/archtest", "internal/backup", "internal/bulk", "internal/mutants"},
 }

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
 

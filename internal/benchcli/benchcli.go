@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrRefused means that the state of the data forbids a load or an unload.

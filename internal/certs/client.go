@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/viewline/viewline/internal/access"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // authoritiesProtocol is the ALPN name of a connection on which a node sends the certificates of its ca.crt.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Identity is the parsed content of an identity directory. It is immutable.

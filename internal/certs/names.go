@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 const scheme = "viewline"

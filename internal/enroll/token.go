@@ -12,8 +12,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/viewline/viewline/internal/sentinel"
-	"github.com/viewline/viewline/internal/textfile"
+	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/text/textfile"
 )
 
 const (

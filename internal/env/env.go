@@ -21,7 +21,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 )
 
 // Env is the real or a simulated environment. Its methods are safe for concurrent use.

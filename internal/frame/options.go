@@ -3,8 +3,8 @@ package frame
 import (
 	"fmt"
 
+	"github.com/viewline/viewline/internal/base/nonnegative"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/nonnegative"
 )
 
 // The defaults of Options.

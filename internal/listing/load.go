@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Report has the counts of a load or a verification.

@@ -14,8 +14,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/ctxerr"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrSource means that a part of the real directory could not be read.

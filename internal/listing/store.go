@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Store is a stored listing in either format: a *Tree or a *Mirror.

@@ -8,7 +8,7 @@ import (
 	"path"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrDiffers matches every error of a verification that found differences.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // Health is the condition of a group or of a cluster.

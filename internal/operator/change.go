@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/groupname"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // ErrChange means that a membership change is invalid. The message says why, and what to do. Nothing was changed.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // These limits keep a Plan small enough for every map and for one log entry.

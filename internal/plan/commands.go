@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/groupname"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/roster"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // holdMillisMax is 30 days.

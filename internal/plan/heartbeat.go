@@ -3,8 +3,8 @@ package plan
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // Response is the result of a heartbeat.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // Plan is what should happen next.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/plan/balance"
 	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // Totals returns the bytes and the load of the shards whose primaries have reported them.

@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // The limits of a roster. They are part of the format.

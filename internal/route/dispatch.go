@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/groupname"
-	"github.com/viewline/viewline/internal/timeouts"
+	"github.com/viewline/viewline/internal/text/groupname"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

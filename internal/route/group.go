@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/timeouts"
+	"github.com/viewline/viewline/internal/base/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

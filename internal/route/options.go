@@ -8,9 +8,9 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/base/nonnegative"
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/nonnegative"
-	"github.com/viewline/viewline/internal/timeouts"
 )
 
 // The defaults of Options.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/groupname"
+	"github.com/viewline/viewline/internal/text/groupname"
 	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"

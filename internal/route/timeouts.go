@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/timeouts"
+	"github.com/viewline/viewline/internal/base/timeouts"
 )
 
 // A paused primary keeps its connections open without responding, and an overloaded one responds late. The request

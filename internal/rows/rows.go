@@ -2,7 +2,7 @@
 // that txn/history stays free of I/O.
 package rows
 
-import "github.com/viewline/viewline/internal/sentinel"
+import "github.com/viewline/viewline/internal/base/sentinel"
 
 // ErrClosed is returned by a Store that was closed, and by its views and cursors.
 var ErrClosed = sentinel.New("the row store is closed")

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"os"
 
-	"github.com/viewline/viewline/internal/logqueue"
+	"github.com/viewline/viewline/internal/logging/logqueue"
 	"github.com/viewline/viewline/internal/server/config"
 )
 

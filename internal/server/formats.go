@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/coordinator"
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/internal/server/backend"

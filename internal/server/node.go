@@ -14,10 +14,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/buildinfo"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/diskwatch"
-	"github.com/viewline/viewline/internal/logqueue"
+	"github.com/viewline/viewline/internal/logging/logqueue"
 	"github.com/viewline/viewline/internal/openfiles"
 	"github.com/viewline/viewline/internal/plan/balance"
 	"github.com/viewline/viewline/internal/route"

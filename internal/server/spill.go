@@ -10,7 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/filelink"
-	"github.com/viewline/viewline/internal/lograte"
+	"github.com/viewline/viewline/internal/logging/lograte"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/internal/server/config"

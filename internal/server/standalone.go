@@ -12,13 +12,13 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/groupname"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
-	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/text/groupname"
 	"github.com/viewline/viewline/replication"
 )
 

@@ -9,8 +9,8 @@ import (
 	"io"
 	"unicode/utf8"
 
-	"github.com/viewline/viewline/internal/sentinel"
-	"github.com/viewline/viewline/internal/textfile"
+	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/text/textfile"
 )
 
 // The limits of ReadRecording.

@@ -21,8 +21,8 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/ctxerr"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/keys"
 	"github.com/viewline/viewline/txn"

@@ -10,7 +10,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/nonnegative"
+	"github.com/viewline/viewline/internal/base/nonnegative"
 	"github.com/viewline/viewline/replication"
 )
 

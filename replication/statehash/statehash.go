@@ -27,7 +27,7 @@ import (
 	"math/bits"
 	"sync"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/viewline/viewline/internal/nonnegative"
+	"github.com/viewline/viewline/internal/base/nonnegative"
 )
 
 // Version is the version of the wire format.

@@ -1,7 +1,7 @@
 package vr
 
 import (
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/transfer"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/nonnegative"
+	"github.com/viewline/viewline/internal/base/nonnegative"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 )

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/enum"
+	"github.com/viewline/viewline/internal/base/enum"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 

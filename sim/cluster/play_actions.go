@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/groupname"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/text/groupname"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/storage"

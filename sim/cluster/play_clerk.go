@@ -10,8 +10,8 @@ import (
 
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/keytext"
-	"github.com/viewline/viewline/internal/script"
+	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/text/script"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/sim/virtual"
 	"github.com/viewline/viewline/txn"

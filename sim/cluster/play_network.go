@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/groupname"
+	"github.com/viewline/viewline/internal/text/groupname"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication/vr/core"
 )

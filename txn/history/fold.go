@@ -3,8 +3,8 @@ package history
 import (
 	"cmp"
 
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/rows"
-	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
 )

@@ -1,9 +1,9 @@
 package history
 
 import (
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/lineage"
 	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
 )

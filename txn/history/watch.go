@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/rows"
-	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
 )

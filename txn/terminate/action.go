@@ -1,7 +1,7 @@
 package terminate
 
 import (
-	"github.com/viewline/viewline/internal/enum"
+	"github.com/viewline/viewline/internal/base/enum"
 	"github.com/viewline/viewline/txn"
 )
 

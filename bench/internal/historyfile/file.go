@@ -14,7 +14,7 @@ import (
 	"io"
 
 	"github.com/viewline/viewline/check"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 

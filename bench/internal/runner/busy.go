@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/keys"
 	"github.com/viewline/viewline/txn"
 )

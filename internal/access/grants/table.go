@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // The limits of a Table. All coordinator replicas must apply the same ones, so changing a limit requires a new format.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/internal/wire"
 	"github.com/viewline/viewline/keys"
 	pb "github.com/viewline/viewline/proto/viewline/v1"

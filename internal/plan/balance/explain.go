@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 // explain says why the heaviest shard can give nothing more to the lightest.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // Limits of a layout.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // CoordinatorGroup is the id of the coordinator's group.

@@ -14,7 +14,7 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"github.com/viewline/viewline/internal/sys/fsutil"
-	"github.com/viewline/viewline/internal/textfile"
+	"github.com/viewline/viewline/internal/text/textfile"
 )
 
 // fileBytesMax is larger than any layout file.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // ProcessSettings are the settings that the replicas of one process share.

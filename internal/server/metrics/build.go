@@ -3,7 +3,7 @@ package metrics
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/viewline/viewline/internal/buildinfo"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 )
 
 // newBuildGauge exports viewline's version. go_build_info lacks it in releases and in programs that embed a store.

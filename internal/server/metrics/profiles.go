@@ -18,8 +18,8 @@ import (
 
 	"github.com/google/pprof/profile"
 
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // The routes of net/http/pprof are implemented here, because importing that package would also publish them on the

@@ -10,10 +10,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // AssignedOptions describe a replica that the coordinator has assigned to a node.

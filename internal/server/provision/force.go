@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/groupname"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/text/groupname"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/force"
 	"github.com/viewline/viewline/replication/vr/storage"

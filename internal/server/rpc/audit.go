@@ -10,7 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/logqueue"
+	"github.com/viewline/viewline/internal/logging/logqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )

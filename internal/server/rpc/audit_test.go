@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/access"
-	"github.com/viewline/viewline/internal/logqueue"
+	"github.com/viewline/viewline/internal/logging/logqueue"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

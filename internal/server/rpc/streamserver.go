@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/lograte"
+	"github.com/viewline/viewline/internal/logging/lograte"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )

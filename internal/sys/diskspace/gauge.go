@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/sys/fastio"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/txn"

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"io"
 	"math"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // The sizes and constants of bbolt's format, version 2. Numbers are in the machine's byte order.

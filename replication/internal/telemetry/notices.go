@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/lograte"
+	"github.com/viewline/viewline/internal/logging/lograte"
 )
 
 const (

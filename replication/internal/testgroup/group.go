@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/replication"
 )
 

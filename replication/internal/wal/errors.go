@@ -3,7 +3,7 @@ package wal
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of Write, after which nothing was written.

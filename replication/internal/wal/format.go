@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication/internal/codec"
 )
 

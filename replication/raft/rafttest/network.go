@@ -1,7 +1,7 @@
 package rafttest
 
 import (
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testgroup"
 	"github.com/viewline/viewline/replication/raft"

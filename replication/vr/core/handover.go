@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/enum"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/enum"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of HandOver, in addition to ErrNotPrimary and ErrStopped. They guarantee that the call had no effect.

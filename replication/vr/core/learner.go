@@ -3,7 +3,7 @@ package core
 import (
 	"slices"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // committedFetch fetches committed entries for a replica that cannot use a state transfer, because it is not a member

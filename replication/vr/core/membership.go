@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // EpochNumber is the paper's epoch-number; the first epoch is 0.

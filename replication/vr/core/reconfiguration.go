@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/enum"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/enum"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of Reconfigure, in addition to ErrNotPrimary, ErrHandingOver and ErrStopped. They guarantee that the call

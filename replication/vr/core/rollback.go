@@ -3,7 +3,7 @@ package core
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // A replica whose disk was rolled back to an old copy has forgotten what it acknowledged and promised. It cannot detect

@@ -3,7 +3,7 @@ package core
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/enum"
+	"github.com/viewline/viewline/internal/base/enum"
 )
 
 // ReplicaID identifies a replica; 0 means none.

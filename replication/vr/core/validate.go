@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // check refuses messages that no correct member sends, whatever this replica's state.

@@ -3,7 +3,7 @@ package core
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrWitness means that a witness cannot serve reads, because it has no state. The call had no effect.

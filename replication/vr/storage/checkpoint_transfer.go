@@ -14,7 +14,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/internal/filestore"

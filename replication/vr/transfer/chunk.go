@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/sys/proc"
 	"github.com/viewline/viewline/internal/testkit/benchload"

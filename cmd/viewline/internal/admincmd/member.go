@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 func (a *app) memberCommand() *cobra.Command {

@@ -20,9 +20,9 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/benchcli"
-	"github.com/viewline/viewline/internal/buildinfo"
-	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 // The defaults under --quick. Explicit flags override them.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/counters"
-	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // replaceFault replaces the member that pick returns, and injects a fault into the new replica or a remaining member.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/sys/proc"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // commandTimeout is the --timeout of the commands.

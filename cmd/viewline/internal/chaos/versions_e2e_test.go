@@ -23,7 +23,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/buildinfo"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"

@@ -23,7 +23,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/enroll"
-	"github.com/viewline/viewline/internal/logqueue"
+	"github.com/viewline/viewline/internal/logging/logqueue"
 	"github.com/viewline/viewline/internal/server"
 )
 

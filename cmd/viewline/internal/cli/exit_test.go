@@ -18,11 +18,11 @@ import (
 	"github.com/viewline/viewline/internal/listing"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/script"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/text/script"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -34,7 +34,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/lograte"
+	"github.com/viewline/viewline/internal/logging/lograte"
 	"github.com/viewline/viewline/internal/operator"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/keytext"
-	"github.com/viewline/viewline/internal/sentinel"
+	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
 )
 

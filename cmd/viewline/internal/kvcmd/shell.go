@@ -5,7 +5,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/script"
+	"github.com/viewline/viewline/internal/text/script"
 )
 
 // This file exports the parts of txn and watch that `viewline shell` uses.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/groupname"
+	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 func (a *app) whereCommand() *cobra.Command {

@@ -11,10 +11,10 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/groupname"
-	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/text/groupname"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 func (a *app) initCommand() *cobra.Command {

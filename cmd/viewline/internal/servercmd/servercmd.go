@@ -12,8 +12,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 // app adds this package's commands to the shared state.

@@ -17,7 +17,6 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/gateway"
 	"github.com/viewline/viewline/cmd/viewline/internal/threads"
-	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/server"
@@ -25,6 +24,7 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/vr"
 )

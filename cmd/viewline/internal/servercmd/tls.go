@@ -10,9 +10,9 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/enroll"
-	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 // withTLS adds --token-file or --identity to the options of the node. A user's identity may be in the environment for other

@@ -7,8 +7,8 @@ import (
 	"io"
 	"sync"
 
+	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/script"
+	"github.com/viewline/viewline/internal/text/script"
 )
 
 // mode selects the verbs. Keys and trees need separate modes, because `get word` is valid for one and malformed for

@@ -13,9 +13,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/internal/keytext"
-	"github.com/viewline/viewline/internal/sentinel"
-	"github.com/viewline/viewline/internal/textfile"
+	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/text/textfile"
 	"github.com/viewline/viewline/txn"
 )
 

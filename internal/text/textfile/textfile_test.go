@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/viewline/viewline/internal/textfile"
+	"github.com/viewline/viewline/internal/text/textfile"
 )
 
 func TestAllEncodingsAndLineEndings(t *testing.T) {

@@ -118,7 +118,7 @@ func isOurs(err error) bool {
 	if errorType.Kind() == reflect.Pointer {
 		errorType = errorType.Elem()
 	}
-	module := strings.TrimSuffix(reflect.TypeFor[filteredError]().PkgPath(), "internal/ctxerr")
+	module := strings.TrimSuffix(reflect.TypeFor[filteredError]().PkgPath(), "internal/base/ctxerr")
 	path := errorType.PkgPath()
 	return strings.HasPrefix(path, module) && !strings.HasSuffix(path, "_test")
 }

@@ -8,7 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 // word is one word of a line, without its quotes.

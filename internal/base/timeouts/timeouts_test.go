@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	. "github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/renewal"
-	. "github.com/viewline/viewline/internal/timeouts"
 )
 
 func TestRelations(t *testing.T) {

@@ -61,7 +61,7 @@ func TestDeploymentFilesNameTheVersion(t *testing.T) {
 		"contrib/helm/viewline/Chart.yaml":        "appVersion: " + Version + "\n",
 		"docs/operate/CONTAINERS.md":              "viewline:" + Version + " ",
 	} {
-		text, err := os.ReadFile("../../" + path)
+		text, err := os.ReadFile("../../../" + path)
 		require.NoError(t, err)
 		require.Contains(t, string(text), want, path)
 	}
