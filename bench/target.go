@@ -8,7 +8,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/operator"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/contention/locktable"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/locktable"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/text/keytext"
 	pb "github.com/viewline/viewline/proto/viewline/v1"

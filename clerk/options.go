@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/access"
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/txn"
 )
 

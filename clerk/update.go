@@ -9,8 +9,8 @@ import (
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/contention/locktable"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/locktable"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -17,9 +17,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"

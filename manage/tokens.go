@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/enroll"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/waitqueue"
+	"github.com/viewline/viewline/internal/contention/waitqueue"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
 )

@@ -12,11 +12,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/diskwatch"
-	"github.com/viewline/viewline/internal/protofield"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/wire/protofield"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"

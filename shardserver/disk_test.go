@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/rows"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/locktable"
+	"github.com/viewline/viewline/internal/contention/locktable"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/internal/trace"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
+	"github.com/viewline/viewline/internal/contention/waitqueue"
 	"github.com/viewline/viewline/internal/renewal"
-	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
+	"github.com/viewline/viewline/internal/contention/waitqueue"
 	"github.com/viewline/viewline/internal/service"
-	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"

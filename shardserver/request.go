@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/viewline/viewline/internal/contention/waitqueue"
 	"github.com/viewline/viewline/internal/service"
-	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"

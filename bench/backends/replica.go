@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/sys/platform"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"

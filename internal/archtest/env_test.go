@@ -19,7 +19,7 @@ import (
 var onEnv = []string{
 	"clerk",
 	"coordinator",
-	"internal/frame",
+	"internal/wire/frame",
 	"internal/server/rpc/response.go",
 	"internal/server/rpc/stream.go",
 	"internal/server/rpc/streamserver.go",

@@ -213,7 +213,7 @@ func TestNothingIsLeftUnfinished(t *testing.T) {
 // the directory with all of its synced files.
 func TestStoredDataHasDurableDirectories(t *testing.T) {
 	for _, file := range sourceFiles(t) {
-		if withinAny(file.path, []string{"internal/backup", "internal/certs", "internal/server", "replication"}) {
+		if withinAny(file.path, []string{"internal/backup", "internal/access/certs", "internal/server", "replication"}) {
 			require.False(t, strings.Contains(file.text, "os.MkdirAll("), "%s must use fsutil.MkdirAll", file.path)
 		}
 	}

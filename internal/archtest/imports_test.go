@@ -19,25 +19,25 @@ const module = "github.com/viewline/viewline/"
 // folder of internal has its own entry.
 var layers = [][]string{
 	{
-		"proto", "keys", "txn", "internal/access", "internal/base/buildinfo", "internal/certs", "internal/concurrency",
-		"internal/counters", "internal/base/ctxerr", "internal/sys/diskspace", "internal/diskwatch", "internal/enroll",
-		"internal/base/enum", "internal/env", "internal/sys/fastio", "internal/frame", "internal/sys/fsutil", "internal/text/groupname",
+		"proto", "keys", "txn", "internal/access", "internal/base/buildinfo", "internal/access/certs", "internal/concurrency",
+		"internal/health/counters", "internal/base/ctxerr", "internal/sys/diskspace", "internal/health/diskwatch", "internal/access/enroll",
+		"internal/base/enum", "internal/env", "internal/sys/fastio", "internal/wire/frame", "internal/sys/fsutil", "internal/text/groupname",
 		"internal/health", "internal/text/keytext", "internal/lineage", "internal/logging/logqueue", "internal/logging/lograte",
-		"internal/locktable", "internal/base/nonnegative",
-		"internal/omit", "internal/placement", "internal/sys/platform", "internal/sys/proc", "internal/protofield",
+		"internal/contention/locktable", "internal/base/nonnegative",
+		"internal/omit", "internal/placement", "internal/sys/platform", "internal/sys/proc", "internal/wire/protofield",
 		"internal/renewal", "internal/roster", "internal/base/sentinel", "internal/spec", "internal/testutil",
 		"internal/base/timeouts",
-		"internal/text/textfile", "internal/undecided", "internal/waitqueue",
+		"internal/text/textfile", "internal/undecided", "internal/contention/waitqueue",
 	},
-	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/filelink", "internal/repair", "internal/rows"},
+	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/checkpoint/filelink", "internal/checkpoint/repair", "internal/rows"},
 	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/measure", "internal/plan/planwire", "internal/trace", "internal/health/local"},
 	{"clerk", "coordinator", "shardserver", "manage"},
-	{"internal/server", "internal/memnet", "internal/openfiles", "cluster"},
+	{"internal/server", "internal/memnet", "internal/server/openfiles", "cluster"},
 	{
 		"bench", "sim", "recipes", "table", "tree", "examples", "internal/benchcli", "internal/hostload",
 		"internal/listing", "internal/text/script", "internal/testkit",
 	},
-	{"cmd", "internal/archtest", "internal/backup", "internal/bulk", "internal/mutants"},
+	{"cmd", "internal/archtest", "internal/backup", "internal/backup/bulk", "internal/mutants"},
 }
 
 // bans lists what the layers would allow but the design does not. They apply to indirect imports too.
@@ -76,7 +76,7 @@ var pure = []string{
 	"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
 	"replication/sessions/table", "replication/register/internal/core", "internal/access/grants",
 	"internal/lineage", "internal/omit", "internal/placement", "internal/rows", "internal/spec", "internal/roster", "internal/plan", "internal/health",
-	"internal/locktable",
+	"internal/contention/locktable",
 }
 
 // impure lists what a pure package may not import, with the reason for the error message.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 )
 
 // DiskUse describes a replica that has spilled.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 )
 
 // distantRoundTripMin is more than a round trip within a region takes.

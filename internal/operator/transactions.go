@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/waitqueue"
+	"github.com/viewline/viewline/internal/contention/waitqueue"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

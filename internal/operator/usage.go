@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/health/counters"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 )
 
 // Machine is a host that runs nodes of the cluster.

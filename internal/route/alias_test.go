@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/tempdir"

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/frame"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/wire/frame"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

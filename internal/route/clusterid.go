@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/env"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )

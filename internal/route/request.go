@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/contention/waitqueue"
 	"github.com/viewline/viewline/internal/text/groupname"
-	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"

@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 
 	"github.com/viewline/viewline/internal/access"
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/openfiles"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/metrics"
+	"github.com/viewline/viewline/internal/server/openfiles"
 	"github.com/viewline/viewline/internal/server/rpc"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/diskwatch"
-	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/checkpoint/filelink"
 	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/testutil"

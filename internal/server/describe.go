@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )

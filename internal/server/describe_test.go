@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr"

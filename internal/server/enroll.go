@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/enroll"
+	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/route"

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/plan"
-	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"

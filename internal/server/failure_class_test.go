@@ -13,10 +13,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/diskwatch"
-	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/checkpoint/filelink"
+	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/internal/health"
-	"github.com/viewline/viewline/internal/repair"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"

@@ -16,8 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/shardserver"

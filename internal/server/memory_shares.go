@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/server/config"
 )
 

@@ -14,11 +14,10 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/logging/logqueue"
-	"github.com/viewline/viewline/internal/openfiles"
 	"github.com/viewline/viewline/internal/plan/balance"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
@@ -27,6 +26,7 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/metrics"
+	"github.com/viewline/viewline/internal/server/openfiles"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/reconcile"
 	"github.com/viewline/viewline/internal/server/rpc"

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/viewline/viewline/internal/openfiles"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
+	"github.com/viewline/viewline/internal/server/openfiles"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/sys/platform"
 )

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/rows"
 	pb "github.com/viewline/viewline/proto/viewline/v1"

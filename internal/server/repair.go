@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/sys/fsutil"

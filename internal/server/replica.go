@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator"
-	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"

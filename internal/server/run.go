@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/repair"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 )

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/replication"

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/checkpoint/filelink"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/filelink"
 	"github.com/viewline/viewline/internal/logging/lograte"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"

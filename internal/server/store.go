@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/enroll"
+	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"

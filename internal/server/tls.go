@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/enroll"
+	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"

@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/enroll"
+	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"

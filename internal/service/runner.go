@@ -16,8 +16,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/replication"
 )
 

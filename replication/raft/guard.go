@@ -12,7 +12,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication/internal/boltfile"
 )

@@ -12,8 +12,8 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/internal/filestore"

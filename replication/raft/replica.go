@@ -9,8 +9,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 )

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/access"
-	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/access/certs"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

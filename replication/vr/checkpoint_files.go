@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/checkpoint/filelink"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 	"github.com/viewline/viewline/replication/vr/core"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/check"
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/spec"
 	pb "github.com/viewline/viewline/proto/viewline/v1"

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator"
-	"github.com/viewline/viewline/internal/frame"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/wire/frame"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"

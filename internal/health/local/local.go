@@ -3,8 +3,8 @@
 package local
 
 import (
-	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/replication"
 )

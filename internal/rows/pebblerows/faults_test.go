@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/checkpoint/filelink"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr"

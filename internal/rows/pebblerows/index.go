@@ -10,7 +10,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/checkpoint/filelink"
 	"github.com/viewline/viewline/replication"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 )
 
 // checkedBytesMin exceeds the size of a table's footer. Every other read of a local table is one whole block.

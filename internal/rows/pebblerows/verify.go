@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/checkpoint/filelink"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/filelink"
 	"github.com/viewline/viewline/replication"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/repair"
+	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/raft/streams"

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/repair"
+	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/internal/trace/vrtap"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"

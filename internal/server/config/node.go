@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/text/groupname"
 )

@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/server/config"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/health/local"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/plan/planwire"

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/viewline/viewline/internal/frame"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/wire/frame"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/viewline/viewline/internal/openfiles"
+	"github.com/viewline/viewline/internal/server/openfiles"
 	"github.com/viewline/viewline/internal/sys/fastio"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )

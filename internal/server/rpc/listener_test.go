@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/openfiles"
+	"github.com/viewline/viewline/internal/server/openfiles"
 )
 
 // A restarted node waits briefly for its address, but fails if another program keeps it.

@@ -20,9 +20,9 @@ import (
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/frame"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/wire/frame"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

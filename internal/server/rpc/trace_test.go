@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"

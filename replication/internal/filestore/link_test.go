@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/checkpoint/filelink"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/replication"
 )

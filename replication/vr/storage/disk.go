@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/internal/repair"
+	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication"

@@ -1,6 +1,6 @@
 // Package admincmd implements the commands that inspect and manage a cluster: status, health, nodes, plan, shard, txns,
 // hot, trace, member, transfer, upgrade, user, cert, backup and restore. Each has a file of its name. They parse flags
-// and print results; the work is in internal/operator, internal/certs and internal/backup.
+// and print results; the work is in internal/operator, internal/access/certs and internal/backup.
 package admincmd
 
 import (

@@ -15,8 +15,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/enroll"
+	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/server"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/txn/history"
 )

@@ -21,8 +21,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/enroll"
 	"github.com/viewline/viewline/internal/logging/logqueue"
 	"github.com/viewline/viewline/internal/server"
 )

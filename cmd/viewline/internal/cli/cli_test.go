@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/listing"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/access"
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server"

@@ -14,8 +14,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
+	"github.com/viewline/viewline/internal/backup/bulk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/bulk"
 	"github.com/viewline/viewline/keys"
 	"github.com/viewline/viewline/txn"
 )

@@ -8,8 +8,8 @@ import (
 	"runtime"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/enroll"
+	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/text/keytext"

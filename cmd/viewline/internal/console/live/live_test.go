@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/trace"

@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/operator/tracer"
 	"github.com/viewline/viewline/internal/trace"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/trace"
 )

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/frame"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/wire/frame"
 )
 
 func TestMain(m *testing.M) { testutil.Main(m) }

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/viewline/viewline/internal/frame"
+	"github.com/viewline/viewline/internal/wire/frame"
 )
 
 // BenchmarkWriter measures a round trip over TCP on loopback: each caller puts 128 bytes and waits until the reader
