@@ -76,11 +76,11 @@ all-calls: ## inject every fault at every call of the operations of many steps; 
 	VIEWLINE_TEST_ALL_CALLS=1 go test -vet=off -timeout 1h $$(grep -rl --include='*_test.go' 'failcall\.Run\|VIEWLINE_TEST_ALL_CALLS' . | xargs -n1 dirname | sort -u)
 
 mutants: ## disable each safety rule, and check that a test detects it; MUTANTS="./sim/group -v" selects packages and flags
-	go run ./internal/mutants $(TOOLS)/mutants
+	go run ./internal/testutil/mutants $(TOOLS)/mutants
 	: >$(TOOLS)/mutants/disabled
 	VIEWLINE_TEST_DISABLED=$(TOOLS)/mutants/disabled go test -count=1 -vet=off -timeout 60m -overlay $(TOOLS)/mutants/overlay.json $(MUTANTS)
 ifeq ($(origin MUTANTS),file)
-	go test -count=1 ./internal/mutants -run TestEveryRuleWasDisabled -disabled $(TOOLS)/mutants/disabled
+	go test -count=1 ./internal/testutil/mutants -run TestEveryRuleWasDisabled -disabled $(TOOLS)/mutants/disabled
 endif
 
 e2e: ## the tests with real processes, signals, sockets and the largest sizes

@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/benchcli"
+	"github.com/viewline/viewline/internal/testkit/benchcli"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 	"github.com/viewline/viewline/txn"
 )

@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/benchcli"
+	"github.com/viewline/viewline/internal/testkit/benchcli"
 	"github.com/viewline/viewline/internal/testutil"
 )
 

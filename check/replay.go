@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/viewline/viewline/internal/spec"
+	"github.com/viewline/viewline/internal/testutil/spec"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/concurrency"
-	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 )
 
 // The harm is the time of a call, in milliseconds.

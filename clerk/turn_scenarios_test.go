@@ -14,9 +14,9 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/concurrency"
-	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 )
 
 // The harm is the delay of another call, in milliseconds.

@@ -17,9 +17,9 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 )
 
 const ms = time.Millisecond

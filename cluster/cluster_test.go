@@ -15,9 +15,9 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 )
 
 func TestMain(m *testing.M) { testutil.Main(m) }

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/benchcli"
+	"github.com/viewline/viewline/internal/testkit/benchcli"
 )
 
 // metric is a figure by which two settings are compared.

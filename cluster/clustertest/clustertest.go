@@ -43,8 +43,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/testutil/bubble"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 )
 

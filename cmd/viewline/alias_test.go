@@ -20,10 +20,10 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/access/enroll"
-	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 	"github.com/viewline/viewline/manage"
 )

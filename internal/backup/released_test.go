@@ -10,11 +10,11 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -9,7 +9,7 @@
 //   - receives from a channel with Receive, or in a select with a default case, and sends only to a channel with free capacity;
 //   - never waits while it holds a lock.
 //
-// internal/archtest (env_test.go) lists the packages concerned, and checks the first rule and blocking receives. The
+// internal/testutil/archtest (env_test.go) lists the packages concerned, and checks the first rule and blocking receives. The
 // other rules are not checked.
 package env
 

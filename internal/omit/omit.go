@@ -1,7 +1,7 @@
 // Package omit names the safety rules that a test disables, to check that their absence is detected.
 //
 // A Set has no effect in a normal build, which contains no code that reads it. `make mutants` compiles that code
-// in through an overlay; see internal/mutants.
+// in through an overlay; see internal/testutil/mutants.
 package omit
 
 // Enabled reports whether this build contains the mutants.

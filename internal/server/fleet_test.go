@@ -17,12 +17,12 @@ import (
 
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/bubble"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 	"github.com/viewline/viewline/manage"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/spec"
+	"github.com/viewline/viewline/internal/testutil/spec"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/shardserver"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/listing"
+	"github.com/viewline/viewline/internal/backup/listing"
 	"github.com/viewline/viewline/internal/testutil"
 )
 

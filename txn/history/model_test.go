@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/spec"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/spec"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/testkit/hostload"
 )
 
 // root is the repository's directory.
@@ -80,7 +80,7 @@ func TestPublish(t *testing.T) {
 	require.NoError(t, publish(copied, files))
 	for name, want := range map[string][]string{
 		"README.md":                       {"up to 300 MiB with VR, and 300 MiB with Raft"},
-		"docs/measure/BENCHMARKS.md":    {"commit fedcba9,", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,000 | 300 |"},
+		"docs/measure/BENCHMARKS.md":      {"commit fedcba9,", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,000 | 300 |"},
 		"docs/plots/shards.svg":           {"with hash tags"},
 		"docs/plots/sustained-rate.svg":   {`<polyline points="79.2,50.0 `, " 620.0,50.0\""},
 		"docs/plots/sustained-memory.svg": {">300<", ">15<"},

@@ -20,8 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/access/certs"
-	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 )
 
 // testbed has a Server with one key on an in-memory network.

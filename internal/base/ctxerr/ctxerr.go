@@ -2,7 +2,7 @@
 //
 // A context's cause is often the error of another call: errgroup.WithContext cancels a group with its first error. If
 // the cancelled calls wrapped that cause, they would match ErrNotFound for a key that exists, or ErrAborted for a
-// transaction that has committed. So this module uses Cause instead of context.Cause, which internal/archtest checks.
+// transaction that has committed. So this module uses Cause instead of context.Cause, which internal/testutil/archtest checks.
 //
 // An error belongs to this module if its type does. That includes the values of package sentinel.
 package ctxerr

@@ -12,7 +12,7 @@ import (
 
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/benchcli"
+	"github.com/viewline/viewline/internal/testkit/benchcli"
 )
 
 // The loads of `viewline bench backends`, as values of loadKnob. They differ in their callers.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/benchcli"
+	"github.com/viewline/viewline/internal/testkit/benchcli"
 )
 
 // app adds this package's commands to the shared state.

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/bench/report"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/benchcli"
+	"github.com/viewline/viewline/internal/testkit/benchcli"
 )
 
 // clientsExample shows the commands that benchmark an existing cluster from several processes.

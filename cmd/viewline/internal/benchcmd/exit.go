@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/benchcli"
+	"github.com/viewline/viewline/internal/testkit/benchcli"
 )
 
 // toolErrors returns the exit codes of the benchmarks' errors.

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/benchcli"
+	"github.com/viewline/viewline/internal/testkit/benchcli"
 )
 
 // briefSweep is the default output of a sweep: one narrow table, and one sentence.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/listing"
+	"github.com/viewline/viewline/internal/backup/listing"
 )
 
 func TestFlagsOverrideTheEnvironment(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/listing"
+	"github.com/viewline/viewline/internal/backup/listing"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 

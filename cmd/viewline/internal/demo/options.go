@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/backup/listing"
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/listing"
 	"github.com/viewline/viewline/internal/testkit/bank"
 )
 

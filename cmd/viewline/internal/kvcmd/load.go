@@ -12,7 +12,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/listing"
+	"github.com/viewline/viewline/internal/backup/listing"
 )
 
 // hintResumeLoad is the hint after an interrupted load or verify.

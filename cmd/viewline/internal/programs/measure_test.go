@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/gateway"
-	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 )
 
 const (

@@ -37,7 +37,7 @@ import (
 )
 
 // errorValues returns the exported errors of the packages that programs import. TestErrorValuesAreSentinels in
-// internal/archtest checks that those of the other packages have the same type.
+// internal/testutil/archtest checks that those of the other packages have the same type.
 func errorValues() []error {
 	return []error{
 		clerk.ErrAborted, clerk.ErrBounds, clerk.ErrClosed, clerk.ErrConcurrentUse, clerk.ErrCondition,
@@ -117,7 +117,7 @@ func namesOf(errs ...error) (names []string) {
 }
 
 // isExempt reports whether a call belongs to a tool that starts processes or a simulator, or needs real sockets. For
-// those, only TestCausesAreFiltered in internal/archtest checks the rule.
+// those, only TestCausesAreFiltered in internal/testutil/archtest checks the rule.
 func isExempt(call string) bool {
 	return regexp.MustCompile(`^(sim/|cluster/process\.|bench/|replication/replicationtest\.|bench\.(Start|Echo))`).MatchString(call)
 }

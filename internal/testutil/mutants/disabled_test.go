@@ -25,7 +25,7 @@ func TestEveryRuleWasDisabled(t *testing.T) {
 	}
 	records, err := os.ReadFile(*disabled)
 	require.NoError(t, err)
-	packages, err := loadPackages(os.DirFS("../.."))
+	packages, err := loadPackages(os.DirFS("../../.."))
 	require.NoError(t, err)
 	for _, p := range packages {
 		for _, file := range p.files {

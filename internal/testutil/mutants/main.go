@@ -3,7 +3,7 @@
 //
 // Usage, in the root of the module:
 //
-//	go run ./internal/mutants DIRECTORY
+//	go run ./internal/testutil/mutants DIRECTORY
 //
 // # Markers
 //
@@ -54,7 +54,7 @@ import (
 
 func main() {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: go run ./internal/mutants DIRECTORY")
+		fmt.Fprintln(os.Stderr, "usage: go run ./internal/testutil/mutants DIRECTORY")
 		os.Exit(2)
 	}
 	if err := writeOverlay(".", os.Args[1]); err != nil {

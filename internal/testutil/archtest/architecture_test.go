@@ -21,12 +21,12 @@ func TestArchitectureNamesExistingCode(t *testing.T) {
 		}
 	}
 	for _, file := range regexp.MustCompile("`([a-z_/]+\\.go)`").FindAllStringSubmatch(text, -1) {
-		require.FileExists(t, filepath.Join("../..", file[1]))
+		require.FileExists(t, filepath.Join("../../..", file[1]))
 	}
 	places := regexp.MustCompile("`([a-z_/]+\\.go)`: ((?:`\\w+`(?:, )?)+)").FindAllStringSubmatch(text, -1)
 	require.Greater(t, len(places), 15, "the table is gone")
 	for _, place := range places {
-		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("../..", place[1]), nil, parser.SkipObjectResolution)
+		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("../../..", place[1]), nil, parser.SkipObjectResolution)
 		require.NoError(t, err)
 		functions := map[string]bool{}
 		for _, declared := range file.Decls {

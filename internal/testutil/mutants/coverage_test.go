@@ -15,7 +15,7 @@ import (
 
 // TestEveryRuleHasATestAndAComment fails if no test disables some rule, or if its comment does not state it.
 func TestEveryRuleHasATestAndAComment(t *testing.T) {
-	module := os.DirFS("../..")
+	module := os.DirFS("../../..")
 	packages, err := loadPackages(module)
 	require.NoError(t, err)
 	others := referencesOfTests(t, module, "sim/cluster")

@@ -81,7 +81,7 @@ func TestTooManyRules(t *testing.T) {
 // TestOverlayOfThisModule detects an edit that no longer matches the code, without the cost of `make mutants`.
 func TestOverlayOfThisModule(t *testing.T) {
 	directory := t.TempDir()
-	require.NoError(t, writeOverlay("../..", directory))
+	require.NoError(t, writeOverlay("../../..", directory))
 	text, err := os.ReadFile(filepath.Join(directory, "overlay.json"))
 	require.NoError(t, err)
 	var overlay struct{ Replace map[string]string }

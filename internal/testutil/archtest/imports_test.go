@@ -25,19 +25,19 @@ var layers = [][]string{
 		"internal/health", "internal/text/keytext", "internal/lineage", "internal/logging/logqueue", "internal/logging/lograte",
 		"internal/contention/locktable", "internal/base/nonnegative",
 		"internal/omit", "internal/placement", "internal/sys/platform", "internal/sys/proc", "internal/wire/protofield",
-		"internal/renewal", "internal/roster", "internal/base/sentinel", "internal/spec", "internal/testutil",
+		"internal/renewal", "internal/roster", "internal/base/sentinel", "internal/testutil/spec", "internal/testutil",
 		"internal/base/timeouts",
 		"internal/text/textfile", "internal/undecided", "internal/contention/waitqueue",
 	},
 	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/checkpoint/filelink", "internal/checkpoint/repair", "internal/rows"},
 	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/measure", "internal/plan/planwire", "internal/trace", "internal/health/local"},
 	{"clerk", "coordinator", "shardserver", "manage"},
-	{"internal/server", "internal/memnet", "internal/server/openfiles", "cluster"},
+	{"internal/server", "internal/testutil/memnet", "internal/server/openfiles", "cluster"},
 	{
-		"bench", "sim", "recipes", "table", "tree", "examples", "internal/benchcli", "internal/hostload",
-		"internal/listing", "internal/text/script", "internal/testkit",
+		"bench", "sim", "recipes", "table", "tree", "examples", "internal/testkit/benchcli", "internal/testkit/hostload",
+		"internal/backup/listing", "internal/text/script", "internal/testkit",
 	},
-	{"cmd", "internal/archtest", "internal/backup", "internal/backup/bulk", "internal/mutants"},
+	{"cmd", "internal/testutil/archtest", "internal/backup", "internal/backup/bulk", "internal/testutil/mutants"},
 }
 
 // bans lists what the layers would allow but the design does not. They apply to indirect imports too.
@@ -59,7 +59,7 @@ var bans = []struct {
 	{[]string{"shardserver", "replication"}, []string{"internal/rows/pebblerows"}, "only a node links Pebble"},
 	{[]string{"shardserver"}, []string{"clerk", "coordinator"}, "the services communicate only through requests"},
 	{[]string{"coordinator"}, []string{"clerk", "shardserver"}, "the services communicate only through requests"},
-	{[]string{"check", "internal/spec"}, []string{"txn/history", "txn/commit", "txn/terminate"}, "the checker is independent of what it checks"},
+	{[]string{"check", "internal/testutil/spec"}, []string{"txn/history", "txn/commit", "txn/terminate"}, "the checker is independent of what it checks"},
 	{[]string{"recipes/lease", "recipes/election", "recipes/counter", "recipes/queue", "tree"}, []string{"cluster"}, "a recipe needs only the clerk"},
 	{[]string{"table"}, []string{"cluster", "manage", "shardserver", "replication"}, "a table needs only the clerk"},
 	{[]string{"internal/backup/order", "internal/testkit/faultproxy", "internal/testkit/namespaces"}, []string{"clerk"}, "it needs no cluster"},
@@ -75,7 +75,7 @@ var pure = []string{
 	"txn", "txn/commit", "txn/terminate", "txn/history", "txn/internal/delivery", "check", "keys",
 	"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
 	"replication/sessions/table", "replication/register/internal/core", "internal/access/grants",
-	"internal/lineage", "internal/omit", "internal/placement", "internal/rows", "internal/spec", "internal/roster", "internal/plan", "internal/health",
+	"internal/lineage", "internal/omit", "internal/placement", "internal/rows", "internal/testutil/spec", "internal/roster", "internal/plan", "internal/health",
 	"internal/contention/locktable",
 }
 

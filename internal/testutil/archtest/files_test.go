@@ -66,7 +66,7 @@ func goList(t *testing.T, arguments ...string) []goPackage {
 
 func root(t *testing.T) string {
 	t.Helper()
-	directory, err := filepath.Abs("../..")
+	directory, err := filepath.Abs("../../..")
 	require.NoError(t, err)
 	return directory
 }

@@ -94,7 +94,7 @@ func TestExportedAPI(t *testing.T) {
 		}
 		delete(removed, name)
 	}
-	assert.Empty(t, added, "if users need these names, run: go test ./internal/archtest -run TestExportedAPI -update")
+	assert.Empty(t, added, "if users need these names, run: go test ./internal/testutil/archtest -run TestExportedAPI -update")
 	assert.Empty(t, slices.Sorted(maps.Keys(removed)), "a released name must stay: keep it in deprecated.go")
 }
 

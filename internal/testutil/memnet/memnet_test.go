@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/net/nettest"
 
-	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testutil/memnet"
 )
 
 const address = "127.0.0.1:7001"
