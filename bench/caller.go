@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 )
@@ -94,7 +94,7 @@ func (c *caller) getToWrite(ctx context.Context, tx *clerk.Txn, oid string) ([]b
 // read reads keys in one round or, with Options.Sequential, one after another. Only the modes with locks are told which
 // keys the transaction writes.
 func (c *caller) read(ctx context.Context, tx *clerk.Txn, oids, writes []string) (values []clerk.Value, err error) {
-	ctx = concurrency.Declare(ctx, concurrency.Keys{Reads: oids, Writes: writes})
+	ctx = callopt.Declare(ctx, callopt.Keys{Reads: oids, Writes: writes})
 	if len(oids) > 0 && !c.options.Sequential {
 		return tx.GetMulti(ctx, oids...)
 	}

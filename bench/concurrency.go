@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -34,18 +34,18 @@ const (
 // UsesLocks reports whether the mode is a form of two-phase locking.
 func (c Concurrency) UsesLocks() bool { return c.clerkMode().UsesLocks() }
 
-func (c Concurrency) clerkMode() concurrency.Mode {
+func (c Concurrency) clerkMode() callopt.Mode {
 	switch c {
 	case OCC:
-		return concurrency.OCC
+		return callopt.ModeOCC
 	case Queues:
-		return concurrency.Queues
+		return callopt.ModeQueues
 	case NoWait:
-		return concurrency.NoWait
+		return callopt.ModeNoWait
 	case WaitDie:
-		return concurrency.WaitDie
+		return callopt.ModeWaitDie
 	default:
-		return concurrency.Dependencies
+		return callopt.ModeDependencies
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -60,7 +60,7 @@ const (
 	thetaMax   = 100
 	rateMax    = 1_000_000
 	pauseMax   = operationTimeout / 3
-	backoffMax = pauseMax / concurrency.BackoffGrowth
+	backoffMax = pauseMax / callopt.BackoffGrowth
 )
 
 // ErrOptions matches every error of Options.Validate.

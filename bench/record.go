@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 	"github.com/viewline/viewline/txn"
@@ -38,7 +38,7 @@ func (r *Recorder) Hooks() clerk.Hooks {
 			r.history.Viewed(v)
 		},
 		Aborted: func(v txn.Verdict) {
-			if concurrency.IsLockDenied(v) {
+			if callopt.IsLockDenied(v) {
 				r.denied.Add(1)
 			} else {
 				r.history.Aborted(v)

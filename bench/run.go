@@ -12,7 +12,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/hostload"
 	"github.com/viewline/viewline/internal/testkit/workload"
@@ -143,8 +143,8 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+r.options.Deadline+operationTimeout)
 	defer cancel()
 	defer r.startVerifier(limited)()
-	calling := concurrency.With(limited, r.options.Concurrency.clerkMode())
-	calling = concurrency.WithBackoff(calling, r.options.Backoff)
+	calling := callopt.WithMode(limited, r.options.Concurrency.clerkMode())
+	calling = callopt.WithBackoff(calling, r.options.Backoff)
 	driver := workload.NewDriver(calling)
 	r.callers, r.stopped = make([]*caller, r.options.Callers), make(chan struct{})
 	stop := sync.OnceFunc(func() { r.stopCallers(driver) })
@@ -370,7 +370,7 @@ func (r *run) stopCallers(driver *workload.Driver) {
 
 func (r *run) fail(err error) {
 	r.failures.Add(1)
-	if errors.Is(err, clerk.ErrUpgrade) || errors.Is(err, concurrency.ErrUnlockable) {
+	if errors.Is(err, clerk.ErrUpgrade) || errors.Is(err, callopt.ErrUnlockable) {
 		r.endEarly("the cluster or the concurrency mode does not support the workload")
 	}
 	r.mu.Lock()

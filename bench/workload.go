@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/testkit/workload"
-	"github.com/viewline/viewline/internal/undecided"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -45,7 +45,7 @@ func (r *run) call(ctx context.Context, c *caller, due time.Time) bool {
 	}
 	if r.options.Deadline > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(undecided.With(ctx, &c.undecided), due.Add(r.options.Deadline))
+		ctx, cancel = context.WithDeadline(callopt.WithUndecided(ctx, &c.undecided), due.Add(r.options.Deadline))
 		defer cancel()
 	}
 	begun := time.Now()

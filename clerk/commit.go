@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/undecided"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -90,7 +90,7 @@ func (t *Txn) commitWith(ctx context.Context, guess foldGuess) (txn.Timestamp, e
 		return 0, aborted
 	default:
 		t.clerk.cache.dropAll(all)
-		if content := undecided.Of[Committed](ctx); content != nil {
+		if content := callopt.UndecidedOf[Committed](ctx); content != nil {
 			*content = t.describeCommit(outcome.Attempt, all)
 		}
 		return 0, &UnknownError{Attempt: outcome.Attempt, Cause: cause, Last: last}

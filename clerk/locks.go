@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/contention/locktable"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// This file has two-phase locking, which only the benchmark can select; see package concurrency. A run locks each key
+// This file has two-phase locking, which only the benchmark can select; see callopt.Mode. A run locks each key
 // with the request that reads it, and releases all of them after its commit. If a shard denies a lock, the run aborts,
 // and the call backs off as in plain OCC. The commit is validated as in every mode.
 
@@ -48,7 +48,7 @@ func (u *updateCall) beginLocking(t *Txn) {
 	}
 	t.local = localValues{} // a value that needs no request has no lock
 	t.locks = &runLocks{
-		clerk: c, claim: c.claims.Add(1), age: u.lockAge, wait: mode == concurrency.WaitDie,
+		clerk: c, claim: c.claims.Add(1), age: u.lockAge, wait: mode == callopt.ModeWaitDie,
 		exclusive: map[string]bool{},
 	}
 }
@@ -73,7 +73,7 @@ func (l *runLocks) denial() *AbortedError {
 
 // lockAndRead locks and reads some sorted keys. The same requests lock the declared blind writes.
 func (t *Txn) lockAndRead(ctx context.Context, reads []string, intent readIntent) error {
-	declared, exclusive := concurrency.Declared(ctx), map[string]bool{}
+	declared, exclusive := callopt.Declared(ctx), map[string]bool{}
 	for _, oid := range reads {
 		exclusive[oid] = intent == writeIntent || t.writes.has(oid) || slices.Contains(declared.Writes, oid)
 	}
@@ -96,7 +96,7 @@ func (t *Txn) lockWrites(ctx context.Context, all content) error {
 		return nil
 	}
 	if len(all.scans)+len(all.conditions) > 0 {
-		return fmt.Errorf("%w: it has a scan or a condition", concurrency.ErrUnlockable)
+		return fmt.Errorf("%w: it has a scan or a condition", callopt.ErrUnlockable)
 	}
 	var oids []string
 	for _, write := range all.writes {
@@ -104,7 +104,7 @@ func (t *Txn) lockWrites(ctx context.Context, all content) error {
 		case t.locks.exclusive[write.OID]:
 		case t.reads.has(write.OID):
 			return fmt.Errorf("%w: it writes %s, so it must read that key with GetForUpdate",
-				concurrency.ErrUnlockable, keytext.Quote(write.OID))
+				callopt.ErrUnlockable, keytext.Quote(write.OID))
 		default:
 			oids = append(oids, write.OID)
 		}
@@ -232,7 +232,7 @@ func (t *Txn) addLockedReads(p *readPart, use keyUse) error {
 
 // deny aborts the run after a shard has denied it a lock, and has released its others there.
 func (l *runLocks) deny(shard txn.ShardID, oid string) error {
-	verdict := concurrency.LockDenied(shard, oid)
+	verdict := callopt.LockDenied(shard, oid)
 	if aborted := l.clerk.options.Hooks.Aborted; aborted != nil {
 		aborted(verdict)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -28,15 +28,15 @@ func TestLockRequestsOfRetries(t *testing.T) {
 			}
 			return response
 		}
-		ctx := concurrency.WithBackoff(concurrency.With(t.Context(), concurrency.WaitDie), time.Microsecond)
-		ctx = concurrency.Declare(ctx, concurrency.Keys{Reads: []string{"a"}, Writes: []string{"b"}})
+		ctx := callopt.WithBackoff(callopt.WithMode(t.Context(), callopt.ModeWaitDie), time.Microsecond)
+		ctx = callopt.Declare(ctx, callopt.Keys{Reads: []string{"a"}, Writes: []string{"b"}})
 		began := time.Now()
 		require.NoError(t, c.Update(ctx, func(tx *Txn) error {
 			_, err := tx.Get(ctx, "a")
 			return errors.Join(err, tx.Put("b", nil))
 		}))
 		synctest.Wait()
-		require.Less(t, time.Since(began), 20*concurrency.BackoffGrowth*time.Microsecond)
+		require.Less(t, time.Since(began), 20*callopt.BackoffGrowth*time.Microsecond)
 		require.Len(t, requests, 20, "the shard releases the locks itself")
 		first, last := requests[0], requests[19]
 		require.NotEqual(t, first.GetClaim(), last.GetClaim())
@@ -50,7 +50,7 @@ func TestLockRequestsOfRetries(t *testing.T) {
 func TestLocksNeedNewerNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialFake(t, &fake{shard: refuse(pb.Code_CODE_INVALID_ARGUMENT)})
-		ctx := concurrency.With(t.Context(), concurrency.NoWait)
+		ctx := callopt.WithMode(t.Context(), callopt.ModeNoWait)
 		require.ErrorIs(t, c.Put(ctx, "a", nil), ErrUpgrade)
 		require.ErrorIs(t, c.Update(ctx, func(tx *Txn) error {
 			_, err := tx.Get(ctx, "a")

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/renewal"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
@@ -95,7 +95,7 @@ func (c *Clerk) admitRead(ctx context.Context, oids []string) error {
 
 // admit waits until the shards have room for a call. The renewal of a lease is work in progress, and does not wait.
 func (c *Clerk) admit(ctx context.Context, shards []txn.ShardID, call route.NewCall) error {
-	if renewal.IsMarked(ctx) {
+	if callopt.IsRenewal(ctx) {
 		return nil
 	}
 	for _, shard := range shards {
@@ -144,7 +144,7 @@ func (t *Txn) admitCommit(ctx context.Context, shards []txn.ShardID) error {
 		return t.admit(ctx, shards)
 	}
 	deadline := t.deadline(ctx)
-	if deadline.IsZero() || renewal.IsMarked(ctx) {
+	if deadline.IsZero() || callopt.IsRenewal(ctx) {
 		return nil
 	}
 	for _, shard := range shards {

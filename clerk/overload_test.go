@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -74,7 +74,7 @@ func TestSmallGainDoesNotResumeAWait(t *testing.T) {
 			return response
 		}
 		began := time.Now()
-		ctx := concurrency.WithSchedule(t.Context(), concurrency.Schedule{Deadline: func() time.Time {
+		ctx := callopt.WithSchedule(t.Context(), callopt.Schedule{Deadline: func() time.Time {
 			return began.Add(time.Duration(200+10*min(reads.Load(), 1)) * time.Millisecond)
 		}})
 		require.ErrorIs(t, c.Update(ctx, func(tx *Txn) error {

@@ -4,27 +4,27 @@ import (
 	"context"
 	"slices"
 
-	"github.com/viewline/viewline/internal/renewal"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
 // A transaction commits only on the values that its function saw. This file has the one exception. A tree's session is
 // renewed by rewriting its keys with a later expiry, which would abort every transaction that is slower than the
-// renewals. So the tree marks its own reads with renewal.Tolerate, and the commit may replace those by renewed values.
-// All other reads stay as they are, and the shards validate each commit as usual.
+// renewals. So the tree marks its own reads with callopt.TolerateRenewals, and the commit may replace those by
+// renewed values. All other reads stay as they are, and the shards validate each commit as usual.
 
 // refreshesMax limits how often one run is committed again after a conflict with renewals.
 const refreshesMax = 8
 
 // tolerantReads are the reads of single keys that a renewal does not invalidate.
 type tolerantReads struct {
-	format renewal.Format      // nil until a read or a scan tolerates renewals
-	keys   map[string]struct{} // every read of these keys has tolerated renewals
+	format callopt.RenewalFormat // nil until a read or a scan tolerates renewals
+	keys   map[string]struct{}   // every read of these keys has tolerated renewals
 }
 
 // noteTolerance is called before a read of some keys, or a scan. It reports whether that tolerates renewals.
 func (t *Txn) noteTolerance(ctx context.Context, oids ...string) bool {
-	format := renewal.Tolerated(ctx)
+	format := callopt.ToleratedRenewals(ctx)
 	if format != nil && t.tolerant.format == nil {
 		t.tolerant = tolerantReads{format: format, keys: map[string]struct{}{}}
 	}
@@ -85,7 +85,7 @@ func (r *rangeRead) isRenewable() bool {
 // refresher repeats reads in a transaction of its own, and compares the results.
 type refresher struct {
 	*Txn
-	format   renewal.Format
+	format   callopt.RenewalFormat
 	expiries map[string]txn.Timestamp // by owner
 	changed  bool
 }
@@ -95,7 +95,7 @@ type refresher struct {
 func (t *Txn) refresh(ctx context.Context) (changed, ok bool) {
 	r := refresher{Txn: t.beginAuxiliary(), format: t.tolerant.format, expiries: map[string]txn.Timestamp{}}
 	defer r.Abort()
-	ctx = renewal.Tolerate(ctx, r.format)
+	ctx = callopt.TolerateRenewals(ctx, r.format)
 	oids, scans := t.renewableKeys(), slices.Clone(t.scans)
 	if _, err := r.GetMulti(ctx, oids...); err != nil {
 		return false, false

@@ -7,8 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/concurrency"
-	"github.com/viewline/viewline/internal/renewal"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -22,11 +21,11 @@ type reservations struct {
 	claim uint64
 	began time.Time
 	// schedule has a Deadline only if that replaces the context's, which is fixedDeadline.
-	schedule      concurrency.Schedule
+	schedule      callopt.Schedule
 	fixedDeadline time.Time
-	// isRenewal gives the call the first place in all queues after renewal.PriorityDelay.
+	// isRenewal gives the call the first place in all queues after callopt.RenewalDelay.
 	isRenewal bool
-	mode      concurrency.Mode
+	mode      callopt.Mode
 
 	mu sync.Mutex // a goroutine that the function has started may outlive its run
 	// priority is the cluster's time at began. It is provisional until the clerk has seen a timestamp.
@@ -53,8 +52,8 @@ type reservedShard struct {
 // init prepares the reservations of a call that begins.
 func (r *reservations) init(ctx context.Context, c *Clerk) {
 	r.clerk, r.claim, r.provisional = c, c.claims.Add(1), true
-	r.began, r.isRenewal, r.mode = c.env.Now(), renewal.IsMarked(ctx), concurrency.Of(ctx)
-	r.run.began, r.schedule = r.began, concurrency.ScheduleOf(ctx)
+	r.began, r.isRenewal, r.mode = c.env.Now(), callopt.IsRenewal(ctx), callopt.ModeOf(ctx)
+	r.run.began, r.schedule = r.began, callopt.ScheduleOf(ctx)
 	r.fixedDeadline, _ = ctx.Deadline()
 	r.history.coverRun(r.schedule.FirstRun) // rule: TurnCoversRemoteRun
 }
@@ -91,7 +90,7 @@ func (r *reservations) id() uint64 {
 }
 
 // forbidsDependencies reports whether the call uses wait queues without commit dependencies.
-func (r *reservations) forbidsDependencies() bool { return r != nil && r.mode == concurrency.Queues }
+func (r *reservations) forbidsDependencies() bool { return r != nil && r.mode == callopt.ModeQueues }
 
 // annotate adds the priority, the reservation timeout and the limit of the wait to a request.
 func (r *reservations) annotate(request *pb.Request) *pb.Request {
@@ -114,8 +113,8 @@ func (r *reservations) annotateLocked(request *pb.Request) *pb.Request {
 	// rule: TimeoutCoversOwnRun, TimeoutCoversUsualRun, TimeoutCoversRoundTrip
 	extension := 2 * (r.roundTrip + max(r.history.longestRun, r.history.usual.run))
 	request.LeaseMillis = uint32(min(extension, timeouts.ReservationMax).Milliseconds())
-	if r.isRenewal && r.clerk.env.Now().Sub(r.priorityTime()) >= renewal.PriorityDelay { // rule: LateRenewalGoesFirst
-		request.Priority = uint64(renewal.Priority)
+	if r.isRenewal && r.clerk.env.Now().Sub(r.priorityTime()) >= callopt.RenewalDelay { // rule: LateRenewalGoesFirst
+		request.Priority = uint64(callopt.RenewalPriority)
 	}
 	isRead := request.GetRead() != nil || request.GetScan() != nil
 	request.RunFlags = r.runFlags()

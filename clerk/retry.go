@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/commit"
@@ -64,13 +64,13 @@ func (t *Txn) expectedWrites(oids []string) []byte {
 	return bitmapOf(oids, func(oid string) bool { return written[oid] })
 }
 
-// readOnlyKeys returns pb.ReadRequest.ReadOnly for some keys: those of concurrency.WithReadOnly, unless the previous
+// readOnlyKeys returns pb.ReadRequest.ReadOnly for some keys: those of callopt.WithReadOnly, unless the previous
 // run wrote them. A first run adds the keys that are rarely written, because the shard tends to expect a write.
 func (t *Txn) readOnlyKeys(ctx context.Context, oids []string, intent readIntent) []byte {
 	if t.reservations() == nil {
 		return nil
 	}
-	prefix, written := concurrency.ReadOnly(ctx), t.local.previous.writes
+	prefix, written := callopt.ReadOnly(ctx), t.local.previous.writes
 	guesses := written == nil && intent == plainRead && len(oids) <= profiledKeysMax // rule: RarelyWrittenIsShared
 	isReadOnly := func(oid string) bool {
 		return prefix != "" && strings.HasPrefix(oid, prefix) && !written[oid] ||
@@ -94,7 +94,7 @@ func bitmapOf(oids []string, isSet func(oid string) bool) []byte {
 
 // retryValues returns what the next run knows from the rejected one.
 func (u *updateCall) retryValues() localValues {
-	if u.reservations.mode == concurrency.OCC {
+	if u.reservations.mode == callopt.ModeOCC {
 		return localValues{}
 	}
 	return localValues{previous: u.rejected, known: u.newest, knownAt: u.clerk.env.Now(), refusal: u.refusal}

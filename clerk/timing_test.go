@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -76,7 +76,7 @@ func TestTiming(t *testing.T) {
 
 func TestOCCReservesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, shard, runs := concurrency.With(t.Context(), concurrency.OCC), slowShard(0), 0
+		ctx, shard, runs := callopt.WithMode(t.Context(), callopt.ModeOCC), slowShard(0), 0
 		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response {
 			assert.Zero(t, request.GetPriority()|request.GetRead().GetClaim()|request.GetCommitOnePhase().GetClaim())
 			assert.Nil(t, request.GetReserve())

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/testutil/memnet"
 )
@@ -89,7 +89,7 @@ func timeAtAnIdleKey(s *turnStage) float64 {
 func timeInADeadlock(s *turnStage) float64 {
 	s.start(s.own, 0, rewrite(s.a), inRun(1, think(s.between(12*ms, 25*ms))), intend(s.b))
 	time.Sleep(4 * ms)
-	older := concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{Began: time.Now().Add(-time.Second)})
+	older := callopt.WithSchedule(s.t.Context(), callopt.Schedule{Began: time.Now().Add(-time.Second)})
 	return millis(s.commit(s.startIn(older, s.other, 0, intend(s.b), intend(s.a))).took)
 }
 
@@ -119,8 +119,8 @@ func timeBehindAWaitingRetry(s *turnStage) float64 {
 // only reads a.
 func timeBehindASplitRead(s *turnStage) float64 {
 	s.replaceOwn(2 * ms)
-	older := concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{Began: time.Now().Add(-time.Second)})
-	older = concurrency.WithReadOnly(older, s.a)
+	older := callopt.WithSchedule(s.t.Context(), callopt.Schedule{Began: time.Now().Add(-time.Second)})
+	older = callopt.WithReadOnly(older, s.a)
 	network := s.cluster.Network().(*memnet.Network)
 	network.Pause("own")
 	s.start(s.own, 5*time.Second, rewrite(s.a, s.c))

@@ -13,8 +13,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/concurrency"
-	"github.com/viewline/viewline/internal/renewal"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/memnet"
 )
@@ -164,8 +163,8 @@ func delayAtASharedKey(s *turnStage) float64 {
 // conflictAt makes the first run conflict at a key that it has read, without a wait.
 func (s *turnStage) conflictAt(key string) action {
 	return inRun(1, do(func() {
-		first := concurrency.Schedule{Began: time.Now().Add(-10 * time.Second)}
-		s.commit(s.startIn(concurrency.WithSchedule(s.t.Context(), first), s.other, 0, write(key)))
+		first := callopt.Schedule{Began: time.Now().Add(-10 * time.Second)}
+		s.commit(s.startIn(callopt.WithSchedule(s.t.Context(), first), s.other, 0, write(key)))
 	}))
 }
 
@@ -179,7 +178,7 @@ func delayByAReadingRetry(s *turnStage) (delay float64) {
 
 func delayOfARenewal(s *turnStage) float64 {
 	s.occupy(s.a, s.between(700*ms, 1000*ms))
-	return millis(s.commit(s.startIn(renewal.Mark(s.t.Context()), s.own, 0, rewrite(s.a))).took)
+	return millis(s.commit(s.startIn(callopt.MarkRenewal(s.t.Context()), s.own, 0, rewrite(s.a))).took)
 }
 
 // The harm is the percentage of calls that need a second run.
@@ -372,7 +371,7 @@ func lostRenewal(s *turnStage) float64 {
 	timeout := s.between(200*ms, 300*ms)
 	s.teach(rewrite(s.a), think(timeout))
 	s.occupy(s.a, 2*timeout)
-	return failedPercent(s.startIn(renewal.Mark(s.t.Context()), s.own, timeout, rewrite(s.a)))
+	return failedPercent(s.startIn(callopt.MarkRenewal(s.t.Context()), s.own, timeout, rewrite(s.a)))
 }
 
 func lostInAFastRetry(s *turnStage) float64 {
@@ -532,7 +531,7 @@ func lostToAnUnneededKey(waits bool) func(*turnStage) float64 {
 
 // queueOlderCalls occupies the key b for 600 ms.
 func (s *turnStage) queueOlderCalls() {
-	first := concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{Began: time.Now().Add(-time.Second)})
+	first := callopt.WithSchedule(s.t.Context(), callopt.Schedule{Began: time.Now().Add(-time.Second)})
 	for range 4 {
 		s.startIn(first, s.other, 0, intend(s.b), think(150*ms))
 	}
@@ -584,7 +583,7 @@ func timeOfASnapshot(inTurn bool) func(*turnStage) float64 {
 	}
 }
 
-// A server describes the call of a remote client with a concurrency.Schedule. The harm is a percentage of the calls,
+// A server describes the call of a remote client with a callopt.Schedule. The harm is a percentage of the calls,
 // unless the scenario returns a delay.
 func TestScheduleOfARemoteCall(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
@@ -604,15 +603,15 @@ func lostByAnOldCall(ageMin, ageMax time.Duration) func(*turnStage) float64 {
 	return func(s *turnStage) float64 {
 		s.startMany(40, s.other, 0, rewrite(s.a), think(10*ms))
 		time.Sleep(30 * ms)
-		old := concurrency.Schedule{Began: time.Now().Add(-s.between(ageMin, ageMax))}
-		return retriedPercent(s.startIn(concurrency.WithSchedule(s.t.Context(), old), s.own, 200*ms,
+		old := callopt.Schedule{Began: time.Now().Add(-s.between(ageMin, ageMax))}
+		return retriedPercent(s.startIn(callopt.WithSchedule(s.t.Context(), old), s.own, 200*ms,
 			rewrite(s.a), think(40*ms)))
 	}
 }
 
 func retriedAfterARemoteRun(s *turnStage) float64 {
 	takes := s.between(300*ms, 3*time.Second)
-	ctx := concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{FirstRun: takes})
+	ctx := callopt.WithSchedule(s.t.Context(), callopt.Schedule{FirstRun: takes})
 	return retriedPercent(s.startIn(ctx, s.own, 0, rewrite(s.a), s.challenge(s.a), think(takes)))
 }
 
@@ -621,7 +620,7 @@ func (s *turnStage) scheduled(timeout time.Duration, excludesFunction bool) (con
 	var deadline atomic.Pointer[time.Time]
 	set := func(left time.Duration) { deadline.Store(new(time.Now().Add(left))) }
 	set(timeout)
-	return concurrency.WithSchedule(s.t.Context(), concurrency.Schedule{
+	return callopt.WithSchedule(s.t.Context(), callopt.Schedule{
 		Deadline: func() time.Time { return *deadline.Load() }, ExcludesFunction: excludesFunction,
 	}), set
 }

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -61,7 +61,7 @@ type Txn struct {
 }
 
 // runKind tells the other packages of this module whether Update runs the transaction.
-type runKind = concurrency.Run
+type runKind = callopt.Run
 
 type readValue struct {
 	entry   txn.ReadEntry
@@ -103,7 +103,7 @@ func (t *Txn) beginAuxiliary() *Txn {
 
 // reservations returns those of the call of Update. It returns nil for a transaction from Begin, OCC and locking.
 func (t *Txn) reservations() *reservations {
-	if t.call == nil || t.locks != nil || t.call.reservations.mode == concurrency.OCC {
+	if t.call == nil || t.locks != nil || t.call.reservations.mode == callopt.ModeOCC {
 		return nil
 	}
 	return &t.call.reservations

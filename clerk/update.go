@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/contention/locktable"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/txn"
@@ -97,8 +97,8 @@ type updateCall struct {
 func (c *Clerk) newUpdateCall(ctx context.Context) *updateCall {
 	u := &updateCall{clerk: c, trace: c.newTrace(ctx), backoff: c.options.BackoffMin}
 	u.backoffMax = c.options.BackoffMax
-	if first := concurrency.BackoffOf(ctx); first > 0 {
-		u.backoff, u.backoffMax = first, concurrency.BackoffGrowth*first
+	if first := callopt.BackoffOf(ctx); first > 0 {
+		u.backoff, u.backoffMax = first, callopt.BackoffGrowth*first
 	}
 	u.reservations.init(ctx, c)
 	if u.trace != nil || c.options.Hooks.Timed != nil {
@@ -138,7 +138,7 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 func (u *updateCall) begin(local localValues, isRetry bool) *Txn {
 	u.newest = nil
 	t := u.clerk.Begin()
-	t.call, t.local, t.admitted, t.runKind = u, local, isRetry, concurrency.RunOfUpdate()
+	t.call, t.local, t.admitted, t.runKind = u, local, isRetry, callopt.RunOfUpdate()
 	u.beginLocking(t)
 	return t
 }

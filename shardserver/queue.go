@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/contention/waitqueue"
-	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -95,7 +95,7 @@ func runOf(request *pb.Request) waitqueue.Run {
 	return waitqueue.Run{
 		Optimistic: request.GetRunFlags()&wire.RunOptimistic != 0,
 		LastWait:   request.GetRunFlags()&wire.RunLastWait != 0,
-		Urgent:     txn.Timestamp(request.GetPriority()) == renewal.Priority,
+		Urgent:     txn.Timestamp(request.GetPriority()) == callopt.RenewalPriority,
 	}
 }
 
@@ -117,7 +117,7 @@ func (c *contender) identify() (hasPriority bool) {
 		c.owner.ID = waitqueue.ID{Stream: c.caller.Session, Claim: c.claim}
 	}
 	own := c.reservation()
-	if c.priority == renewal.Priority || c.server.isPlausible(c.priority) {
+	if c.priority == callopt.RenewalPriority || c.server.isPlausible(c.priority) {
 		if own != nil && own.Priority() != c.owner.Priority { // its old priority could cause a deadlock
 			c.server.queues.Release(own)
 		}

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 const (
@@ -94,7 +94,7 @@ func (t *rowStore) readSchemaToChange(ctx context.Context, tx *clerk.Txn) (*sche
 // sharingSchema returns a context for reads that include copies of the schema. Writers would wait for each other if a
 // shard expected them to write those.
 func (t *rowStore) sharingSchema(ctx context.Context) context.Context {
-	return concurrency.WithReadOnly(ctx, t.schemaPrefix)
+	return callopt.WithReadOnly(ctx, t.schemaPrefix)
 }
 
 // parseSchema decodes a schema, and checks everything but its indexes against the definition.

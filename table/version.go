@@ -8,8 +8,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/concurrency"
-	"github.com/viewline/viewline/internal/renewal"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 // A program's first write raises the table's version, in a short transaction of its own. If the caller's transaction
@@ -36,7 +35,7 @@ func (t *rowStore) raiseAfterRead(ctx context.Context, tx *clerk.Txn, read schem
 		read.requireVersion(t.versionMin)
 		return t.writeSchema(tx, &read)
 	}
-	if !concurrency.IsRetried(tx) {
+	if !callopt.IsRetried(tx) {
 		return raiseWithin()
 	}
 	err := t.raiseVersion(ctx)
@@ -78,8 +77,8 @@ func (t *rowStore) raiseVersion(ctx context.Context) (err error) {
 // commitVersion runs the transaction that raises the version. It goes first in the wait queues, like a late renewal,
 // because the transactions ahead of it may include its own caller, or wait for that one.
 func (t *rowStore) commitVersion(ctx context.Context) error {
-	late := concurrency.Schedule{Began: time.Now().Add(-renewal.PriorityDelay)}
-	ctx = concurrency.WithSchedule(renewal.Mark(ctx), late)
+	late := callopt.Schedule{Began: time.Now().Add(-callopt.RenewalDelay)}
+	ctx = callopt.WithSchedule(callopt.MarkRenewal(ctx), late)
 	return t.clerk.Update(ctx, func(tx *clerk.Txn) error {
 		// Programs that raise at once queue for one copy, and only the first has to write.
 		stored, err := tx.GetMultiForUpdate(ctx, t.schemaKeys[0])

@@ -7,7 +7,7 @@ import (
 	"reflect"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -106,7 +106,7 @@ func (t *rowStore) write(ctx context.Context, tx *clerk.Txn, writes []rowWrite) 
 	if len(writes) == 0 {
 		return nil
 	}
-	if !t.raised.Load() && concurrency.IsRetried(tx) {
+	if !t.raised.Load() && callopt.IsRetried(tx) {
 		t.raiseBeforeRead(ctx, writes)
 	}
 	plan, err := t.planWrites(ctx, tx, writes)
@@ -117,7 +117,7 @@ func (t *rowStore) write(ctx context.Context, tx *clerk.Txn, writes []rowWrite) 
 		if err := t.raiseAfterRead(ctx, tx, *plan.schema); err != nil {
 			return err
 		}
-	} else if !t.raised.Load() && !concurrency.IsRetried(tx) {
+	} else if !t.raised.Load() && !callopt.IsRetried(tx) {
 		t.raised.Store(true)
 	}
 	return t.applyWrites(tx, plan)

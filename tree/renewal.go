@@ -6,20 +6,21 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/renewal"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
 // tolerateRenewals returns the context for a transaction's reads of nodes, which renewals then do not invalidate.
 func tolerateRenewals(ctx context.Context) context.Context {
-	return renewal.Tolerate(ctx, sessionFormat{})
+	return callopt.TolerateRenewals(ctx, sessionFormat{})
 }
 
-// sessionFormat is the renewal.Format of the keys of sessions and their nodes, in all trees. The owner is the session.
+// sessionFormat is the callopt.RenewalFormat of the keys of sessions and their nodes, in all trees. The owner is
+// the session.
 type sessionFormat struct{}
 
-// Renewed is part of renewal.Format. An expiry falls if the transaction has read a renewal that then aborted. That is a
-// conflict, because Info.Expires must be a lower bound.
+// Renewed is part of callopt.RenewalFormat. An expiry falls if the transaction has read a renewal that then aborted.
+// That is a conflict, because Info.Expires must be a lower bound.
 func (sessionFormat) Renewed(key string, before, after []byte) (owner string, ok bool) {
 	if kind, id := splitKey(key); kind == "o" {
 		return id, isRenewedSession(key, before, after)
@@ -51,7 +52,7 @@ func splitKey(key string) (kind, rest string) {
 	return parts[2], parts[3]
 }
 
-// Extend is part of renewal.Format.
+// Extend is part of callopt.RenewalFormat.
 func (sessionFormat) Extend(key string, value []byte, expiries map[string]txn.Timestamp) ([]byte, txn.Timestamp) {
 	value, owner := editExpiry(key, value, func(e *entry) { e.expires = expiries[e.session] })
 	return value, expiries[owner]

@@ -11,8 +11,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -67,7 +67,7 @@ func (s *Session) Renew(ctx context.Context) error {
 
 // extend writes the session that read returns, and its nodes, with a new expiry.
 func (s *Session) extend(ctx context.Context, read func(*clerk.Txn) (sessionRecord, error)) error {
-	done, err := clerk.Do(renewal.Mark(ctx), s.tree.clerk, func(tx *clerk.Txn) (*sessionWrite, error) {
+	done, err := clerk.Do(callopt.MarkRenewal(ctx), s.tree.clerk, func(tx *clerk.Txn) (*sessionWrite, error) {
 		began := time.Now()
 		now, err := tx.Snapshot(ctx)
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 // backoffSweep measures one mode with each backoff.
@@ -43,7 +43,7 @@ func TestLockingStatesItsTermsAndStaleReads(t *testing.T) {
 				check(t, fmt.Sprint(output), text, m.name)
 			}
 		}
-		requireEverywhere(concurrency.LockingTerms, m.name.UsesLocks())
+		requireEverywhere(callopt.LockingTerms, m.name.UsesLocks())
 		requireEverywhere("Stale reads", false)
 		if m.name.UsesLocks() {
 			*s.Runs[0].Result.StaleReads, *s.Runs[3].Result.StaleReads = 2, 5

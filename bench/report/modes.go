@@ -7,7 +7,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 // mode describes a value of --concurrency.
@@ -63,7 +63,7 @@ func (d *data) lockingFacts() (facts []Fact) {
 		}
 	}
 	if usedLocks {
-		facts = append(facts, Fact{Name: "Locking", Value: concurrency.LockingTerms})
+		facts = append(facts, Fact{Name: "Locking", Value: callopt.LockingTerms})
 	}
 	if stale > 0 {
 		facts = append(facts, Fact{Name: "Stale reads under locks", Value: fmt.Sprintf(

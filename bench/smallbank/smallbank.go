@@ -17,7 +17,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 // Kind is the workload's name in bench.Options.
@@ -151,9 +151,9 @@ func sendPayment(from, to string, amount int64) bench.Operation {
 // update returns a transaction that reads the accounts. change returns the new balances of the first writes accounts,
 // or nil to roll back, and the amount that enters the bank.
 func update(name string, accounts []string, writes int, change func(old []int64) ([]int64, int64)) bench.Operation {
-	keys := concurrency.Keys{Reads: accounts, Writes: accounts[:writes]}
+	keys := callopt.Keys{Reads: accounts, Writes: accounts[:writes]}
 	return bench.Operation{Name: name, Update: func(ctx context.Context, tx *clerk.Txn) (int64, error) {
-		values, err := tx.GetMulti(concurrency.Declare(ctx, keys), accounts...)
+		values, err := tx.GetMulti(callopt.Declare(ctx, keys), accounts...)
 		if err != nil {
 			return 0, err
 		}

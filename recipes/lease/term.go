@@ -9,8 +9,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -143,7 +143,7 @@ func (t *Term) endIfOverdue() {
 
 // renew rewrites the key if it still belongs to the term, and returns when that write began.
 func (t *Term) renew(ctx context.Context) (began time.Time, err error) {
-	err = t.lease.clerk.Update(renewal.Mark(ctx), func(tx *clerk.Txn) error {
+	err = t.lease.clerk.Update(callopt.MarkRenewal(ctx), func(tx *clerk.Txn) error {
 		began = time.Now()
 		return errors.Join(t.Guard(tx), tx.PutFor(t.lease.name, t.value, t.lease.options.Lasts))
 	})

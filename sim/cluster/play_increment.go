@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 const incrementWritersMax = 16
@@ -17,13 +17,13 @@ const incrementWritersMax = 16
 // to it in a concurrent call of Update. With occ, the calls do not use wait queues.
 type increment struct {
 	writers int
-	mode    concurrency.Mode
+	mode    callopt.Mode
 }
 
 // parseIncrement parses the words after the verb.
 func parseIncrement(words []string) (key string, parsed increment, _ error) {
 	if len(words) == 3 && words[2] == "occ" {
-		words, parsed.mode = words[:2], concurrency.OCC
+		words, parsed.mode = words[:2], callopt.ModeOCC
 	}
 	if len(words) == 2 {
 		parsed.writers, _ = strconv.Atoi(words[1]) // out of range after an error
@@ -37,7 +37,7 @@ func parseIncrement(words []string) (key string, parsed increment, _ error) {
 
 // executeIncrement returns when all writers have.
 func (s *scriptedClerk) executeIncrement(client *clerk.Clerk, c *command) (_ string, failure error) {
-	ctx, process := concurrency.With(context.Background(), c.mode), s.machine.Process()
+	ctx, process := callopt.WithMode(context.Background(), c.mode), s.machine.Process()
 	began, runs, returned := s.micros(), 0, 0
 	for range c.writers {
 		process.Go(func() {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 const ms = time.Millisecond
@@ -55,8 +55,8 @@ func (w workload) uncontended() time.Duration {
 
 // againstOCC returns the outcomes of the default mode, and its throughput relative to plain OCC.
 func againstOCC(t *testing.T, w workload) (got outcomes, ratio float64) {
-	plain := startLoad(t, w, concurrency.OCC, costs{}).finish(t)
-	got = startLoad(t, w, concurrency.Dependencies, costs{}).finish(t)
+	plain := startLoad(t, w, callopt.ModeOCC, costs{}).finish(t)
+	got = startLoad(t, w, callopt.ModeDependencies, costs{}).finish(t)
 	return got, float64(got.commits) / float64(plain.commits)
 }
 
@@ -111,9 +111,9 @@ func TestOverloadWithoutHotKeys(t *testing.T) {
 			Keys: 1_000_000, Reads: 2, Written: 1, RoundTrip: ms / 5, Shards: 2, Clerks: 4, Callers: 256,
 			WarmUp: time.Second, Window: 2 * time.Second, Schedule: schedule,
 		}
-		capacity := startLoad(t, w, concurrency.Dependencies, model).finish(t).commits
+		capacity := startLoad(t, w, callopt.ModeDependencies, model).finish(t).commits
 		w.Callers, w.Interval, w.Deadline = 0, w.Window/time.Duration(2*capacity), 500*ms
-		got := startLoad(t, w, concurrency.Dependencies, model).finish(t)
+		got := startLoad(t, w, callopt.ModeDependencies, model).finish(t)
 		t.Logf("capacity %d; %+v", capacity, got)
 		assert.Greater(t, got.commits, capacity*8/10, "schedule %d", schedule)
 		capacities, commits, failures = capacities+capacity, commits+got.commits, failures+got.unknown+got.late

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 // lockingWorkloads returns two workloads that write all keys that they read, and three that do not.
@@ -44,9 +44,9 @@ func TestLockingBackoff(t *testing.T) {
 	workloads := lockingWorkloads()
 	var plain []outcomes
 	for _, w := range workloads {
-		plain = append(plain, startLoad(t, w, concurrency.OCC, costs{}).finish(t))
+		plain = append(plain, startLoad(t, w, callopt.ModeOCC, costs{}).finish(t))
 	}
-	geometricMean := func(name string, mode concurrency.Mode, backoff time.Duration) float64 {
+	geometricMean := func(name string, mode callopt.Mode, backoff time.Duration) float64 {
 		mean, row := 1.0, ""
 		for i, w := range workloads {
 			w.Backoff = backoff
@@ -58,7 +58,7 @@ func TestLockingBackoff(t *testing.T) {
 		t.Logf("%s, backoff %v:%s; mean %.2f", name, backoff, row, mean)
 		return mean
 	}
-	for name, mode := range map[string]concurrency.Mode{"no-wait": concurrency.NoWait, "wait-die": concurrency.WaitDie} {
+	for name, mode := range map[string]callopt.Mode{"no-wait": callopt.ModeNoWait, "wait-die": callopt.ModeWaitDie} {
 		standard := geometricMean(name, mode, 0)
 		for _, text := range others {
 			backoff, err := time.ParseDuration(text)
@@ -71,7 +71,7 @@ func TestLockingBackoff(t *testing.T) {
 // Under wait-die a call keeps its age, so the slowest one is much faster than under no-wait.
 func TestWaitDieBoundsTheWait(t *testing.T) {
 	w := drawWorkload(136)
-	noWait := startLoad(t, w, concurrency.NoWait, costs{}).finish(t)
-	waitDie := startLoad(t, w, concurrency.WaitDie, costs{}).finish(t)
+	noWait := startLoad(t, w, callopt.ModeNoWait, costs{}).finish(t)
+	waitDie := startLoad(t, w, callopt.ModeWaitDie, costs{}).finish(t)
 	assert.Less(t, waitDie.slowest, noWait.slowest*2/3)
 }

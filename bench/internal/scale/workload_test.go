@@ -17,7 +17,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/sim/virtual"
 )
@@ -71,7 +71,7 @@ type loadRun struct {
 
 // startLoad starts a workload, and returns after its warm-up. Without costs, CPU time is free, and one replica with a
 // slow disk stands for each group.
-func startLoad(t *testing.T, w workload, mode concurrency.Mode, model costs) *loadRun {
+func startLoad(t *testing.T, w workload, mode callopt.Mode, model costs) *loadRun {
 	network := virtual.Network{LatencyMin: w.RoundTrip * 4 / 10, LatencyMax: w.RoundTrip * 6 / 10}
 	shape := topology{nodes: max(groupSize, w.Shards), shards: w.Shards, clients: w.Clerks, replicas: groupSize, network: network}
 	shape.schedule = w.Schedule
@@ -79,7 +79,7 @@ func startLoad(t *testing.T, w workload, mode concurrency.Mode, model costs) *lo
 		shape.replicas, model.Fsync = 1, time.Millisecond
 	}
 	r := &loadRun{
-		workload: w, simulation: newSimulation(model, shape), ctx: concurrency.With(context.Background(), mode),
+		workload: w, simulation: newSimulation(model, shape), ctx: callopt.WithMode(context.Background(), mode),
 		increments: map[string]int{}, inDoubt: map[string]int{},
 	}
 	r.advance(startup)
@@ -174,7 +174,7 @@ func (r *loadRun) update(client int, random *rand.Rand) error {
 		return err
 	}
 	h, ctx, began, runs := r.clients[client], r.ctx, r.world.Now(), 0
-	ctx = concurrency.Declare(concurrency.WithBackoff(ctx, r.Backoff), concurrency.Keys{Reads: keys, Writes: written})
+	ctx = callopt.Declare(callopt.WithBackoff(ctx, r.Backoff), callopt.Keys{Reads: keys, Writes: written})
 	if r.Deadline > 0 {
 		bounded, cancel := env.WithTimeout(ctx, h, r.Deadline)
 		defer cancel()

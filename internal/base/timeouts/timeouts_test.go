@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	. "github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/renewal"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 func TestRelations(t *testing.T) {
@@ -16,7 +16,7 @@ func TestRelations(t *testing.T) {
 		"a blocked response causes a renewal, also after half of the wait":     {Renewal, Blocked / 2},
 		"the shortest wait in a queue does not look like a hung node":          {Blocked, Suspect},
 		"a shard that uses half of a request's time can wait in full":          {Blocked, RequestMin / 2},
-		"the renewal of a lease goes first after one blocked response":         {renewal.PriorityDelay - 1, Blocked},
+		"the renewal of a lease goes first after one blocked response":         {callopt.RenewalDelay - 1, Blocked},
 		"a shard accepts the priority of the oldest remote call":               {AgeMax + Stall, PriorityWindow},
 		"a turn can last for the longest reservation":                          {ReservationMax, PriorityWindow},
 		"a request that times out can suspect its node":                        {Suspect, RequestMin},

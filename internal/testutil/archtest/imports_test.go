@@ -19,25 +19,23 @@ const module = "github.com/viewline/viewline/"
 // folder of internal has its own entry.
 var layers = [][]string{
 	{
-		"proto", "keys", "txn", "internal/access", "internal/base/buildinfo", "internal/access/certs", "internal/concurrency",
-		"internal/health/counters", "internal/base/ctxerr", "internal/sys/diskspace", "internal/health/diskwatch", "internal/access/enroll",
-		"internal/base/enum", "internal/env", "internal/sys/fastio", "internal/wire/frame", "internal/sys/fsutil", "internal/text/groupname",
-		"internal/health", "internal/text/keytext", "internal/lineage", "internal/logging/logqueue", "internal/logging/lograte",
-		"internal/contention/locktable", "internal/base/nonnegative",
-		"internal/omit", "internal/placement", "internal/sys/platform", "internal/sys/proc", "internal/wire/protofield",
-		"internal/renewal", "internal/roster", "internal/base/sentinel", "internal/testutil/spec", "internal/testutil",
-		"internal/base/timeouts",
-		"internal/text/textfile", "internal/undecided", "internal/contention/waitqueue",
+		"proto", "keys", "txn", "internal/access", "internal/base", "internal/callopt", "internal/contention",
+		"internal/env", "internal/health", "internal/lineage", "internal/logging", "internal/omit",
+		"internal/placement", "internal/roster", "internal/sys", "internal/testutil", "internal/text",
+		"internal/wire/frame", "internal/wire/protofield",
 	},
-	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/checkpoint/filelink", "internal/checkpoint/repair", "internal/rows"},
-	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/measure", "internal/plan/planwire", "internal/trace", "internal/health/local"},
-	{"clerk", "coordinator", "shardserver", "manage"},
-	{"internal/server", "internal/testutil/memnet", "internal/server/openfiles", "cluster"},
 	{
-		"bench", "sim", "recipes", "table", "tree", "examples", "internal/testkit/benchcli", "internal/testkit/hostload",
-		"internal/backup/listing", "internal/text/script", "internal/testkit",
+		"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state",
+		"internal/checkpoint", "internal/plan", "internal/rows",
 	},
-	{"cmd", "internal/testutil/archtest", "internal/backup", "internal/backup/bulk", "internal/testutil/mutants"},
+	{
+		"internal/operator", "internal/route", "internal/service", "internal/trace", "internal/wire",
+		"internal/access/roles", "internal/health/local", "internal/plan/measure", "internal/plan/planwire",
+	},
+	{"clerk", "coordinator", "shardserver", "manage"},
+	{"cluster", "internal/server", "internal/testutil/memnet"},
+	{"bench", "sim", "recipes", "table", "tree", "examples", "internal/testkit", "internal/text/script"},
+	{"cmd", "internal/backup", "internal/testutil/archtest", "internal/testutil/mutants"},
 }
 
 // bans lists what the layers would allow but the design does not. They apply to indirect imports too.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 // lockingNote returns the terms and the stale reads of the runs with locks, or "" if there are none.
@@ -19,7 +19,7 @@ func lockingNote(results []*bench.Result) string {
 	if !usedLocks {
 		return ""
 	}
-	return fmt.Sprintf("%s\nStale reads under locks: %d (must be 0 without faults).\n", concurrency.LockingTerms, stale)
+	return fmt.Sprintf("%s\nStale reads under locks: %d (must be 0 without faults).\n", callopt.LockingTerms, stale)
 }
 
 // sweepLockingNote is lockingNote for the runs of a sweep.

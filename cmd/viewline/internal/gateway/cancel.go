@@ -3,7 +3,7 @@ package gateway
 import (
 	"net/http"
 
-	"github.com/viewline/viewline/internal/renewal"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 // A refusal, such as an overload or a missing grant, is not recorded, because clients retry it with the same
@@ -28,7 +28,7 @@ func (c *call) cancel() error {
 	}
 	ctx, cancel := c.withTimeout()
 	defer cancel()
-	earlier, at, err := c.once(renewal.Mark(ctx), slot, record{Request: cancelledRequest}, doNothing)
+	earlier, at, err := c.once(callopt.MarkRenewal(ctx), slot, record{Request: cancelledRequest}, doNothing)
 	if err == nil && earlier != nil && earlier.Request != cancelledRequest && earlier.Error == nil {
 		err = errorf(codeKeyReused, "a request with this %s has committed; repeat yours to get its result",
 			idempotencyHeader)

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 const (
@@ -66,5 +66,5 @@ func (client *clientCall) withAge(ctx context.Context) context.Context {
 	if client == nil {
 		return ctx
 	}
-	return concurrency.WithSchedule(ctx, concurrency.Schedule{Began: client.began})
+	return callopt.WithSchedule(ctx, callopt.Schedule{Began: client.began})
 }

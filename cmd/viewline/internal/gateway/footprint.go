@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/renewal"
+	"github.com/viewline/viewline/internal/callopt"
 )
 
 // footprint has the keys and ranges whose shards a request needs.
@@ -62,7 +62,7 @@ func (r *commitRequest) footprint(record recordSlot) footprint {
 // reaches reports whether the coordinator and the shards of a footprint respond. It tells a wait in a queue from one
 // that another gateway might avoid. Its reads wait neither in the queues nor for admission.
 func (c *call) reaches(ctx context.Context, needs footprint) bool {
-	ctx = renewal.Mark(ctx)
+	ctx = callopt.MarkRenewal(ctx)
 	keyOfShard := map[uint32]string{}
 	for _, key := range needs.keys {
 		keyOfShard[c.clerk.ShardOf(key)] = key

@@ -13,7 +13,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -133,7 +133,7 @@ func (table *turnTable) open(entry *poolEntry, timeout time.Duration, client cli
 	table.clerks.retain(entry)
 	t := &turn{entry: entry}
 	t.setTimeout(timeout)
-	t.ctx, t.cancel = context.WithCancelCause(concurrency.WithSchedule(context.Background(), concurrency.Schedule{
+	t.ctx, t.cancel = context.WithCancelCause(callopt.WithSchedule(context.Background(), callopt.Schedule{
 		Began: client.began, FirstRun: client.firstRun, ExcludesFunction: client.excludesFunction,
 		Deadline: func() time.Time { return *t.deadline.Load() },
 	}))

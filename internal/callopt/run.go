@@ -1,4 +1,4 @@
-package concurrency
+package callopt
 
 // Run tells the layers above the clerk whether a transaction is a run of Update. Embedding it adds no exported name.
 type Run struct{ retried bool }

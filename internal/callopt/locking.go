@@ -1,4 +1,4 @@
-package concurrency
+package callopt
 
 import (
 	"context"
@@ -16,7 +16,7 @@ const LockingTerms = "With two-phase locking, timestamps and validation still ru
 	"Locks are not replicated, and expire."
 
 // UsesLocks reports whether the mode is a form of two-phase locking.
-func (m Mode) UsesLocks() bool { return m == NoWait || m == WaitDie }
+func (m Mode) UsesLocks() bool { return m == ModeNoWait || m == ModeWaitDie }
 
 // LockDenied returns the verdict with which a clerk aborts a run that did not get a lock.
 func LockDenied(shard txn.ShardID, oid string) txn.Verdict {
@@ -36,7 +36,7 @@ type keysKey struct{}
 // Declare returns a context for the reads of a transaction that knows its keys. In a mode with locks, a read then locks
 // the Writes among its keys exclusively, and also those that are not among the Reads. Other modes ignore it.
 func Declare(ctx context.Context, keys Keys) context.Context {
-	if !Of(ctx).UsesLocks() {
+	if !ModeOf(ctx).UsesLocks() {
 		return ctx
 	}
 	return context.WithValue(ctx, keysKey{}, keys)
@@ -69,10 +69,10 @@ func WithBackoff(ctx context.Context, first time.Duration) context.Context {
 // BackoffOf returns the first limit of the backoff, or 0 if the clerk's options apply.
 func BackoffOf(ctx context.Context) time.Duration {
 	first, _ := ctx.Value(backoffKey{}).(time.Duration)
-	switch mode := Of(ctx); {
-	case first == 0 && mode == NoWait:
+	switch mode := ModeOf(ctx); {
+	case first == 0 && mode == ModeNoWait:
 		return noWaitBackoff
-	case first == 0 && mode == WaitDie:
+	case first == 0 && mode == ModeWaitDie:
 		return waitDieBackoff
 	default:
 		return first
