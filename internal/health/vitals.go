@@ -88,7 +88,7 @@ func (v *Vitals) describe(cause Cause) string {
 	case cause == DiskSlow && v.Disk.WriteLatency > 0:
 		return fmt.Sprintf(slowPrefix+": a write of the log takes %d ms", v.Disk.WriteLatency)
 	case cause == DiskSlow:
-		return fmt.Sprintf(slowPrefix+": a read of a table takes %d ms", v.Disk.ReadLatency)
+		return fmt.Sprintf(slowPrefix+": a read of a data file takes %d ms", v.Disk.ReadLatency)
 	case cause == CutOff:
 		where := ""
 		if v.Coordinator != "" {

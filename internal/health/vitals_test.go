@@ -16,6 +16,6 @@ func TestTheOldestPendingOperationCounts(t *testing.T) {
 func TestAProblemNamesWhatWasMeasured(t *testing.T) {
 	v := Vitals{StallAfter: StallMin, Waited: 3000, Disk: Disk{ReadLatency: 200}, Coordinator: "node1:7000"}
 	require.Contains(t, v.describe(DiskStalled), "a request has been pending for 3 s")
-	require.Contains(t, v.describe(DiskSlow), "a read of a table takes 200 ms")
+	require.Contains(t, v.describe(DiskSlow), "a read of a data file takes 200 ms")
 	require.Contains(t, v.describe(CutOff), " at node1:7000,")
 }

@@ -105,11 +105,11 @@ func (r *localReplica) tableUnverified(err error, stop func(error)) {
 	case fsutil.IsFileFault(err) && r.hasCopy():
 		stop(err)
 	case !errors.Is(err, filelink.ErrDamaged):
-		r.options.Logger.Warn("cannot verify a table; retrying", "error", err)
+		r.options.Logger.Warn("cannot verify a data file; retrying", "error", err)
 	case r.hasCopy() || r.options.RefuseDamage:
 		stop(err)
 	default:
-		r.options.Logger.Error("a table is damaged, and the shard has no other replica; "+
+		r.options.Logger.Error("a data file is damaged, and the shard has no other replica; "+
 			"it serves until it reads the damaged part", "error", err)
 	}
 }
@@ -137,7 +137,7 @@ func (r *localReplica) requestVerification(failure error) {
 	if fsutil.IsIOError(failure) {
 		return
 	}
-	r.options.Logger.Error("a table cannot be read; the replica restarts and verifies its files", "error", failure)
+	r.options.Logger.Error("a data file cannot be read; the replica restarts and verifies its files", "error", failure)
 	r.verifyAtNextStart()
 }
 

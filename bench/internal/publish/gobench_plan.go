@@ -119,7 +119,7 @@ func diskRows() []metricRow {
 		{"node", "RSS-MiB-loading", "peak RSS while loading, MiB"},
 		{"node", "RSS-MiB", "peak RSS after 15 minutes of uniform transactions, MiB"},
 		{"node", "commits/s", "commits/s during those transactions"},
-		{"node", "disk-MiB", "tables on disk, MiB"},
+		{"node", "disk-MiB", "data files, MiB"},
 		{"node", "s-after-kill", "first commit after `kill -9`, slowest of three, s"},
 		{"node", "%-small-page-cache", "throughput with a tenth of the data in the page cache, %"},
 		{"queue", "items/s-first", "items/s in the first cycle"},

@@ -36,7 +36,7 @@ type Operation uint8
 const (
 	// Write is a durable write of the log or of a vote.
 	Write Operation = iota
-	// Read is a read of a table.
+	// Read is a read of a data file.
 	Read
 	operationCount
 )
@@ -44,7 +44,7 @@ const (
 // String returns the operation as the subject of a sentence.
 func (o Operation) String() string {
 	if o == Read {
-		return "a read of a table"
+		return "a read of a data file"
 	}
 	return "a write of the log"
 }

@@ -99,9 +99,9 @@ func (s *store) err() error {
 
 // fail makes the store unusable.
 func (s *store) fail(cause error) {
-	err := fmt.Errorf("rows: a table in %s is damaged: %w", s.fs.directory, cause)
+	err := fmt.Errorf("rows: a data file in %s is damaged: %w", s.fs.directory, cause)
 	if fsutil.IsIOError(cause) {
-		err = fmt.Errorf("rows: cannot access a table in %s: %w", s.fs.directory, cause)
+		err = fmt.Errorf("rows: cannot access a data file in %s: %w", s.fs.directory, cause)
 	}
 	if s.ctx.Err() == nil && s.damage.CompareAndSwap(nil, &err) && s.engine.options.Damaged != nil {
 		s.engine.options.Damaged(err)

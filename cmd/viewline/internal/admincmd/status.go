@@ -27,8 +27,8 @@ committed operation (COMMIT), and its lag. EPOCH, the number of membership chang
 group has had one. BACKEND appears if a group uses Raft. If the nodes are on several machines, a
 line shows the number of primaries on each. Another shows the nodes' versions, as VERSION+COMMIT.
 
-Once a shard has spilled to disk, DISK shows the size of its tables, HITS the share of their reads
-that the row cache served, and SLOWED the commits that had to wait, since the replica started.
+Once a shard has spilled to disk, DISK shows the size of its data files, HITS the share of their
+reads that the row cache served, and SLOWED the commits that had to wait, since the replica started.
 In JSON, see the counters disk_bytes, row_cache_hits, row_cache_misses and writes_slowed.
 
 A line names the shards whose commits wait for a coordinator's primary on another host, at least 5 ms

@@ -113,7 +113,7 @@ function diskCards({ disk, time }, series) {
     statCard("Cache hits", rate(disk.cache_hits),
       reads ? `${Math.round((100 * disk.cache_hits) / reads)}% of reads of spilled keys` : "no spilled key was read",
       chart(series, [{ values: (p) => p.disk?.cache_hits, style: "good" }], rate, time)),
-    statCard("Cache misses", rate(disk.cache_misses), "read from the tables",
+    statCard("Cache misses", rate(disk.cache_misses), "read from data files",
       chart(series, [{ values: (p) => p.disk?.cache_misses, style: "info" }], rate, time)),
     statCard("Slowed writes", rate(disk.writes_slowed), "waited for memory",
       chart(series, [{ values: (p) => p.disk?.writes_slowed, style: "bad" }], rate, time)),
