@@ -276,7 +276,7 @@ bench-trace: ## print the CPU time of a commit with an unused tap and with a sub
 bench-histograms: ## print the CPU time of the latency histograms as a share of a commit's: 15 seconds
 	go test -vet=off ./internal/server -run '^$$' -bench '^BenchmarkHistograms$$' -benchtime 3x
 
-bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/measure/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
+bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite docs/internals/SCALE-MODEL.md: five minutes, Linux; SCALE="--help" lists flags
 	go run ./bench/internal/scale --viewline $(TOOLS)/viewline --commit $$(git describe --always --dirty --abbrev=8) $(SCALE)
 
 bench-scale-out: ## compare six real nodes with three, each with a CPU quota: eight minutes; needs the right to create cgroups; takes CASES=vr/1, ROUNDS and QUOTA

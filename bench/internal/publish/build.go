@@ -13,8 +13,11 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
-// buildNote precedes the commit in the comments of a result file.
-const buildNote = "# Build: commit "
+// These precede the commit and the machine in the comments of a result file.
+const (
+	buildNote   = "# Build: commit "
+	machineNote = "# Machine: "
+)
 
 const (
 	viewlineProgram = "viewline"

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
@@ -24,7 +24,6 @@ func generateDocs(root string) (map[string]string, error) {
 		"docs/plots/contention.svg":       contentionPlot(contention),
 	}
 	blocks := map[string]string{
-		"machine":    regexp.MustCompile(`Machine: .*`).FindString(contention.notes) + ".\n",
 		"etcd":       peerTable(etcd, "etcd"),
 		"postgres":   peerTable(postgres, "PostgreSQL"),
 		"contention": contentionTable(contention),
@@ -44,7 +43,8 @@ func generateDocs(root string) (map[string]string, error) {
 		}
 		maps.Copy(blocks, g.blocks(r.read(g.name)))
 	}
-	speed := speedTable(etcd, postgres) + sustainedSummary(long)
+	blocks["machine"] = machines(r.files)
+	speed := speedTable(etcd, postgres) + sustainedSummary(long) + buildsOf(etcd, postgres, contention, long)
 	var readmeErr, pageErr error
 	files["README.md"], readmeErr = runner.WithBlocks(
 		filepath.Join(root, "README.md"), map[string]string{"speed": speed})
@@ -118,6 +118,22 @@ func speedTable(etcd, postgres resultFile) string {
 		}
 	}
 	return runner.MarkdownTable([]string{"workload", "callers", "viewline : etcd", "viewline : PostgreSQL"}, rows)
+}
+
+// buildsOf names the builds of the README's figures, and says so if they differ or include busy runs.
+func buildsOf(files ...resultFile) string {
+	var builds []string
+	text := "The figures and the plot are from commit " + files[0].commit() + ".\n"
+	for _, f := range files {
+		builds = append(builds, fmt.Sprintf("%s (%s)", f.commit(), f.name))
+	}
+	if slices.ContainsFunc(files, func(f resultFile) bool { return f.commit() != files[0].commit() }) {
+		text = "The figures and the plot mix builds: " + strings.Join(builds, ", ") + ".\n"
+	}
+	if slices.ContainsFunc(files, resultFile.hasBusyRuns) {
+		text += "They include runs on a busy host.\n"
+	}
+	return text
 }
 
 func peerTable(f resultFile, label string) string {

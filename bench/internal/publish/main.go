@@ -34,7 +34,8 @@ func main() {
 	flag.BoolVar(&o.trial, "trial", false, "make one tiny run of each setting, and publish to a copy of the documents")
 	flag.BoolVar(&o.plan, "plan", false, "only print the measurements and their estimated time")
 	flag.BoolVar(&o.docs, "docs", false, "only regenerate the documents from docs/results")
-	flag.IntVar(&o.busyRetries, runner.BusyRetriesFlag, runner.BusyRetriesDefault, runner.BusyRetriesUsage)
+	flag.IntVar(&o.busyRetries, runner.BusyRetriesFlag, busyRetriesDefault, "repeat a run up to this many times while "+
+		"the host steals over 5 % of the CPU time; then repeat it once more, keep every run, and mark the result")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer cancel()

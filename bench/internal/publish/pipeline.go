@@ -37,13 +37,25 @@ func startHostMeter() func() hostload.Usage {
 	return func() hostload.Usage { return hostload.Read().Since(before) }
 }
 
-// longRunRetries bounds the retries of runs that can take many minutes.
-const longRunRetries = 2
+const (
+	// With the last attempt of runOrMark, a run is repeated at most three times.
+	busyRetriesDefault = 2
+	// disturbedNote marks a result file whose runs may be disturbed.
+	disturbedNote = "# Warning: the host kept stealing over 5 % of the CPU time, so disturbed runs were kept.\n"
+)
 
-// busyRetriesOf returns how often a run of m may be repeated for a busy host.
+// isDisturbed reports whether a measurement has used up the retries of a run. A file records that for a later resume.
+func (p *pipeline) isDisturbed(m measurement) bool {
+	_, err := os.Stat(p.disturbedPath(m))
+	return err == nil
+}
+
+func (p *pipeline) disturbedPath(m measurement) string { return p.path(m.name + ".disturbed") }
+
+// busyRetriesOf returns how often a disturbed run of m may be repeated.
 func (p *pipeline) busyRetriesOf(m measurement) int {
-	if m.tool == toolGoTest || m.name == sustained {
-		return min(p.busyRetries, longRunRetries)
+	if p.isDisturbed(m) {
+		return 0
 	}
 	return p.busyRetries
 }
@@ -59,7 +71,7 @@ func (p *pipeline) measure(ctx context.Context, measurements []measurement) (err
 	for i, m := range measurements {
 		fmt.Fprintf(os.Stderr, "== %s, %d of %d: about %v, and %v to the end, less the stored runs\n", m.name, i+1, len(measurements), estimate(m), estimate(measurements[i:]...))
 		began := time.Now()
-		if failure := p.run(ctx, m); failure != nil {
+		if failure := p.runOrMark(ctx, m); failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", m.name, failure))
 		}
 		if ctx.Err() != nil {
@@ -67,13 +79,21 @@ func (p *pipeline) measure(ctx context.Context, measurements []measurement) (err
 		}
 		fmt.Fprintf(os.Stderr, "== %s took %v\n", m.name, time.Since(began).Round(time.Second))
 	}
-	if errors.Is(err, runner.ErrInconclusive) {
-		err = fmt.Errorf("%w\nif the host steals time only under this load, pass --%s 0", err, runner.BusyRetriesFlag)
-	}
 	if err != nil {
 		return fmt.Errorf("%w\nthe completed runs are saved in %s; the same command resumes", err, p.directory)
 	}
 	return nil
+}
+
+// runOrMark makes a measurement. If the host stays busy, it marks the measurement, and completes it without retries.
+func (p *pipeline) runOrMark(ctx context.Context, m measurement) error {
+	if err := p.run(ctx, m); !errors.Is(err, runner.ErrInconclusive) {
+		return err
+	}
+	if err := os.WriteFile(p.disturbedPath(m), nil, 0o644); err != nil {
+		return err
+	}
+	return p.run(ctx, m)
 }
 
 func (p *pipeline) run(ctx context.Context, m measurement) error {
@@ -121,12 +141,24 @@ func (p *pipeline) summarize(ctx context.Context, measurements []measurement) (m
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", m.name, err)
 		}
-		if !slices.Contains(selfDocumentingTools(), m.tool) {
-			figures = fmt.Sprintf("# Command: %v\n%s%s.\n%s", m, buildNote, p.build.Commit, figures)
-		}
-		files[m.name] = figures
+		files[m.name] = p.notes(m, figures) + figures
 	}
 	return files, nil
+}
+
+// notes returns the comment lines that a tool's result file lacks.
+func (p *pipeline) notes(m measurement, figures string) (notes string) {
+	if !slices.Contains(selfDocumentingTools(), m.tool) {
+		notes = fmt.Sprintf("# Command: %v\n%s%s.\n", m, buildNote, p.build.Commit)
+		if machine := sweep.CurrentMachine(""); !strings.Contains(figures, machineNote) {
+			notes += fmt.Sprintf("%s%s, %d cores, %.0f GiB, %s\n",
+				machineNote, machine.CPU, machine.Cores, float64(machine.MemoryBytes)/(1<<30), machine.System)
+		}
+	}
+	if p.isDisturbed(m) && m.tool != toolScale { // JSON has no comments
+		notes += disturbedNote
+	}
+	return notes
 }
 
 // figures returns the result file of a completed measurement.

@@ -79,8 +79,8 @@ func TestPublish(t *testing.T) {
 	files["stale-failure"] = note + stale.CSV()
 	require.NoError(t, publish(copied, files))
 	for name, want := range map[string][]string{
-		"README.md":                       {"up to 300 MiB with VR, and 300 MiB with Raft"},
-		"docs/measure/BENCHMARKS.md":      {"commit fedcba9,", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,000 | 300 |"},
+		"README.md":                       {"up to 300 MiB with VR, and 300 MiB with Raft", "mix builds", "fedcba9 (sustained)"},
+		"docs/measure/BENCHMARKS.md":      {"commit fedcba9.", "fedcba9: not recorded.", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,000 | 300 |"},
 		"docs/plots/shards.svg":           {"with hash tags"},
 		"docs/plots/sustained-rate.svg":   {`<polyline points="79.2,50.0 `, " 620.0,50.0\""},
 		"docs/plots/sustained-memory.svg": {">300<", ">15<"},
@@ -143,7 +143,7 @@ func TestBuildsAreNotMixed(t *testing.T) {
 
 func TestGoBenchmarksResumeAndArePublished(t *testing.T) {
 	p := &pipeline{root: root, directory: t.TempDir(), build: &build{Commit: "fedcba9"}, busyRetries: 1}
-	stolen := []float64{0, 0, 0, 0, 0.1, 0.1, 0.1, 0}
+	stolen := []float64{0, 0, 0, 0, 0.06, 0.06, 0.06} // the last case stays disturbed
 	p.startMeter = func() func() hostload.Usage {
 		usage := hostload.Usage{Stolen: stolen[0]}
 		stolen = stolen[1:]
@@ -158,7 +158,6 @@ echo >>"$0.calls"; calls=$(wc -l <"$0.calls")
 `), 0o700))
 	require.ErrorContains(t, p.measure(t.Context(), measurements),
 		"Shards/vr/256, round 1: the benchmark has printed no result")
-	require.ErrorIs(t, p.measure(t.Context(), measurements), runner.ErrInconclusive)
 	require.NoFileExists(t, p.path("many-shards.csv"))
 	require.NoError(t, p.measure(t.Context(), measurements))
 	files, err := p.summarize(t.Context(), measurements)
@@ -167,15 +166,28 @@ echo >>"$0.calls"; calls=$(wc -l <"$0.calls")
 	require.NoError(t, publish(p.path("copy"), files))
 	page, err := os.ReadFile(p.path("copy/docs/measure/BENCHMARKS.md"))
 	require.NoError(t, err)
-	require.Contains(t, string(page), "s | 1 | 2 |\n| balancing, s | 0.5 | 0.5 |\n| 256 shards: forming, s | 4 | 8 |")
-	require.Contains(t, string(page), "commit fedcba9, 1 run; 1 run was repeated for a busy host.")
+	require.Contains(t, string(page), "s | 1 | 2 |\n| balancing, s | 0.5 | 0.5 |\n| 256 shards: forming, s | 4 | 7 |")
+	require.Contains(t, string(page), "many-shards.csv) (includes busy runs): 1 run; commit fedcba9.")
+	require.Contains(t, string(page), "fedcba9: "+sweep.CurrentMachine("").CPU)
+}
+
+func TestReadmeNamesItsBuilds(t *testing.T) {
+	file := func(name, commit, warning string) resultFile {
+		return resultFile{name: name, notes: buildNote + commit + ".\n" + warning}
+	}
+	require.Equal(t, "The figures and the plot are from commit a1.\n", buildsOf(file("x", "a1", ""), file("y", "a1", "")))
+	require.Equal(t, "The figures and the plot mix builds: a1 (x), b2 (y).\nThey include runs on a busy host.\n",
+		buildsOf(file("x", "a1", ""), file("y", "b2", disturbedNote)))
 }
 
 func TestToolsRetryOnABusyHost(t *testing.T) {
 	require.Zero(t, newPipeline(options{busyRetries: 7, trial: true}).busyRetries)
 	p := newPipeline(options{busyRetries: 7})
 	p.root, p.directory, p.build = root, t.TempDir(), &build{}
-	script := "#!/bin/sh\necho \"$*\" >\"$0.flags\"; echo 'tool: " + runner.ErrInconclusive.Error() + "' >&2; exit 1"
+	script := `#!/bin/sh
+echo "$*" >>"$0.flags"
+case $* in *"--busy-retries 0"*) exit ;; esac
+echo 'tool: ` + runner.ErrInconclusive.Error() + "' >&2; exit 1"
 	for name, program := range map[string]string{
 		"etcd": toolEtcd, "postgres": toolPostgres, "protocols": toolProtocols,
 		scale: toolScale, "shards": viewlineProgram,
@@ -183,12 +195,11 @@ func TestToolsRetryOnABusyHost(t *testing.T) {
 		require.NoError(t, os.WriteFile(p.path(program), []byte(script), 0o700))
 		measurements, err := selected(plan(false), name)
 		require.NoError(t, err)
-		err = p.measure(t.Context(), measurements)
-		require.ErrorIs(t, err, runner.ErrInconclusive, name)
-		require.ErrorContains(t, err, "pass --busy-retries 0", name)
+		require.NoError(t, p.measure(t.Context(), measurements), name)
+		require.NoError(t, p.measure(t.Context(), measurements), "resuming %s", name)
 		flags, err := os.ReadFile(p.path(program + ".flags"))
 		require.NoError(t, err)
-		require.Contains(t, string(flags), "--busy-retries 7", name)
+		require.Regexp(t, `^.*--busy-retries 7.*\n(.*--busy-retries 0.*\n){2}$`, string(flags), name)
 	}
 	require.EqualError(t, run(t.Context(), options{plan: true, busyRetries: -1}), "--busy-retries must not be negative")
 }

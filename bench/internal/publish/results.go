@@ -16,8 +16,9 @@ import (
 
 // resultSet reads the files of docs/results. It collects errors, so that the code of the tables needs no checks.
 type resultSet struct {
-	root string
-	err  error
+	root  string
+	files []resultFile // that have been read
+	err   error
 }
 
 func (r *resultSet) fail(err error) { r.err = errors.Join(r.err, err) }
@@ -62,6 +63,7 @@ func (r *resultSet) read(name string) resultFile {
 			f.figures[setting+","+figure.Name] = figure.Interval
 		}
 	}
+	r.files = append(r.files, f)
 	return f
 }
 
@@ -109,38 +111,64 @@ func (f resultFile) ratio(setting, figure string) string {
 	return fmt.Sprintf("%.2f [%.2f, %.2f]", i.Median, i.Low, i.High)
 }
 
-// sources returns a table's caption: for each file its date and build, the number and length of its runs, its clerks,
-// and any warning. It fails unless the files are from one known commit.
+// method returns the number and length of a file's runs, and its clerks.
+func (f resultFile) method() string {
+	fewest, most := 0, 0
+	for _, i := range f.figures {
+		fewest, most = min(cmp.Or(fewest, i.Runs), i.Runs), max(most, i.Runs)
+	}
+	text := plural(strconv.Itoa(most), "run")
+	if fewest < most {
+		text = fmt.Sprint(fewest, " to ", text)
+	}
+	if duration := f.find(`(?:--duration|[Rr]uns of) (\d[\w.]*[sm])`); duration != "" {
+		text += " of " + strings.Replace(duration, "m0s", "m", 1)
+	}
+	if !strings.Contains(f.notes, toolGoTest) { // it has no flag for clients
+		text += ", " + plural(cmp.Or(f.find(`--(?:clerks|clients) (\d+)`), "1"), "client")
+	}
+	return text
+}
+
+// hasBusyRuns reports whether the figures include a run that was busy or disturbed.
+func (f resultFile) hasBusyRuns() bool {
+	return strings.Contains(f.notes, disturbedNote) || strings.Contains(f.notes, "the machine was busy during")
+}
+
+// sources returns a table's caption: its files with their method, and their build. Files with the same method share it.
+// It fails unless the files are from one known commit.
 func sources(files ...resultFile) string {
-	var parts []string
-	for _, f := range files {
-		fewest, most := 0, 0
-		for _, i := range f.figures {
-			fewest, most = min(cmp.Or(fewest, i.Runs), i.Runs), max(most, i.Runs)
-		}
-		text := plural(strconv.Itoa(most), "run")
-		if fewest < most {
-			text = fmt.Sprint(fewest, " to ", text)
-		}
-		if duration := f.find(`(?:--duration|[Rr]uns of) (\d[\w.]*[sm])`); duration != "" {
-			text += " of " + strings.Replace(duration, "m0s", "m", 1)
-		}
-		if !strings.Contains(f.notes, toolGoTest) { // it has no flag for clients
-			text += ", " + plural(cmp.Or(f.find(`--(?:clerks|clients) (\d+)`), "1"), "client")
-		}
-		if warning := f.find(`(?i)warning: (the machine was busy during [^:]*)`); warning != "" {
-			text += "; " + warning
-		}
-		if repeated := f.find(`(\d+ runs? (?:was|were) repeated)`); repeated != "" {
-			text += "; " + repeated + " for a busy host"
-		}
+	var parts, links []string
+	for i, f := range files {
 		if f.commit() == "" || f.commit() != files[0].commit() {
 			f.set.fail(fmt.Errorf("%s.csv: the results of one table must name the same build", f.name))
 		}
-		parts = append(parts, fmt.Sprintf("[%s.csv](../results/%[1]s.csv): %s, commit %s, %s.",
-			f.name, f.find(`(\d{4}-\d\d-\d\d)`), f.commit(), text))
+		link := fmt.Sprintf("[%s.csv](../results/%[1]s.csv)", f.name)
+		if f.hasBusyRuns() {
+			link += " (includes busy runs)"
+		}
+		links = append(links, link)
+		if i+1 == len(files) || files[i+1].method() != f.method() {
+			parts, links = append(parts, strings.Join(links, ", ")+": "+f.method()), nil
+		}
 	}
-	return "\n" + strings.Join(parts, " ") + "\n"
+	return fmt.Sprintf("\n%s; commit %s.\n", strings.Join(parts, "; "), files[0].commit())
+}
+
+// machines lists the machine of each build. A build may have run on several.
+func machines(files []resultFile) string {
+	var lines []string
+	for _, f := range files {
+		machine := f.find(machineNote + `(.*)`)
+		isRecorded := func(other resultFile) bool {
+			return other.commit() == f.commit() && strings.Contains(other.notes, machineNote)
+		}
+		if machine != "" || !slices.ContainsFunc(files, isRecorded) {
+			lines = append(lines, fmt.Sprintf("- Commit %s: %s.\n", f.commit(), cmp.Or(machine, "not recorded")))
+		}
+	}
+	slices.Sort(lines)
+	return strings.Join(slices.Compact(lines), "")
 }
 
 func plural(count, noun string) string {

@@ -12,7 +12,7 @@ const (
 	// stolenMax is the largest fraction of the CPU time that a virtual machine's host may steal from a run that counts.
 	stolenMax = 0.05
 
-	// BusyRetriesDefault is the value of Job.BusyRetries for comparisons with a release, and for published figures.
+	// BusyRetriesDefault is the value of Job.BusyRetries for comparisons with a release.
 	BusyRetriesDefault = 10
 	// BusyRetriesFlag is the flag that sets Job.BusyRetries in every tool.
 	BusyRetriesFlag = "busy-retries"

@@ -123,7 +123,7 @@ func (c *canvas) finish() string { return c.svg.String() + "</svg>\n" }
 // colour returns the colour of series i. A series whose name starts with that of a system has the same hue in every
 // plot, and is pale if another variant of that system follows. Other series are coloured by position.
 func colour(series []string, i int) string {
-	full := []string{"#3b6fb6", "#d9822b", "#5a9e4b", "#8a5fb0"}
+	full := []string{"#3b6fb6", "#d9822b", "#5a9e4b", "#8a5fb0", "#7f7f7f"}
 	pale := []string{"#9db7db", "#ecc195", "#adcfa5", "#c5afd8"}
 	hue := hueOf(series[i])
 	switch {

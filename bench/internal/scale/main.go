@@ -1,6 +1,6 @@
 // Command scale estimates how throughput grows with the number of nodes. It measures CPU and disk costs on real
 // processes, and runs the shipped servers and clerks in virtual time on hosts that pay those costs. It writes
-// docs/results/scale.json and the section "Scale-out" of docs/measure/BENCHMARKS.md, which describes the method.
+// docs/results/scale.json and docs/internals/SCALE-MODEL.md, which describes the method.
 package main
 
 import (
@@ -22,7 +22,7 @@ import (
 
 const (
 	resultsPath = "docs/results/scale.json"
-	pagePath    = "docs/measure/BENCHMARKS.md"
+	pagePath    = "docs/internals/SCALE-MODEL.md"
 )
 
 // results is the content of resultsPath.

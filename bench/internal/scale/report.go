@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
-// markdown returns the generated part of the section "Scale-out".
+// markdown returns the generated part of the page.
 func (r results) markdown() string {
 	return strings.Join([]string{r.throughput(), r.model(), r.ceiling(), fmt.Sprintf(
 		"[scale.json](../results/scale.json): %s, commit %s, %s, load average %s before the run.\n", r.Date, r.Machine.Viewline, r.Machine.CPU, r.LoadAverage,
