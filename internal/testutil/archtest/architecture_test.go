@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -11,6 +12,40 @@ import (
 
 	"github.com/stretchr/testify/require"
 )
+
+// TestArchitectureMapsEveryFolder compares the section "Folders" of ARCHITECTURE.md with the repository.
+func TestArchitectureMapsEveryFolder(t *testing.T) {
+	_, section, _ := strings.Cut(readDocument(t, "ARCHITECTURE.md"), "\n## Folders\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	top, internal, found := strings.Cut(section, "\n`internal` has")
+	require.True(t, found)
+	named := func(text string) (folders []string) {
+		for _, match := range regexp.MustCompile("`(\\w+)`").FindAllStringSubmatch(text, -1) {
+			folders = append(folders, match[1])
+		}
+		return folders
+	}
+
+	entries, err := os.ReadDir(filepath.Join(root(t), "internal"))
+	require.NoError(t, err)
+	var subjects []string
+	for _, entry := range entries {
+		if entry.IsDir() {
+			subjects = append(subjects, entry.Name())
+		}
+	}
+	require.ElementsMatch(t, subjects, named(internal))
+	require.LessOrEqual(t, len(subjects), 26, "put the package into the folder of its subject")
+
+	// The root also has untracked folders, such as bin, so only those with packages must be listed.
+	for _, p := range listPackages(t) {
+		folder, _, _ := strings.Cut(strings.TrimPrefix(p.ImportPath, module), "/")
+		require.Contains(t, named(top), folder)
+	}
+	for _, folder := range named(top) {
+		require.DirExists(t, filepath.Join(root(t), folder))
+	}
+}
 
 // TestArchitectureNamesExistingCode checks the files and functions that ARCHITECTURE.md and docs/internals refer to.
 func TestArchitectureNamesExistingCode(t *testing.T) {
