@@ -52,7 +52,7 @@ func localizer(t *testing.T) (localize *strings.Replacer, coordinators string) {
 		// These commands are not run: this checkout is the clone, its tests are running already, and CI runs the demo.
 		"git clone https://github.com/viewline/viewline ~/viewline\n", "true\n",
 		"go run ./cmd/viewline demo", "true",
-		"go test ./...\n", "true\n",
+		"go test ./... ", "true ",
 		"go install ./cmd/viewline", "go install -C '" + checkout + "' ./cmd/viewline",
 		"~/viewline", "'" + checkout + "'",
 	}
