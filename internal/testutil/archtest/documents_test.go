@@ -109,16 +109,17 @@ func TestIndexListsEveryPage(t *testing.T) {
 	}
 }
 
-// TestPagesForNewcomersAreShort counts words as wc does, including code and markup.
-func TestPagesForNewcomersAreShort(t *testing.T) {
+// TestUserPagesAreShort has one limit for all pages that users read, so that moving text between them gains nothing. It
+// counts words as wc does, including code and markup.
+func TestUserPagesAreShort(t *testing.T) {
 	words := 0
-	for _, page := range []string{
-		"README.md", "docs/guide/GETTING-STARTED.md", "docs/guide/CONCEPTS.md", "docs/guide/TRANSACTIONS.md",
-		"docs/operate/OPERATING.md",
-	} {
-		words += len(strings.Fields(readDocument(t, page)))
+	for _, page := range documents(t) {
+		if page == "README.md" || strings.HasPrefix(page, "docs/") && !strings.HasPrefix(page, "docs/internals/") {
+			words += len(strings.Fields(readDocument(t, page)))
+		}
 	}
-	require.Less(t, words, 8000, "move details to another page; do not compress sentences")
+	require.Greater(t, words, 10_000, "too few pages")
+	require.Less(t, words, 52_000, "leave out what users do not need; do not compress sentences")
 }
 
 func TestTableCellsAreShort(t *testing.T) {
