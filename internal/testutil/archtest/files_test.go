@@ -135,10 +135,10 @@ var globals = []string{
 	"coordinator.noEffect",
 	"coordinator.tookEffect",
 	"internal/base/buildinfo.linkedRevision", // the linker cannot set a constant
-	"internal/sys/fastio.process",            // the only one with state: its rings bound the descriptors of the whole process
 	"internal/placement.slotHashes",
 	"internal/route.sentinels",
 	"internal/server/datadir.castagnoli",
+	"internal/sys/fastio.process", // the only one with state: its rings bound the descriptors of the whole process
 	"replication/internal/codec.Castagnoli",
 	"replication/internal/wal.zeroBuffer",
 	"replication/raft.castagnoli",
