@@ -148,17 +148,27 @@ func peerTable(f resultFile, label string) string {
 		sources(f) + label + " " + f.find(label+`(?: Version:|\)) ([\d.]+)`) + ".\n"
 }
 
-func concurrencyModes() []string { return []string{"occ", "queues", "dependencies"} }
-func skews() []string            { return []string{"0", "0.9", "1.2"} }
+// contentionSettings returns the values of concurrency+backoff. With skew, the baselines do best with the longest
+// backoff of a sweep with --vary backoff=300us,3ms,30ms. The others keep the default.
+func contentionSettings() []string {
+	return []string{"no-wait+30ms", "wait-die+30ms", "occ+30ms", "queues+1ms", "dependencies+1ms"}
+}
+
+func modeOf(setting string) string {
+	mode, _, _ := strings.Cut(setting, "+")
+	return mode
+}
+
+func skews() []string { return []string{"0", "0.9", "1.2"} }
 
 func contentionTable(f resultFile) string {
 	figures := []string{"aborts/commit", "p50 ms", "p99 ms", "queues ms", "backoff ms", "failed runs ms"}
 	var rows [][]string
 	for _, skew := range skews() {
-		for _, mode := range concurrencyModes() {
-			row := []string{skew, mode, f.get(mode+","+skew, figureRate).Text()}
+		for _, setting := range contentionSettings() {
+			row := []string{skew, modeOf(setting), f.get(setting+","+skew, figureRate).Text()}
 			for _, figure := range figures {
-				row = append(row, f.median(mode+","+skew, figure))
+				row = append(row, f.median(setting+","+skew, figure))
 			}
 			rows = append(rows, row)
 		}
@@ -192,8 +202,9 @@ func boundedTable(f resultFile) string {
 func contentionPlot(f resultFile) string {
 	var bars []runner.Bar
 	for _, skew := range skews() {
-		for _, mode := range concurrencyModes() {
-			bars = append(bars, runner.Bar{Group: skew, Series: mode, Interval: f.get(mode+","+skew, figureRate)})
+		for _, setting := range contentionSettings() {
+			rate := f.get(setting+","+skew, figureRate)
+			bars = append(bars, runner.Bar{Group: skew, Series: modeOf(setting), Interval: rate})
 		}
 	}
 	return runner.Plot("commits per second by Zipf skew: 64 callers", bars)

@@ -48,8 +48,8 @@ func plan(trial bool) []measurement {
 		distant = "--keys 1000 --callers 1 "
 		stale   = "--ycsb b --shards 1 --vary staleness=0s," + publishedStaleness + " "
 	)
-	contention := fmt.Sprintf("--spread 2 --vary concurrency=%s --vary theta=%s",
-		strings.Join(concurrencyModes(), ","), strings.Join(skews(), ","))
+	contention := fmt.Sprintf("--spread 2 --vary concurrency+backoff=%s --vary theta=%s",
+		strings.Join(contentionSettings(), ","), strings.Join(skews(), ","))
 	var shards []string
 	for _, count := range shardCounts() {
 		shards = append(shards, shardsSetting(count, false), shardsSetting(count, true))
