@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // memoryPeriod is the time between two samples of the nodes' memory: half of the shortest interval of a Series.

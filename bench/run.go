@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 

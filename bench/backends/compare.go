@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // voidMax is the number of consecutive void runs that ends a comparison.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // ErrResults matches every error about a file of results.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // TimePart summarises the mean latency, or one of the parts of bench.Breakdown.

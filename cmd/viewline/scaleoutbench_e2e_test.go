@@ -17,9 +17,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/hostload"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 

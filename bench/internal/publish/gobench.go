@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // goBenchmark is a benchmark function whose metrics are published as a table.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/sys/proc"
-	"github.com/viewline/viewline/internal/testkit/hostload"
 )
 
 // pipeline makes measurements with one build.

@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // root is the repository's directory.

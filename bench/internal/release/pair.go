@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // side is a running cluster of one build, with its driver.

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
+	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/sys/proc"
 	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/hostload"
 )
 
 // The programs in a build's directory.

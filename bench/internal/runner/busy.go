@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 const (

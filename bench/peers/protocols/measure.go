@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/bench/backends"
 	"github.com/viewline/viewline/bench/internal/rig"
 	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // voidMax is the number of consecutive void runs that ends the comparison.

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/bench/internal/rig"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // The names of figures, besides those in package rig.

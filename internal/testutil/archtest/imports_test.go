@@ -34,7 +34,10 @@ var layers = [][]string{
 	},
 	{"clerk", "coordinator", "shardserver", "manage"},
 	{"cluster", "internal/server", "internal/testutil/memnet"},
-	{"bench", "sim", "recipes", "table", "tree", "examples", "internal/testkit", "internal/text/script"},
+	{
+		"bench", "sim", "recipes", "table", "tree", "examples", "internal/hostload", "internal/testkit",
+		"internal/text/script",
+	},
 	{"cmd", "internal/backup", "internal/testutil/archtest", "internal/testutil/mutants"},
 }
 

@@ -16,8 +16,8 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/hostload"
 )
 
 const (

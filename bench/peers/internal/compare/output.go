@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/hostload"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // summary returns the figures of each load on both systems and their ratios, with a note for each run that had failed operations.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/backends"
+	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/testkit/benchcli"
-	"github.com/viewline/viewline/internal/testkit/hostload"
 )
 
 // writeReplication prints a warning if the machine was busy, and then a table and a sentence for each scenario.
