@@ -39,7 +39,9 @@ var modulePackages []goPackage
 
 func listPackages(t *testing.T) []goPackage {
 	if modulePackages == nil {
-		modulePackages = goList(t, "./...")
+		// bin has the linters' npm packages, one of which contains Go code.
+		isTool := func(p goPackage) bool { return within(p.ImportPath, module+"bin") }
+		modulePackages = slices.DeleteFunc(goList(t, "./..."), isTool)
 	}
 	return modulePackages
 }
