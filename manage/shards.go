@@ -21,7 +21,7 @@ import (
 // cannot scan or watch. So it is refused if one has done so in the last day, unless Force is set. Nodes know
 // only of those since their start.
 func (c *Client) EnableMoves(ctx context.Context, options ChangeOptions) error {
-	current := c.router.Map()
+	current := c.router.SettledMap(ctx)
 	var groups []operator.Group
 	for _, id := range append([]txn.ShardID{route.CoordinatorGroup}, current.Shards()...) {
 		group := operator.Group{ID: uint32(id), Cluster: fmt.Sprintf("%x", current.Cluster)}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/testkit/bank"
 	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/workload"
@@ -79,21 +78,6 @@ func (f *fleet) reshard(arguments ...string) (slots []int) {
 	return slots
 }
 
-// awaitOneMap waits until all nodes serve the same shard map. A command takes the map from any replica of the
-// coordinator, and a backup replica applies a change later than the primary, which says that the planner is done.
-func (f *fleet) awaitOneMap() {
-	testutil.Eventually(f, "all nodes have the newest map", func() bool {
-		versions := map[uint64]bool{}
-		for _, s := range f.List() {
-			router, err := route.Open(f.Context(), route.Options{Coordinators: []string{s.Address}})
-			require.NoError(f, err)
-			versions[router.Map().Version] = true
-			require.NoError(f, router.Close())
-		}
-		return len(versions) == 1
-	})
-}
-
 // TestGrowthUnderLoad grows a cluster from one node, replaces nodes, and adds and removes shards. `make growth` runs it at full size.
 func TestGrowthUnderLoad(t *testing.T) {
 	nodes, replaced, shards := 3, 1, 4
@@ -109,7 +93,6 @@ func TestGrowthUnderLoad(t *testing.T) {
 			for node := range replaced {
 				f.replace(f.node(node))
 			}
-			f.awaitOneMap()
 			t.Log("replaced the nodes")
 
 			f.run("upgrade", "--moves")

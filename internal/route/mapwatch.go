@@ -46,6 +46,26 @@ func (r *Router) watchMap() {
 	}
 }
 
+// SettledMap waits for at most settleTimeout, and for one in settleTimeShares of the time until its context's deadline.
+const (
+	settleTimeout    = time.Second
+	settleTimeShares = 4
+)
+
+// SettledMap is Map for a caller that acts on a single map. Open returns with the map of any replica, which may lag, so
+// SettledMap waits for that of the coordinator's primary. If there is no primary or it does not respond, the result is
+// the newest known map: an operator must be able to inspect such a cluster.
+func (r *Router) SettledMap(ctx context.Context) *Map {
+	timeout := settleTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, deadline.Sub(r.env.Now())/settleTimeShares)
+	}
+	ctx, cancel := env.WithTimeout(ctx, r.env, timeout)
+	defer cancel()
+	env.Receive(ctx, r.env, r.settled)
+	return r.Map()
+}
+
 // mayBeAlias reports whether an address serves only to find the cluster, so that any of its nodes may respond there.
 func (r *Router) mayBeAlias(address string) bool {
 	return slices.Contains(r.options.Coordinators, address) && !r.isCoordinator(address)
@@ -97,6 +117,9 @@ func (r *Router) subscribe(w *mapWatcher, address string, alias bool) (moved boo
 		}
 		if err == nil && alias && r.isCoordinator(address) { // a member's outdated name has led to another node
 			return true, nil
+		}
+		if err == nil {
+			r.settleOnce.Do(func() { close(r.settled) })
 		}
 	}
 	if cause := context.Cause(ctx); cause != nil {

@@ -70,7 +70,10 @@ type Router struct {
 	cancel context.CancelFunc
 	work   env.Group
 	opened chan struct{} // closed when the first map has arrived, or when it is certain that none will
-	once   sync.Once     // guards the closing of arrived
+	once   sync.Once     // guards the closing of opened
+	// settled is closed when the subscription first stays with a replica, instead of moving on to the primary.
+	settled    chan struct{}
+	settleOnce sync.Once
 
 	mu sync.Mutex
 	// table holds all requests. calls and bytes are the number and size of those that a caller waits for. lastID
@@ -117,6 +120,7 @@ func Open(ctx context.Context, options Options) (*Router, error) {
 		redial:       backoff{min: options.BackoffMin, max: options.ReconnectMax},
 		connecting:   newConnectTimeouts(options.ConnectTimeout),
 		opened:       make(chan struct{}),
+		settled:      make(chan struct{}),
 		groups: map[uint32]*group{CoordinatorGroup: {
 			epoch: options.CoordinatorsEpoch, members: slices.Clone(options.Coordinators),
 		}},

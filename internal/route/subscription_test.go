@@ -1,6 +1,7 @@
 package route_test
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,6 +57,39 @@ func TestSubscriptionLeavesOnlyASilentNode(t *testing.T) {
 			if omit.Enabled {
 				require.Equal(t, !c.leaves, leavesC1(t, c.primary, c.updates, omit.Of(c.rule)))
 			}
+		})
+	}
+}
+
+// The first map is from c1, which lags behind c2.
+func TestSettledMapPrefersThePrimary(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		primary              string
+		delay, timeout, wait time.Duration
+		version              uint64
+	}{
+		"the primary is asked first": {primary: "c1", timeout: time.Minute, version: 1},
+		"a backup is asked first":    {primary: "c2", delay: 300 * ms, timeout: time.Minute, wait: 300 * ms, version: 2},
+		"there is no primary":        {timeout: time.Minute, version: 1},
+		"the primary is down":        {primary: "c3", timeout: time.Minute, version: 1},
+		"the primary hangs":          {primary: "c2", delay: time.Hour, timeout: time.Minute, wait: time.Second, version: 1},
+		"the deadline is near":       {primary: "c2", delay: time.Hour, timeout: 400 * ms, wait: 100 * ms, version: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				c1, c2 := w.node("c1", never), w.node("c2", never)
+				c1.tell(&pb.WatchMapResponse{Map: theMap(1), CoordinatorPrimary: c.primary})
+				newer := &pb.WatchMapResponse{Map: theMap(2), CoordinatorPrimary: c.primary}
+				defer time.AfterFunc(c.delay, func() { c2.tell(newer) }).Stop()
+				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+				defer cancel()
+
+				began := time.Now()
+				require.Equal(t, c.version, w.router(nil).SettledMap(ctx).Version)
+				require.Equal(t, c.wait, time.Since(began))
+			})
 		})
 	}
 }

@@ -198,7 +198,7 @@ func (a *App) Topology(ctx context.Context) (groups []operator.Group, placement 
 	if err != nil {
 		return nil, nil, err
 	}
-	current := router.Map()
+	current := router.SettledMap(ctx)
 	return groupsOfMap(current), placementOfMap(current), router.Close()
 }
 
