@@ -246,6 +246,7 @@ func (r *Router) write(ctx context.Context, n *node, stream pb.SessionService_Se
 	var frame []*pb.Request
 	for {
 		env.Yield(r.env) // let runnable goroutines add their requests to this frame
+		r.timestamps.shareFrame(n)
 		if frame = r.fill(n, frame[:0]); len(frame) == 0 {
 			if _, woken := env.Receive(ctx, r.env, n.wake); !woken {
 				return nil

@@ -2,6 +2,7 @@ package route_test
 
 import (
 	"context"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -102,6 +103,115 @@ func TestTimestampRequestsAreBatched(t *testing.T) {
 		require.Equal(t, []uint32{1, 10, 1}, o.asked())
 		require.Len(t, got, 12)
 		require.Equal(t, txn.Timestamp(1012), r.Bound(), "the bound is never below a timestamp")
+	})
+}
+
+// startWithShardAt returns a Router that has found the coordinator's primary at c1, and the shard's at an address.
+// The timestamps up to 100 are issued, and handle gets the requests for further ones.
+func startWithShardAt(t *testing.T, address string, handle func(received)) (*fakeNode, *route.Router) {
+	w, c1, r := start(t, address, nil)
+	w.node("a", echo)
+	c1.handler((&oracle{next: 99}).serve)
+	_, err := r.Timestamp(t.Context())
+	require.NoError(t, err)
+	c1.handler(func(q received) {
+		if q.GetRead() != nil {
+			echo(q)
+		} else {
+			handle(q)
+		}
+	})
+	return c1, r
+}
+
+// Six transactions prefetch a timestamp and read, while the first request for timestamps has no response.
+func TestTimestampRequestsShareFramesWithReads(t *testing.T) {
+	for name, c := range map[string]struct {
+		shard       string
+		early, late []uint32
+		frames      []int // the number of requests in each frame to c1, after the first two
+	}{
+		"the same node": {shard: "c1", early: []uint32{1, 1, 1, 1}, late: []uint32{3}, frames: []int{2, 2, 2, 1, 1, 1, 1}},
+		"another node":  {shard: "a", early: []uint32{1}, late: []uint32{6}, frames: []int{1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := &oracle{next: 100}
+				c1, r := startWithShardAt(t, c.shard, o.handle)
+				r.PrefetchTimestamp()
+				synctest.Wait()
+				for range 6 {
+					r.PrefetchTimestamp()
+					require.NoError(t, (<-send(r, read("x"))).err)
+					synctest.Wait()
+				}
+				require.Equal(t, c.early, o.asked())
+				o.answer()
+				synctest.Wait()
+				require.Equal(t, c.late, o.asked()[len(c.early):])
+				var frames []int
+				for _, frame := range c1.frames[2:] {
+					frames = append(frames, len(frame.GetRequests()))
+				}
+				require.Equal(t, c.frames, frames)
+			})
+		})
+	}
+}
+
+// Requests for a slow coordinator, such as retries, must not cause further ones.
+func TestTimestampRequestsShareNoFrameOfTheCoordinator(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := &oracle{next: 100}
+		_, r := startWithShardAt(t, "c1", o.handle)
+		r.PrefetchTimestamp()
+		synctest.Wait()
+		r.PrefetchTimestamp()
+		call := read("x")
+		call.Group = route.CoordinatorGroup
+		require.NoError(t, (<-send(r, call)).err)
+		synctest.Wait()
+		require.Len(t, o.asked(), 1)
+	})
+}
+
+// The coordinator delays, reorders and drops requests and responses, and some callers give up.
+func TestOverlappingRequestsGetNewTimestamps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var issued atomic.Uint64
+		issued.Store(100)
+		_, r := startWithShardAt(t, "c1", func(q received) {
+			time.AfterFunc(rand.N(time.Millisecond), func() {
+				count := q.GetTimestamps().GetCount()
+				body := &pb.TimestampsResponse{First: issued.Add(uint64(count)) - uint64(count) + 1, Count: count}
+				if time.Sleep(rand.N(time.Millisecond)); rand.N(50) > 0 {
+					q.answer(&pb.Response{Body: &pb.Response_Timestamps{Timestamps: body}})
+				}
+			})
+		})
+		cancelled, cancel := context.WithCancel(t.Context())
+		cancel()
+		var seen sync.Map
+		var callers sync.WaitGroup
+		for range 16 {
+			callers.Go(func() {
+				for range 20 {
+					time.Sleep(rand.N(time.Millisecond))
+					_, _ = r.PrefetchTimestamp().Wait(cancelled)
+					before := issued.Load()
+					pending := r.PrefetchTimestamp()
+					assert.NoError(t, (<-send(r, read("x"))).err)
+					timestamp, err := pending.Wait(t.Context())
+					assert.NoError(t, err)
+					assert.Greater(t, uint64(timestamp), before)
+					_, repeated := seen.LoadOrStore(timestamp, true)
+					assert.False(t, repeated, "two callers got %v", timestamp)
+				}
+			})
+		}
+		callers.Wait()
+		require.NoError(t, r.Close())
+		time.Sleep(time.Second) // for the delayed responses
 	})
 }
 

@@ -3,7 +3,9 @@ package route
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
@@ -153,20 +155,23 @@ func (r *Router) CoordinatorContact() Contact {
 // errWaiting is the error of a caller that stops waiting for a response.
 var errWaiting = sentinel.New("route: no response yet")
 
-// batcher combines concurrent calls into one request to the coordinator, with one request in flight at a time. A batch
-// stays open until its request is first written, so a burst of calls needs only one.
+// sentBatchesMax bounds the requests of a batcher that have no response yet.
+const sentBatchesMax = 4
+
+// batcher combines concurrent calls into one request to the coordinator. A batch stays open until its request is first
+// written, so a burst of calls needs only one. It is sent when all earlier ones are complete, or by shareFrame.
 //
 // Invariant: no caller joins a request that has been written, because the result must be from after its call.
 type batcher struct {
 	router *Router
-	// request returns a new message, and setCount completes it when it is first written. parse validates the response
+	// request returns a new message, and prepare completes it when it is first written. parse validates the response
 	// and returns its value.
-	request  func() *pb.Request
-	setCount func(request *pb.Request, callers int)
-	parse    func(response *pb.Response, callers int) (uint64, error)
+	request func() *pb.Request
+	prepare func(request *pb.Request, mine *batch)
+	parse   func(response *pb.Response, mine *batch) (uint64, error)
 
 	mu   sync.Mutex // is taken before the Router's lock
-	sent *Sent      // the request that is queued or in flight, or nil
+	sent []*batch   // whose requests are queued or in flight, oldest first
 
 	openMu sync.Mutex // is taken after the Router's lock; guards open and its callers
 	open   *batch
@@ -180,6 +185,10 @@ type batch struct {
 	result  uint64
 	err     error
 	taken   int // the number of values handed out
+	request Sent
+	// written is when a request for timestamps was first written, and highest the highest one received by then.
+	written time.Time
+	highest uint64
 }
 
 // do returns the result of a request that is sent after the call, and the first of count offsets that are unique within
@@ -207,7 +216,7 @@ func (b *batcher) wait(ctx context.Context, mine *batch, count int) (answer uint
 	default:
 	}
 	b.leave(mine, count)
-	return 0, 0, fmt.Errorf("%w: %w", ctxerr.Cause(ctx), b.sent.pendingError())
+	return 0, 0, fmt.Errorf("%w: %w", ctxerr.Cause(ctx), b.sent[0].request.pendingError())
 }
 
 // leave removes a caller from a batch that is still open. Any other just has unused values.
@@ -224,7 +233,7 @@ func (b *batcher) join(count int) (*batch, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	mine, err := b.add(count)
-	if err == nil && b.sent == nil {
+	if err == nil && len(b.sent) == 0 {
 		b.send(mine)
 	}
 	return mine, err
@@ -268,14 +277,35 @@ func (b *batcher) close(mine *batch) bool {
 // send queues the request of the open batch. Retries are safe, because the result of a lost attempt is never used. The
 // caller holds mu.
 func (b *batcher) send(mine *batch) {
-	sent := b.router.Start(Call{Group: CoordinatorGroup, Request: b.request(), Resend: true, Paced: true}, mine)
-	b.sent = &sent
+	mine.request = b.router.Start(Call{Group: CoordinatorGroup, Request: b.request(), Resend: true, Paced: true}, mine)
+	b.sent = append(b.sent, mine)
+}
+
+// shareFrame sends the open batch at once if the coordinator's primary is about to get a frame for a shard, so that it
+// costs no message. A timestamp that is prefetched with a read would otherwise arrive a round trip after that read,
+// and the shard would get its commits in smaller batches.
+func (b *batcher) shareFrame(n *node) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	next := b.waiting()
+	if next != nil && len(b.sent) < sentBatchesMax && !slices.Contains(b.sent, next) && b.router.hasSharedFrame(n) {
+		b.send(next)
+	}
+}
+
+// hasSharedFrame reports whether a node has the coordinator's primary, and queued requests for a shard.
+func (r *Router) hasSharedFrame(n *node) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	coordinator := r.groups[CoordinatorGroup]
+	return coordinator.hasPrimary() && coordinator.primary.Address == n.address &&
+		slices.ContainsFunc(n.groups, func(g *group) bool { return g != coordinator })
 }
 
 // beforeWrite implements writeObserver.
 func (mine *batch) beforeWrite(request *pb.Request) {
 	if b := mine.batcher; b.close(mine) {
-		b.setCount(request, mine.callers)
+		b.prepare(request, mine)
 	}
 }
 
@@ -287,46 +317,46 @@ func (mine *batch) Complete(response *pb.Response, err error) {
 	b.close(mine) // it may have failed before it was written
 	mine.err = err
 	if err == nil {
-		mine.result, mine.err = b.parse(response, mine.callers)
+		mine.result, mine.err = b.parse(response, mine)
 	}
 	close(mine.ready)
-	b.sent = nil
-	if next := b.waiting(); next != nil {
+	b.sent = slices.DeleteFunc(b.sent, func(other *batch) bool { return other == mine })
+	if next := b.waiting(); next != nil && len(b.sent) == 0 {
 		b.send(next)
 	}
 }
 
-// newTimestampBatcher batches timestamp requests, and checks that the timestamps increase.
+// newTimestampBatcher batches timestamp requests. It checks that the timestamps are above all that were received before
+// their request was written; concurrent requests may be served in any order.
 func newTimestampBatcher(r *Router) *batcher {
-	var highest uint64
-	var asked time.Time
+	var highest atomic.Uint64 // written under the batcher's lock
 	return &batcher{router: r, request: func() *pb.Request {
 		return &pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{}}}
-	}, setCount: func(request *pb.Request, callers int) {
-		asked = r.env.Now()
-		request.GetTimestamps().Count = uint32(callers)
-	}, parse: func(response *pb.Response, callers int) (uint64, error) {
-		body := response.GetTimestamps()
+	}, prepare: func(request *pb.Request, mine *batch) {
+		mine.written, mine.highest = r.env.Now(), highest.Load()
+		request.GetTimestamps().Count = uint32(mine.callers)
+	}, parse: func(response *pb.Response, mine *batch) (uint64, error) {
+		body, callers := response.GetTimestamps(), mine.callers
 		first, last := body.GetFirst(), body.GetFirst()+uint64(callers)-1
 		switch {
 		case first == 0 || body.GetCount() != uint32(callers) || last < first:
 			return 0, malformed("asked for %d timestamps and got %d from %d on", callers, body.GetCount(), first)
-		case first <= highest:
-			return 0, malformed("timestamp %d is not above %d, which was issued earlier", first, highest)
+		case first <= mine.highest:
+			return 0, malformed("timestamp %d is not above %d, which was issued earlier", first, mine.highest)
 		}
-		highest = last
+		highest.Store(max(highest.Load(), last))
 		r.raiseBound(txn.Timestamp(last))
-		r.ObserveTimestamp(txn.Timestamp(last), asked)
-		r.timestampRTT.Add(r.env.Now(), r.env.Now().Sub(asked))
+		r.ObserveTimestamp(txn.Timestamp(last), mine.written)
+		r.timestampRTT.Add(r.env.Now(), r.env.Now().Sub(mine.written))
 		return first, nil
 	}}
 }
 
 // newBoundBatcher batches requests for the bound.
 func newBoundBatcher(r *Router) *batcher {
-	return &batcher{router: r, setCount: func(*pb.Request, int) {}, request: func() *pb.Request {
+	return &batcher{router: r, prepare: func(*pb.Request, *batch) {}, request: func() *pb.Request {
 		return &pb.Request{Body: &pb.Request_Bound{Bound: &pb.BoundRequest{}}}
-	}, parse: func(response *pb.Response, _ int) (uint64, error) {
+	}, parse: func(response *pb.Response, _ *batch) (uint64, error) {
 		if response.GetBound() == nil {
 			return 0, malformed("the response to a bound request has no bound")
 		}
