@@ -46,10 +46,15 @@ func (r *round) shortageOf(g *group, h *host) shortage {
 // fits reports whether a node has the memory and the disk space for another replica.
 func (r *round) fits(g *group, h *host) bool { return r.shortageOf(g, h) == shortage{} }
 
-// askForNode ends the sentence of a step that lacks a node. It names the first node that is merely too small.
+// askForNode ends the sentence of a step that lacks a node. It names the first node that is merely too small or old.
 func (r *round) askForNode(g *group) string {
 	for _, h := range r.hosts {
-		if h.accepts() && h.isVacant(g) && !r.fits(g, h) {
+		switch {
+		case !h.accepts() || !h.isVacant(g):
+		case !h.report.supports(g.ID, g.report.Format):
+			return fmt.Sprintf(" (%s runs a release without log format %d): upgrade that node, or %s",
+				h.Address, g.report.Format, addNode)
+		case !r.fits(g, h):
 			s := r.shortageOf(g, h)
 			return fmt.Sprintf(" (%s has %d MiB of %s, and needs %d MiB): %s",
 				h.Address, s.has>>20, s.resource, (s.needs-1)>>20+1, addNode)

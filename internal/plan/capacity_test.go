@@ -36,3 +36,23 @@ func TestShardsThatCanSpillArePlacedByDiskSpace(t *testing.T) {
 		}
 	}
 }
+
+// An upgrade checks only replicas, so a spare node can be left with an older release.
+func TestABlockedRepairNamesANodeWithAnOlderRelease(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "c")
+	spare := w.addNode("d")
+	w.run(1)
+	format := spare.ShardFormat + 1
+	for _, n := range w.nodes[:3] {
+		n.ShardFormat = format
+	}
+	w.groups[1].Format, w.backup().down = format, true
+	w.run(60)
+	w.checkBlocked(spare.Address+" runs a release without log format", "upgrade that node")
+	require.False(t, replicaOf(spare.Replicas, 1).Present)
+
+	spare.ShardFormat = format
+	w.run(60)
+	require.NoError(t, w.violation)
+	require.True(t, replicaOf(spare.Replicas, 1).Present)
+}
