@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/bank"
 	"github.com/viewline/viewline/internal/testkit/mixed"
@@ -89,7 +90,7 @@ func (r *run) setUpLoad(ctx context.Context) error {
 		}
 	}
 	r.jobs = []job{
-		{r.ledger, workload.Options{Clerks: r.clerks, Timeout: transferTimeout, Pause: 4 * r.pause}},
+		{conflictingLedger{r.ledger}, workload.Options{Clerks: r.clerks, Timeout: transferTimeout, Pause: 4 * r.pause}},
 		{r.registers, workload.Options{Clerks: r.clerks, Clients: registerClients, Timeout: registerTimeout, Pause: registerPause}},
 		{r.mixed, workload.Options{Clerks: r.mixedClerks, Clients: mixedClients, Timeout: mixed.StepTimeout, Pause: mixedPause}},
 	}
@@ -144,4 +145,19 @@ func (r *run) crashClerk(ctx context.Context, client *workload.Client) error {
 	err = env.Sleep(ctx, env.Machine(), crashAfter)
 	driver.Stop()
 	return errors.Join(err, c.Close(), driver.Finish())
+}
+
+// unqueuedEvery is the interval, in steps, at which a client's transfer uses plain OCC.
+const unqueuedEvery = 8
+
+// conflictingLedger lets some transfers bypass the wait queues. On one shard, those prevent nearly all conflicts, so a
+// run would hardly test validation, and be void.
+type conflictingLedger struct{ *bank.Ledger }
+
+// Step implements workload.Workload.
+func (l conflictingLedger) Step(ctx context.Context, client *workload.Client) error {
+	if client.Steps%unqueuedEvery == 0 {
+		ctx = callopt.WithMode(ctx, callopt.ModeOCC)
+	}
+	return l.Ledger.Step(ctx, client)
 }
