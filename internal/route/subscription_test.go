@@ -71,6 +71,8 @@ func TestSettledMapPrefersThePrimary(t *testing.T) {
 	}{
 		"the primary is asked first": {primary: "c1", timeout: time.Minute, version: 1},
 		"a backup is asked first":    {primary: "c2", delay: 300 * ms, timeout: time.Minute, wait: 300 * ms, version: 2},
+		"the map is just in time":    {primary: "c2", delay: 999 * ms, timeout: time.Minute, wait: 999 * ms, version: 2},
+		"the map is just late":       {primary: "c2", delay: 1001 * ms, timeout: time.Minute, wait: time.Second, version: 1},
 		"there is no primary":        {timeout: time.Minute, version: 1},
 		"the primary is down":        {primary: "c3", timeout: time.Minute, version: 1},
 		"the primary hangs":          {primary: "c2", delay: time.Hour, timeout: time.Minute, wait: time.Second, version: 1},

@@ -23,7 +23,7 @@ type mapServer struct {
 }
 
 func (s *mapServer) WatchMap(_ *pb.WatchMapRequest, stream pb.MapService_WatchMapServer) error {
-	time.Sleep(time.Millisecond)
+	time.Sleep(time.Millisecond) // virtual latency, so that Open always returns before the second map arrives
 	slots, cluster := placement.Even([]uint32{1}), [16]byte{1}
 	coordinators := []*pb.Member{{Replica: 1, Address: backupAddress}, {Replica: 2, Address: primaryAddress}}
 	err := stream.Send(&pb.WatchMapResponse{Cluster: cluster[:], CoordinatorPrimary: primaryAddress, Map: &pb.ShardMap{
