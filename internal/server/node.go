@@ -62,7 +62,6 @@ type NodeOptions struct {
 	setGoMemoryLimit func(int64) int64 // see WithGoMemoryLimit
 	backupMaxAge     time.Duration     // see WithBackupMaxAge
 
-	withoutTap bool // for the baseline of BenchmarkTrace
 	// In tests, memoryBudget replaces the budget of MemoryAuto, and movePartBytes the default of coordinator.Options.
 	memoryBudget, movePartBytes int64
 	// autoShards scales viewline plan --shards auto in tests.
@@ -300,9 +299,7 @@ func (n *RunningNode) openRPC() (err error) {
 		return err
 	}
 	n.guard = rpc.NewGuard(config.Administrators(n.process.TLS), nil)
-	if !n.options.withoutTap {
-		n.tap = trace.NewTap(n.process.Address)
-	}
+	n.tap = trace.NewTap(n.process.Address)
 	options := rpc.Options{
 		Guard: n.guard, Tap: n.tap, Files: n.files,
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,

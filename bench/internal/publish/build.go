@@ -28,7 +28,7 @@ const (
 func programs() map[string]string {
 	sources := map[string]string{
 		viewlineProgram: "cmd/viewline", toolEtcd: "bench/peers/etcd",
-		toolPostgres: "bench/peers/postgres", toolProtocols: "bench/peers/protocols", toolScale: "bench/internal/scale",
+		toolPostgres: "bench/peers/postgres", toolProtocols: "bench/peers/protocols",
 	}
 	for _, g := range goBenchmarks() {
 		sources[g.program()] = g.directory

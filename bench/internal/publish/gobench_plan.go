@@ -23,17 +23,6 @@ func goBenchmarks() []goBenchmark {
 			flags: once, duration: 12 * time.Minute,
 		},
 		{
-			name: "tracing", directory: "internal/server", function: "BenchmarkTrace", rows: tracingRows(),
-			flags: "-test.benchtime 12x", trialFlags: once, duration: 7 * time.Minute,
-		},
-		{
-			name: "histograms", directory: "internal/server", function: "BenchmarkHistograms",
-			flags: "-test.benchtime 3x", trialFlags: once, duration: 15 * time.Second, rows: []metricRow{
-				{"", "histogram-ns/commit", "three observations, ns"},
-				{"", "percent", "share of a commit's CPU time, %"},
-			},
-		},
-		{
 			name: "slow-disk", directory: "shardserver", function: "BenchmarkHotKeysOnASlowDisk", backendless: true,
 			flags: once, trialFlags: once, duration: 30 * time.Second, rows: []metricRow{
 				{"", "p99-µs-alone", "p99 alone, µs"},
@@ -97,18 +86,6 @@ func movesRows() []metricRow {
 		{"size", "extra-data-MiB", "extra data, MiB"},
 		{"size", "RSS-MiB", "RSS, MiB"},
 		{"size", "extra-RSS-MiB", "extra RSS, MiB"},
-	}
-}
-
-func tracingRows() []metricRow {
-	return []metricRow{
-		{"", "µs/commit", "CPU time of a commit without tracing, µs"},
-		{"", "%-more-CPU-unused", "without a subscriber: more CPU time, %"},
-		{"", "±%-more-CPU-unused", "its standard error"},
-		{"", "%-more-bytes-unused", "more allocated bytes, %"},
-		{"", "%-more-CPU-subscribed", "with a subscriber at every node: more CPU time, %"},
-		{"", "±%-more-CPU-subscribed", "its standard error"},
-		{"", "%-more-bytes-subscribed", "more allocated bytes, %"},
 	}
 }
 

@@ -113,10 +113,8 @@ func measureAndPublish(ctx context.Context, o options, measurements []measuremen
 	if err := publish(target, files); err != nil {
 		return err
 	}
-	for _, tool := range selfDocumentingTools() {
-		if _, err := output(ctx, target, p.path(tool), "--docs"); err != nil {
-			return err
-		}
+	if _, err := output(ctx, target, p.path(toolProtocols), "--docs"); err != nil {
+		return err
 	}
 	fmt.Printf("published the results of commit %s in %s\n", b.Commit, filepath.Join(target, "docs"))
 	return nil

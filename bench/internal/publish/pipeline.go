@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -108,9 +107,6 @@ func (p *pipeline) run(ctx context.Context, m measurement) error {
 		command.Args = append(command.Args, "--viewline", viewline, "--postgres", p.postgres)
 	case toolProtocols:
 		command.Args = append(command.Args, "--commit", p.build.Commit)
-	case toolScale:
-		command = exec.Command(p.path(m.tool),
-			"--viewline", viewline, "--commit", p.build.Commit, "--results", p.path(resultName(m.name)))
 	case toolGoTest:
 		return p.measureCases(ctx, m)
 	}
@@ -148,14 +144,14 @@ func (p *pipeline) summarize(ctx context.Context, measurements []measurement) (m
 
 // notes returns the comment lines that a tool's result file lacks.
 func (p *pipeline) notes(m measurement, figures string) (notes string) {
-	if !slices.Contains(selfDocumentingTools(), m.tool) {
+	if m.tool != toolProtocols { // that tool names its build itself
 		notes = fmt.Sprintf("# Command: %v\n%s%s.\n", m, buildNote, p.build.Commit)
 		if machine := sweep.CurrentMachine(""); !strings.Contains(figures, machineNote) {
 			notes += fmt.Sprintf("%s%s, %d cores, %.0f GiB, %s\n",
 				machineNote, machine.CPU, machine.Cores, float64(machine.MemoryBytes)/(1<<30), machine.System)
 		}
 	}
-	if p.isDisturbed(m) && m.tool != toolScale { // JSON has no comments
+	if p.isDisturbed(m) {
 		notes += disturbedNote
 	}
 	return notes
@@ -168,7 +164,7 @@ func (p *pipeline) figures(ctx context.Context, m measurement) (string, error) {
 		return text + "\n", err
 	}
 	if m.tool != toolSweep {
-		text, err := os.ReadFile(p.path(resultName(m.name)))
+		text, err := os.ReadFile(p.path(m.name + ".csv"))
 		return string(text), err
 	}
 	if _, err := bench("report", p.path(m.name)); err != nil {

@@ -13,16 +13,9 @@ const (
 	toolSweep     = "bench sweep"
 	toolEtcd      = "bench-peers"
 	toolPostgres  = "bench-postgres"
-	toolProtocols = "bench-protocols" // has its own plan
-	toolScale     = "bench-scale"
-	toolGoTest    = "go test" // see goBenchmarks
+	toolProtocols = "bench-protocols" // has its own plan, and writes its own page
+	toolGoTest    = "go test"         // see goBenchmarks
 )
-
-// scale is the name of toolScale's measurement.
-const scale = "scale"
-
-// selfDocumentingTools name the build in their results, and write their own tables when called with --docs.
-func selfDocumentingTools() []string { return []string{toolProtocols, toolScale} }
 
 // publishedStaleness is longer than the lag of a shard's resolved timestamp plus a failover.
 const publishedStaleness = "3s"
@@ -79,7 +72,6 @@ func plan(trial bool) []measurement {
 	for i := 0; trial && i < len(measurements); i++ {
 		measurements[i].shorten()
 	}
-	measurements = append(measurements, measurement{name: scale, tool: toolScale, repeats: 1, overhead: 5 * time.Minute})
 	for _, g := range goBenchmarks() {
 		m := measurement{name: g.name, tool: toolGoTest, flags: g.flags, repeats: 1, overhead: g.duration}
 		if trial {

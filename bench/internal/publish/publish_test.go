@@ -189,8 +189,7 @@ echo "$*" >>"$0.flags"
 case $* in *"--busy-retries 0"*) exit ;; esac
 echo 'tool: ` + runner.ErrInconclusive.Error() + "' >&2; exit 1"
 	for name, program := range map[string]string{
-		"etcd": toolEtcd, "postgres": toolPostgres, "protocols": toolProtocols,
-		scale: toolScale, "shards": viewlineProgram,
+		"etcd": toolEtcd, "postgres": toolPostgres, "protocols": toolProtocols, "shards": viewlineProgram,
 	} {
 		require.NoError(t, os.WriteFile(p.path(program), []byte(script), 0o700))
 		measurements, err := selected(plan(false), name)

@@ -24,14 +24,7 @@ type resultSet struct {
 func (r *resultSet) fail(err error) { r.err = errors.Join(r.err, err) }
 
 func resultPath(root, name string) string {
-	return filepath.Join(root, "docs", "results", resultName(name))
-}
-
-func resultName(measurement string) string {
-	if measurement == scale {
-		return measurement + ".json"
-	}
-	return measurement + ".csv"
+	return filepath.Join(root, "docs", "results", name+".csv")
 }
 
 // resultFile is a file that runner.Results.CSV wrote.

@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"context"
@@ -29,13 +29,10 @@ const (
 // has passed.
 type host struct {
 	*virtual.Process
-	unit      vector
-	used      usage
-	owed      time.Duration // CPU time that has been charged and has not passed yet
-	spent     time.Duration // CPU time that will have passed at busyUntil
-	busyUntil time.Time
-	phase     phase
-	waiting   int // goroutines in await
+	unit    vector
+	owed    time.Duration // CPU time that has been charged and has not passed yet
+	phase   phase
+	waiting int // goroutines in await
 }
 
 func newHost(world *virtual.World, name string, unit vector) *host {
@@ -51,7 +48,7 @@ func (h *host) schedule() {
 			h.sleep(time.Nanosecond) // time advances only when all goroutines are blocked
 			h.phase = computing
 			if owed := h.owed; owed > 0 {
-				h.owed, h.spent, h.busyUntil = 0, h.spent+owed, h.Now().Add(owed)
+				h.owed = 0
 				h.Machine().Freeze(owed)
 				h.sleep(owed)
 			}
@@ -73,13 +70,8 @@ func (h *host) await(p phase) {
 // Yield is called by env.Yield.
 func (h *host) Yield() { h.await(flushing) }
 
-// busy returns the CPU time that has passed so far.
-func (h *host) busy() time.Duration { return h.spent - max(0, h.busyUntil.Sub(h.Now())) }
-
 func (h *host) charge(kind int, amount float64) {
 	micros := amount * h.unit[kind]
-	h.used.Work[kind] += amount
-	h.used.Micros += micros
 	h.owed += time.Duration(micros * float64(time.Microsecond))
 }
 

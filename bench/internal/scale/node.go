@@ -1,11 +1,10 @@
-package main
+package scale
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/server/rpc"
@@ -32,7 +31,6 @@ type node struct {
 	cluster  *simulation
 	sessions *rpc.StreamServer
 	journal  *frame.Writer[*syncedWrite]
-	diskBusy time.Duration
 	links    map[linkKey]*frame.Writer[peerFrame]
 	deliver  map[uint32]func(core.ReplicaID, []byte) // by group
 }
@@ -83,17 +81,10 @@ type syncedWrite struct {
 	done  bool
 }
 
-// sync makes the pending writes of all logs durable with one fsync, as storage.Journal does. Each byte is written
-// twice: to the journal, and later to its log.
+// sync makes the pending writes of all logs durable with one fsync, as storage.Journal does.
 func (n *node) sync(writes []*syncedWrite) error {
-	model, bytes := &n.cluster.costs, 0
-	for _, w := range writes {
-		bytes += w.bytes
-	}
-	busy := model.Fsync + model.PerKiB*time.Duration(2*bytes)/1024
 	n.charge(workFsync, 1)
-	n.diskBusy += busy
-	n.sleep(busy)
+	n.sleep(n.cluster.costs.Fsync)
 	n.await(polling)
 	for _, w := range writes {
 		w.done = true

@@ -1,6 +1,6 @@
 //go:build e2e
 
-package main
+package scale
 
 import (
 	"cmp"
@@ -219,7 +219,7 @@ func (r *loadRun) record(err error, written []string, runs int) error {
 	count, changes := &r.late, map[string]int{}
 	switch {
 	case err == nil:
-		count, changes = &r.outcomes.commits, r.increments
+		count, changes = &r.commits, r.increments
 	case r.Deadline == 0:
 		return err
 	case errors.Is(err, clerk.ErrOutcomeUnknown):
