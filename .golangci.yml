@@ -62,6 +62,7 @@ formatters:
       local-prefixes: [github.com/viewline/viewline]
   exclusions:
     generated: strict
+    paths: [^bin/]
 issues:
   max-issues-per-linter: 0
   max-same-issues: 0

@@ -33,5 +33,7 @@ core) packages=$(grep -Fx "$core" <<<"$packages") ;;
 rest) packages=$(grep -vFx "$core" <<<"$packages") ;;
 *) echo "usage: $0 [all|core|rest]" >&2 && exit 2 ;;
 esac
-race -tags pebblegozstd $(grep -vE "$with_e2e" <<<"$packages")
-if packages=$(grep -E "$with_e2e" <<<"$packages"); then race -tags e2e,pebblegozstd $packages; fi
+status=0
+race -tags pebblegozstd $(grep -vE "$with_e2e" <<<"$packages") || status=1
+if packages=$(grep -E "$with_e2e" <<<"$packages"); then race -tags e2e,pebblegozstd $packages || status=1; fi
+exit $status

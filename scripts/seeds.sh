@@ -1,13 +1,21 @@
 #!/usr/bin/env bash
-# usage: seeds.sh NAME TEST MINUTES [BACKEND...]
+# usage: seeds.sh NAME MINUTES [BACKEND...]
 #
 # Runs seeds of a test of internal/server until they have taken MINUTES on each backend. The backends run side by side.
 # bin/NAME records the batches that have passed, so a second run continues the first; delete it to start again.
 # With 0 MINUTES, it runs one seed on each backend, and records nothing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-name=$1 test=$2 minutes=$3
-shift 3
+name=$1 minutes=$2
+shift 2
+case $name in
+mixed) test=TestMixedWorkload ;;
+operations) test=TestOperations ;;
+auto-shards) test=TestOperationsWithAutoShards ;;
+sick-nodes) test=TestSickNodes ;;
+fault-pairs) test=TestFaultPairs ;;
+*) echo "unknown search '$name'; choose mixed, operations, auto-shards, sick-nodes or fault-pairs" >&2 && exit 2 ;;
+esac
 if [ $# = 0 ]; then set -- vr raft; fi
 results=$PWD/bin/$name batch=10
 mkdir -p "$results"

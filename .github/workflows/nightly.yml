@@ -16,7 +16,7 @@ jobs:
       - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
         with:
           go-version: 1.26.8
-      - run: make nightly
+      - run: make --keep-going fuzz race PACKAGES=rest
       - name: Print the inputs that failed
         if: failure()
         run: git ls-files -oz --exclude-standard '*/testdata/fuzz/*' | xargs -0r tail -vn +1

@@ -30,7 +30,7 @@ import (
 )
 
 // A store with more data than memory keeps only seconds of history. It is backed up to a slow bucket while keys change.
-// `make backups` runs it at full size.
+// `make e2e-full TEST=backups` runs it at full size.
 func TestBackupOfASpilledStoreUnderWrites(t *testing.T) {
 	for _, backend := range []string{"vr", "raft"} {
 		t.Run(backend, func(t *testing.T) {

@@ -158,7 +158,7 @@ func (d *diskBench) turn(skew float64) func() float64 {
 	}
 }
 
-// BenchmarkDisk is `make bench-disk`. Each benchmark runs once.
+// BenchmarkDisk is `make bench-nodes BENCH=Disk`. Each benchmark runs once.
 func BenchmarkDisk(b *testing.B) {
 	for _, backend := range []string{"vr", "raft"} {
 		b.Run(backend+"/node", func(b *testing.B) { benchmarkLargeNode(b, backend) })

@@ -147,7 +147,7 @@ func (m *movesBench) counters() func() map[string]float64 {
 	}
 }
 
-// BenchmarkMoves is `make bench-moves`. Each benchmark runs once.
+// BenchmarkMoves is `make bench-nodes BENCH=Moves`. Each benchmark runs once.
 func BenchmarkMoves(b *testing.B) {
 	milliseconds := func(d time.Duration) float64 { return d.Seconds() * 1000 }
 	for _, backend := range []string{"vr", "raft"} {

@@ -50,8 +50,8 @@ type quotaUsage struct {
 	throttledPeriods    []float64 // by node
 }
 
-// BenchmarkScaleOut is `make bench-scale-out`. Each benchmark runs once. Its name has the backend, and the number of
-// shards that a transaction touches.
+// BenchmarkScaleOut is `make bench-nodes BENCH=ScaleOut`. Each benchmark runs once. Its name has the backend, and the
+// number of shards that a transaction touches.
 func BenchmarkScaleOut(b *testing.B) {
 	require.True(b, 0.02 <= *nodeQuota && *nodeQuota <= 1, "-quota is %v, need 0.02 to 1", *nodeQuota)
 	b.Setenv("GOMAXPROCS", "1") // for the nodes

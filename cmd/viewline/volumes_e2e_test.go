@@ -193,7 +193,7 @@ func (v *volumeData) deleteHalf() {
 // Three full nodes grow to six, with no command after viewline plan --shards auto. A writer keeps trying throughout.
 func TestFullClusterGrows(t *testing.T) {
 	if *volumeResults == "" {
-		t.Skip("run make full-cluster")
+		t.Skip("run make small-volumes TEST=full-cluster")
 	}
 	for _, backend := range []string{"vr", "raft"} {
 		t.Run(backend, func(t *testing.T) {

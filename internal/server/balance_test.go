@@ -287,10 +287,10 @@ func TestAutoShardsFollowTheNodesAndYieldToTheOperator(t *testing.T) {
 }
 
 // TestOperationsWithAutoShards is TestMixedWorkload on a cluster whose nodes come and go, and that adds and balances
-// its shards by itself. `make auto-shards` runs many seeds.
+// its shards by itself. `make search TEST=auto-shards` runs many seeds.
 func TestOperationsWithAutoShards(t *testing.T) {
 	if *seedCount == 0 {
-		t.Skip("run make auto-shards")
+		t.Skip("run make search TEST=auto-shards")
 	}
 	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {

@@ -20,7 +20,7 @@ func TestMissingPostgresIsExplained(t *testing.T) {
 	require.ErrorContains(t, (&Postgres{programs: t.TempDir()}).locate(t.Context(), &results{}), "package postgresql")
 }
 
-// The comparison is fair only if PostgreSQL gives the same guarantees. `make bench-postgres` runs this test first.
+// The comparison is fair only if PostgreSQL gives the same guarantees. `make bench-peers` runs this test first.
 func TestPostgresIsSerializableAndReplicated(t *testing.T) {
 	ctx, peer := t.Context(), &Postgres{}
 	t.Setenv("PGOPTIONS", "-c synchronous_commit=off")

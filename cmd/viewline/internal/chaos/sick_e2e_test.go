@@ -63,7 +63,7 @@ func resultsOfBinary(t *testing.T, advice string) string {
 }
 
 func newMeasurement(t *testing.T, header string) *measurement {
-	m := &measurement{T: t, directory: resultsOfBinary(t, "run make sick-parts false-alarms")}
+	m := &measurement{T: t, directory: resultsOfBinary(t, "run make sick-parts")}
 	require.NoError(t, os.MkdirAll(m.directory, 0o700))
 	t.Cleanup(func() {
 		slices.Sort(m.rows)
