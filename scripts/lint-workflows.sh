@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Lints the GitHub workflows. micromamba, if present, saves compiling actionlint.
+# Lints the GitHub workflows and the scripts of CI. micromamba, if present, saves compiling actionlint.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 version=1.7.12
@@ -11,4 +11,10 @@ if [ ! -x "$tools/bin/actionlint" ]; then
     GOBIN=$tools/bin go install "github.com/rhysd/actionlint/cmd/actionlint@v$version"
   fi
 fi
-PATH=$tools/bin:$PATH actionlint .github/workflows/*.yml
+PATH=$tools/bin:$PATH
+actionlint .github/workflows/*.yml
+if command -v shellcheck >/dev/null; then
+  shellcheck .ci/* scripts/{fmt,lint-workflows,long-targets,python-tools,seeds}.sh
+else
+  echo "shellcheck is not installed: skipped the scripts"
+fi

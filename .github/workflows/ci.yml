@@ -8,14 +8,9 @@ permissions:
   contents: read
 jobs:
   test:
-    strategy:
-      fail-fast: false
-      matrix:
-        tier: [unit, repeat, deep, e2e, compat, race, lint]
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 120
     env:
-      TIER: ${{ matrix.tier }}
       # The first push of a branch or tag has no earlier commit.
       BASE: ${{ github.event.pull_request.base.sha || (!github.event.created && github.event.before) || '' }}
     steps:
@@ -23,13 +18,9 @@ jobs:
         with:
           fetch-depth: 0 # the compatibility tests build earlier releases
           persist-credentials: false
-      # The tiers compile with different flags, so each needs its own cache key.
-      - run: mkdir -p bin && echo "$TIER" >bin/tier
       - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
         with:
           go-version: 1.26.8
-          cache-dependency-path: |
-            **/go.sum
-            bin/tier
+          cache-dependency-path: "**/go.sum"
       # Root can install the missing tools and create network namespaces.
-      - run: sudo env "PATH=$PATH" "BASE=$BASE" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run "$TIER"
+      - run: sudo env "PATH=$PATH" "BASE=$BASE" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run all

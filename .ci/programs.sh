@@ -1,0 +1,52 @@
+# shellcheck shell=bash
+# The programs that the tests use besides Go. A test whose program is missing is skipped.
+
+# Each entry is PROGRAM:DEBIAN-PACKAGE.
+programs=(chromium:chromium curl:curl node:nodejs npm:npm promtool:prometheus python3:python3 strace:strace)
+PATH=$PATH:$PWD/bin/prometheus/usr/bin
+
+is_installed() { command -v "$1" >/dev/null; }
+
+can_install() { is_installed apt-get && [ "$EUID" = 0 ]; }
+
+install_package() {
+  apt-get update -q
+  if [ "$1" = prometheus ]; then # only unpacked, because the package would start a server
+    mkdir -p bin/prometheus
+    (cd bin/prometheus && rm -f ./*.deb && apt-get download prometheus)
+    dpkg-deb --fsys-tarfile bin/prometheus/*.deb | tar -x -C bin/prometheus ./usr/bin/promtool
+  else
+    apt-get install -q -y --no-install-recommends "$1"
+  fi
+}
+
+# install_programs fails if an installation does, so that a machine which can run every test skips none.
+install_programs() {
+  local entry
+  for entry in "${programs[@]}"; do
+    if ! is_installed "${entry%:*}" && can_install; then install_package "${entry#*:}" >/dev/null; fi
+    command -v "${entry%:*}" || echo "${entry%:*} is not installed: its tests are skipped"
+  done
+  if ! is_installed micromamba && ! python3 -c 'import ensurepip' 2>/dev/null && can_install; then
+    install_package python3-venv >/dev/null
+  fi
+}
+
+# if_installed PROGRAM COMMAND... runs the command, unless the program is missing and cannot be installed.
+if_installed() {
+  if is_installed "$1" || can_install; then "${@:2}"; else echo "$1 is not installed: skipped"; fi
+}
+
+# describe_machine prints the user, Go's configuration, the sizes and dates of the programs, and the variables that
+# select or change tests.
+describe_machine() {
+  local paths variable
+  echo "$EUID"
+  go version
+  go env -changed
+  mapfile -t paths < <(command -v make micromamba "${programs[@]%:*}")
+  LC_ALL=C TZ=UTC ls -lLn "${paths[@]}"
+  for variable in "${!VIEWLINE_@}" BASE BUDGET CACHED MUTANTS MAKEFLAGS GOMAXPROCS TMPDIR; do
+    echo "$variable=${!variable:-}"
+  done
+}
