@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # usage: mixed-versions.sh MINUTES LOG-DIRECTORY
 #
-# Runs chaos and the workload of `make mixed` on nodes of the latest release and of this tree. A case is a workload, a
+# Runs chaos and the workload of `make search` on nodes of the latest release and of this tree. A case is a workload, a
 # backend and the version of the clerks, such as chaos-vr-release or model-raft-today.
 #   CASES     a regular expression that selects cases
 #   PARALLEL  the number of concurrent cases (default 2)

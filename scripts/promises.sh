@@ -1,9 +1,13 @@
 #!/usr/bin/env bash
-# usage: promises.sh [RELEASE...] [STEP...]
+# usage: promises.sh [latest | earlier | RELEASE...] [STEP...]
 #
 # Checks that this tree is compatible with the released versions: by default every step, for every archive in cluster/testdata/releases.
 #   api      The exported API has no incompatible change, except new methods of generated interfaces, the value of FormatNewest, and the names
 #            of rules that tests disable. This covers every package outside internal; for 80e8a3a and 0d62cec, the packages that they declared public.
+#   names    The latest release's commands, flags, exit codes, JSON fields, HTTP routes, metrics, Protobuf field numbers
+#            and Python signatures still exist.
+#   chart    Each value of the latest release's Helm chart has the same effect on the manifests. It needs helm, or
+#            micromamba to install it.
 #   wire     Clients of the release and of this tree work with a cluster that has nodes of both, whichever is primary.
 #            Bounded adds sell exactly their stock while the primaries change.
 #   rolling  A rolling upgrade and a rollback, under load from clients of both. No transaction fails or is lost, the history is strictly
@@ -20,6 +24,7 @@
 # Without a RELEASE, checks that mostly repeat others are left out: api runs only for the latest release, which is compatible with the earlier
 # ones, and wire and upgrade each run on one backend, which alternates between releases. The Python client's failover
 # test is left out too, and tables runs on one backend.
+# `latest` and `earlier` divide that selection into the latest release and all others.
 # Scenarios mostly wait, so JOBS of them run at a time (default: the number of cores plus one).
 # The Go tests whose names begin with TestReleased check the data that a release wrote.
 set -euo pipefail
@@ -30,17 +35,21 @@ apidiff=$PWD/bin/apidiff
 jobs=${JOBS:-$(($(getconf _NPROCESSORS_ONLN) + 1))}
 ports_each=9 # the most that a scenario needs
 
-known=$(basename -s .tar.gz cluster/testdata/releases/*.tar.gz | xargs)
-latest=c8f2caf8
-all_steps="api joined wire rolling upgrade moves backup python tables"
+latest=38d56346
+earlier=$(basename -s .tar.gz cluster/testdata/releases/*.tar.gz | grep -vx "$latest" | xargs)
+known="$earlier $latest"
+all_steps="api joined wire rolling upgrade moves backup python tables names chart"
 releases=() steps=() thorough=true
 for argument in "$@"; do
   if [[ " $all_steps " = *" $argument "* ]]; then
     steps+=("$argument")
-  elif [[ " $known " = *" $argument "* ]]; then
+  elif [[ ($argument = latest || $argument = earlier) && ${#releases[@]} = 0 ]]; then
+    thorough=false
+    read -ra releases <<<"${!argument}"
+  elif $thorough && [[ " $known " = *" $argument "* ]]; then
     releases+=("$argument")
   else
-    echo "usage: $0 [RELEASE...] [STEP...]; releases: $known; steps: $all_steps" >&2
+    echo "usage: $0 [latest | earlier | RELEASE...] [STEP...]; releases: $known; steps: $all_steps" >&2
     exit 64
   fi
 done
@@ -88,6 +97,7 @@ api() { # api RELEASE
   local exempt='^- \./proto/[^:]*(Client|Server)\.[A-Za-z]+: added$|\.Rule[A-Z][A-Za-z]*: |\.FormatNewest: value changed'
   if [[ $1 = 80e8a3a || $1 = 0d62cec ]]; then public='clerk|check|cluster|cluster/clustertest|txn|replication(/[a-z/]+)?|proto/[a-z0-9/]+'; fi
   if [[ $1 = 0d62cec ]]; then exempt+='|^- \./check\.Read\.Bytes: '; fi # as a slice, it broke programs for 80e8a3a
+  test -x "$apidiff" || GOBIN=$PWD/bin go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
   if [ ! -e "$new.module" ]; then export_api . "$new"; fi
   export_api "$work/$1" "$old"
   {
@@ -102,6 +112,23 @@ api() { # api RELEASE
     exit 1
   fi
   echo "the API is compatible with $1"
+}
+
+names() { # names RELEASE
+  python3 -B scripts/interfaces.py programs "$work/$1" . "$work/$1-viewline" "$work/today"
+  echo "the commands, JSON, routes, metrics, messages and Python API are compatible with $1"
+}
+
+chart() { # chart RELEASE
+  local version=4.2.0
+  local tools=${XDG_CACHE_HOME:-$HOME/.cache}/viewline/helm-$version
+  PATH=$PATH:$tools/bin
+  if ! command -v helm; then
+    command -v micromamba || { echo "install helm or micromamba" && exit 1; }
+    micromamba create --yes --prefix "$tools" --override-channels --channel conda-forge "kubernetes-helm==$version"
+  fi
+  python3 -B scripts/interfaces.py chart "$work/$1" .
+  echo "the values of the chart of $1 keep their effect"
 }
 
 set_up() { # set_up RELEASE BINARY BACKEND [LOG [FLAG...]]: initializes a cluster in $directory; $everybody has its nodes' addresses
@@ -166,9 +193,9 @@ wire() { # wire RELEASE OLD-BINARY NEW-BINARY BACKEND
 
 sale() { # sale RELEASE OLD-BINARY NEXT-PRIMARY: sells a stock with bounded adds; the last items when the input ends
   case $1-$3 in
-  "$latest"-2) "$2-load" buy ;; # replica 2 is today's
-  "$latest"-3 | 3b84b0c5-*) "$work/today-load" buy ;; # 3b84b0c5 is the last release whose nodes refuse bounded adds
-  *) cat ;;
+  80e8a3a-* | 0d62cec-* | 9fa2822-* | aac153e8-*) cat ;;
+  3b84b0c5-* | *-3) "$work/today-load" buy ;; # 3b84b0c5 is the last release whose nodes refuse bounded adds
+  *) "$2-load" buy ;; # replica 2 is today's
   esac
 }
 
@@ -392,7 +419,13 @@ backup() { # backup RELEASE NODE-BINARY CLIENT-BINARY
   "$2" backup "$destination"
   "$2" put second 2
   "$3" backup --incremental "$destination"
-  if [[ $1 = "$latest" && $2 = "$work/today" ]]; then mixed_chain "$3" "$destination"; fi
+  if [ "$2" = "$work/today" ]; then
+    case $1 in
+    9fa2822 | aac153e8 | 3b84b0c5) ;;
+    c8f2caf8) mixed_chain "$3" "$destination" false ;; # its backups do not identify the shards' history
+    *) mixed_chain "$3" "$destination" true ;;
+    esac
+  fi
   "$2" backup verify "$destination"
   stop
   directory+=/restored
@@ -404,16 +437,18 @@ backup() { # backup RELEASE NODE-BINARY CLIENT-BINARY
   echo "$(basename "$3") restored a backup that both versions wrote into nodes of $(basename "$2")"
 }
 
-mixed_chain() { # mixed_chain OLD-BINARY DESTINATION: upgrades the cluster, and adds a chain with an increment by each version
+# Upgrades the cluster, and adds a chain with an increment by each version. CONTINUES says whether this tree can add an
+# increment to the release's backup; otherwise it must make a full one.
+mixed_chain() { # mixed_chain OLD-BINARY DESTINATION CONTINUES
   settled "$work/today" upgrade
   "$1" put first 0
   "$1" put second 0
-  "$work/today" backup --incremental "$2" # a full one, because its base does not identify the shards' history
+  "$work/today" backup --incremental "$2"
   "$1" put first 1
   "$work/today" backup --incremental "$2"
   "$1" put second 2
   "$1" backup --incremental "$2"
-  test "$(grep '"incremental"' "$2/manifest.json" | grep -oE 'true|false' | tail -n 3 | xargs)" = "false true true"
+  test "$(grep '"incremental"' "$2/manifest.json" | grep -oE 'true|false' | tail -n 3 | xargs)" = "$3 true true"
 }
 
 python_client() { # python_client RELEASE
@@ -421,6 +456,7 @@ python_client() { # python_client RELEASE
   if $thorough; then modules+=(test_failover); fi
   cd "$work/$1/clients/python/tests"
   if [ -e test_turns.py ]; then modules+=(test_turns); fi
+  if [ -e test_copies.py ]; then modules+=(test_copies test_deadlines test_hot_keys); fi
   VIEWLINE_TEST_BINARY=$work/today PYTHONPATH=../src python3 -B -S -m unittest "${modules[@]}"
   echo "the Python client of $1 passes its tests with today's gateway"
 }
@@ -479,17 +515,22 @@ unpack() { # unpack RELEASE: links $work/RELEASE to its source, with today's loa
 }
 
 scenarios=() backends=(raft vr)
-for release in "${releases[@]}"; do
+for release in $known; do
+  backends=("${backends[1]}" "${backends[0]}") # a release gets the same backends in every selection
+  if [[ " ${releases[*]} " != *" $release "* ]]; then continue; fi
   git cat-file -e "$release^{commit}" || { echo "this clone lacks commit $release: fetch the whole history"; exit 1; }
   unpack "$release"
-  old=$work/$release-viewline backends=("${backends[1]}" "${backends[0]}")
+  old=$work/$release-viewline
   joins=$(if [ -d "$work/$release/manage" ]; then echo true; else echo false; fi) # it has joined nodes and moves
   for step in "${steps[@]}"; do
     case $step in
     api)
       if ! $thorough && [ "$release" != "$latest" ]; then continue; fi
-      test -x "$apidiff" || GOBIN=$PWD/bin go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
-      api "$release"
+      api "$release" & # on the left of ||, it would ignore set -e
+      wait $! || { echo "FAILED: api $release" && touch "$work/failed"; }
+      ;;
+    names | chart)
+      if [ "$release" = "$latest" ]; then scenarios+=("$step $release"); fi
       ;;
     moves) # clients do not depend on the backend, so each release gets one
       if ! $joins; then scenarios+=("moves $release $old $work/today ${backends[0]}"); fi
@@ -519,7 +560,10 @@ for release in "${releases[@]}"; do
     esac
   done
 done
-if [ ${#scenarios[@]} = 0 ]; then exit; fi
+if [ ${#scenarios[@]} = 0 ]; then
+  test ! -e "$work/failed"
+  exit
+fi
 
 build() { # build SOURCE BINARY; without debug information, which takes most of the linker's time
   (cd -P "$1" && go build -ldflags=-w -o "$2" ./cmd/viewline && go build -ldflags=-w -o "$2-load" ./internal/testkit/releases)

@@ -63,6 +63,7 @@ func TestKubernetesValuesKeepTheirMeaning(t *testing.T) {
 	o.run("kubectl create namespace old; kubectl create quota none -n old --hard pods=0")
 	for _, release := range []struct{ commit, values string }{
 		{"3b84b0c5", ""}, {"c8f2caf8", optionalValues}, {"c8f2caf8", "gateway.caSecret=ca"},
+		{"38d56346", optionalValues + "," + backupValues},
 	} {
 		o.run(`git -C %s archive --prefix db/ -o $PWD/db.tgz %s:contrib/helm/viewline
 			helm install -n old db db.tgz --set image=viewline:1.0.0 --set '%s'`, *previous, release.commit, release.values)

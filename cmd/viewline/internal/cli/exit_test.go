@@ -33,6 +33,14 @@ func canceledContext() context.Context {
 	return ctx
 }
 
+// Other tests use the constants, but scripts use the numbers.
+func TestReleasedExitCodes(t *testing.T) {
+	require.Equal(t, []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 130}, []int{
+		ExitOK, ExitUsage, ExitUnavailable, ExitRefused, ExitAborted, ExitServer, ExitUnknown, ExitNotFound,
+		ExitVerification, ExitInterrupted,
+	})
+}
+
 func TestClassify(t *testing.T) {
 	attempt := txn.Attempt{ID: txn.TxnID{Home: 2, Sequence: 3}, Number: 1, TS: 4}
 	for _, c := range []struct {
