@@ -12,9 +12,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/roster"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
 )
 
 // The test compares checksums, because two of the operations have 1,024 slots.
@@ -86,13 +88,7 @@ func TestACopyUnderHeavyWritesFinishesOrIsCancelled(t *testing.T) {
 				return &pb.Response{Body: &pb.Response_Move{Move: page}}, ctx.Err()
 			}})
 			require.NoError(t, err)
-			members := []state.Member{{Replica: 1, Address: "a:1"}}
-			require.NoError(t, errors.Join(
-				s.state.Apply(state.Bootstrap{Format: state.FormatMoves, Map: &state.Map{
-					Version: 1, Technique: state.Hash, Slots: placement.Even([]uint32{1}),
-					Coordinator: state.Group{Members: members}, Shards: []state.Group{{ID: 1, Members: members}, {ID: 2, Members: members}},
-				}}),
-				s.state.Apply(state.SetGoal{Goal: new(placement.Even([]uint32{2}))}), s.state.Apply(state.BeginMove{Number: 2, Source: 1, Target: 2})))
+			beginMove(t, s)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			_, err = (&mover{server: s, env: s.options.Env}).catchUp(ctx, s.state.Moves().Current, &pb.MoveRequest{})
@@ -102,5 +98,53 @@ func TestACopyUnderHeavyWritesFinishesOrIsCancelled(t *testing.T) {
 				require.ErrorContains(t, err, test.want, name)
 			}
 		})
+	}
+}
+
+// beginMove begins a move from shard 1 to shard 2.
+func beginMove(t *testing.T, s *Server) {
+	t.Helper()
+	members := []state.Member{{Replica: 1, Address: "a:1"}}
+	require.NoError(t, errors.Join(
+		s.state.Apply(state.Bootstrap{Format: state.FormatMoves, Map: &state.Map{
+			Version: 1, Technique: state.Hash, Slots: placement.Even([]uint32{1}),
+			Coordinator: state.Group{Members: members},
+			Shards:      []state.Group{{ID: 1, Members: members}, {ID: 2, Members: members}},
+		}}),
+		s.state.Apply(state.SetGoal{Goal: new(placement.Even([]uint32{2}))}),
+		s.state.Apply(state.BeginMove{Number: 2, Source: 1, Target: 2})))
+}
+
+// syncReplicator reports the durability that a move needs.
+type syncReplicator struct{ replication.Replicator }
+
+func (syncReplicator) Status() replication.Status { return replication.Status{Durability: "sync"} }
+
+// The source commits three more pages of writes between the end of the copy and the release.
+func TestAMoveCopiesUpToTheCut(t *testing.T) {
+	const pageSpan, cut = 10, 40
+	copiedUpTo := func(omitted omit.Set) (upTo uint64) {
+		shards := func(_ context.Context, _ uint32, request *pb.Request) (*pb.Response, error) {
+			response := &pb.MoveResponse{Cut: cut}
+			if request.GetMove().GetStep() == pb.MoveStep_MOVE_STEP_COPY {
+				upTo += pageSpan
+				position := &pb.CopyPosition{UpTo: upTo, AllKeys: true}
+				response = &pb.MoveResponse{Done: true, Newest: upTo, Position: position}
+			}
+			return &pb.Response{Body: &pb.Response_Move{Move: response}}, nil
+		}
+		synctest.Test(t, func(t *testing.T) {
+			s, err := New(Options{Cluster: [16]byte{1}, CallShard: shards, Omit: omitted})
+			require.NoError(t, err)
+			beginMove(t, s)
+			m := &mover{server: s, env: s.options.Env, replicator: syncReplicator{}}
+			require.True(t, m.refresh())
+			require.NoError(t, m.transfer(t.Context(), m.moves.Current))
+		})
+		return upTo
+	}
+	require.EqualValues(t, cut, copiedUpTo(0))
+	if omit.Enabled {
+		require.Less(t, copiedUpTo(omit.Of(RuleCopyReachesCut)), uint64(cut))
 	}
 }

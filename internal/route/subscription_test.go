@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
 )
 
 // leavesC1 reports whether the subscription moves from c1 when a request to the shard's primary times out.
@@ -94,4 +95,18 @@ func TestSettledMapPrefersThePrimary(t *testing.T) {
 			})
 		})
 	}
+}
+
+// During an outage of the coordinator, an estimate that lags would make a stale read older than its bound.
+func TestADelayedUpdateDoesNotLowerTheEstimate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		c1 := w.node("c1", never)
+		c1.tell(&pb.WatchMapResponse{Map: theMap(1), ClockMillis: 1000, Bound: uint64(txn.TimestampAt(9000))})
+		r := w.router(nil)
+		time.Sleep(100 * time.Millisecond)
+		c1.tell(&pb.WatchMapResponse{ClockMillis: 1020})
+		synctest.Wait()
+		require.Equal(t, txn.TimestampAt(1100), r.EstimateTimestamp(time.Now()))
+	})
 }

@@ -36,11 +36,7 @@ func TestArchiveRead(t *testing.T) {
 // adoptHalf lets a backup of view 1 receive the first half of the committed log of view 4, and returns that log.
 func adoptHalf(b *harness) []Entry {
 	log := entries("a", 1, 4, 4, 4, 4, 4)
-	b.Replica.config.BufferBytesMax = 1
-	request := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 4, Op: 6, Commit: 6}), KindGetState)[0]
-	b.step(Message{
-		Kind: KindNewState, From: 2, View: 4, Op: 6, Commit: 6, First: 1, Nonce: request.Nonce, Entries: log[:3],
-	})
+	receiveThree(b, log, 6)
 	require.Empty(b, b.transfer.buffer)
 	require.Equal(b, log[:3], b.committed)
 	require.EqualValues(b, 1, b.hard.LastNormalView)
@@ -66,4 +62,54 @@ func TestDamageLosesTheCommitNumberOfAdoptedEntries(t *testing.T) {
 	b.restart(Restored{HardState: b.hard, Entries: b.log, Damaged: true})
 	require.Equal(t, StatusRecovering, b.Status().Status)
 	require.EqualValues(t, 2, b.Status().Op)
+}
+
+// The storage may still have an uncommitted entry that a view change has replaced in memory.
+func TestArchiveReadEndsBelowTheLog(t *testing.T) {
+	stored := entries("a", 1, 1, 1, 1)
+	for _, broken := range mutantModes() {
+		b := backup1(t, stored, omitIf(broken, RuleArchiveBelowLog)...)
+		b.SetArchive(true)
+		b.Replica.config.BufferBytesMax = 1
+		b.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 4, Commit: 3})
+		meta, _ := b.MetaAt(3)
+		b.CheckpointCreated(meta)
+		b.step(suffix(KindStartView, 2, 4, entries("a", 1, 1, 1, 4), 4))
+		out := b.step(Message{Kind: KindGetState, From: 3, View: 4, First: 1, Nonce: 1})[0]
+		response := out.Archive.Complete(out.Message, func(first OpNumber) []Entry { return stored[first-1:] })
+		require.Equal(t, stored[:3], response.Entries[:3])
+		require.Equal(t, broken, len(response.Entries) > 3, "the replaced entry is served in view 4")
+	}
+}
+
+// receiveThree overflows the buffer of a transfer with the first three entries of view 4's log.
+func receiveThree(b *harness, log []Entry, commit OpNumber) {
+	b.Replica.config.BufferBytesMax = 1
+	last := OpNumber(len(log))
+	request := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 4, Op: last, Commit: commit}), KindGetState)[0]
+	b.step(Message{
+		Kind: KindNewState, From: 2, View: 4, Op: last, Commit: commit, First: 1, Nonce: request.Nonce,
+		Entries: log[:3],
+	})
+}
+
+func TestLongTransferAdoptsOnlyCommittedEntries(t *testing.T) {
+	log := entries("a", 1, 4, 4, 4, 4, 4)
+	for _, broken := range mutantModes() {
+		b := backup1(t, log[:1], omitIf(broken, RuleAdoptCommitted)...)
+		receiveThree(b, log, 2)
+		require.Equal(t, log[:2], b.committed[:2])
+		require.Equal(t, broken, len(b.committed) > 2, "an uncommitted entry is applied")
+	}
+}
+
+// The backup's acknowledgement may have committed operations 4 and 5.
+func TestLongTransferKeepsAcknowledgedEntries(t *testing.T) {
+	log := entries("a", 1, 1, 1, 1, 1, 4)
+	for _, broken := range mutantModes() {
+		b := backup1(t, log[:5], omitIf(broken, RuleAdoptKeepsSuffix)...)
+		receiveThree(b, log, 6)
+		b.crash()
+		require.Equal(t, broken, b.Status().Op < 5)
+	}
 }

@@ -124,3 +124,18 @@ func TestRollbackDetectorChecksTheOwnState(t *testing.T) {
 	require.ErrorIs(t, d.checkOwn(m, shorter, 0, false), ErrForgotten)
 	require.ErrorIs(t, d.checkOwn(m, DurableState{View: 2, Normal: 2, Op: 5}, 0, true), ErrForgotten)
 }
+
+// A replica that was never normal can adopt committed entries, report them in a vote, and lose them in a crash. It has
+// acknowledged none of them.
+func TestLossOfAdoptedEntriesIsNoRollback(t *testing.T) {
+	own := &log{entries: entries("a", 1, 1, 1)}
+	var d rollbackDetector
+	d.reset([]ReplicaID{2})
+	d.record(&Message{Kind: KindDoViewChange, From: 2, View: 2, Op: 3})
+	echo := &Message{Kind: KindStartViewChange, To: 2}
+	d.attach(echo)
+	require.Equal(t, DurableState{View: 2, Op: 3}, echo.Past)
+	require.NoError(t, d.checkOwn(echo, DurableState{View: 2, Op: 1}, 0, false))
+	vote := &Message{Kind: KindDoViewChange, From: 2, View: 3, Op: 1, Hash: own.at(1).Hash}
+	require.False(t, d.hasRolledBack(vote, own, 0))
+}

@@ -327,3 +327,29 @@ func TestProbeStateCountsOnlyCurrentVotes(t *testing.T) {
 	require.True(t, p.isLate(&Message{Nonce: 2}))
 	require.False(t, p.isLate(&Message{Nonce: 3}), "only the first late response counts")
 }
+
+// A backup acknowledges a STARTVIEW only once. If that is lost, a heartbeat must let an idle primary lead.
+func TestHeartbeatRepeatsALostAcknowledgement(t *testing.T) {
+	log := entries("a", 1, 1)
+	primary := backup1(t, log)
+	backup := newHarness(t, 2, Restored{})
+	primary.step(Message{Kind: KindStartViewChange, From: 2, View: 3})
+	primary.step(Message{Kind: KindDoViewChange, From: 2, View: 3, First: 1})
+	require.NotEmpty(t, ofKind(backup.step(suffix(KindStartView, 1, 3, log, 1)), KindPrepareOK))
+	heartbeat := ofKind(primary.ticks(5), KindCommit)[0]
+	require.False(t, primary.leads)
+	primary.step(ofKind(backup.step(heartbeat), KindCommitOK)[0])
+	require.True(t, primary.leads)
+}
+
+// The transfer may install a checkpoint that contradicts every log of the earlier view.
+func TestNoLogIsChosenDuringATransferFromALaterView(t *testing.T) {
+	b := backup1(t, entries("a", 1))
+	b.step(Message{Kind: KindStartViewChange, From: 3, View: 3})
+	request := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 4, Op: 2}), KindGetState)[0]
+	require.Empty(t, ofKind(b.step(Message{Kind: KindDoViewChange, From: 3, View: 3, First: 1}), KindStartView))
+	response := suffix(KindNewState, 2, 4, entries("a", 1, 4), 1)
+	response.Nonce = request.Nonce
+	b.step(response)
+	require.EqualValues(t, 4, b.hard.LastNormalView)
+}
