@@ -111,3 +111,15 @@ func TestCompactingAheadKeepsTheOpNumberOfAnExpiredKey(t *testing.T) {
 	require.NoError(t, s.restartWithin(&loadLimit{bytes: 1}, true))
 	require.Equal(t, want, s.Hash())
 }
+
+// The first delta file is in timestamp order, so the restore meets the expiry before it knows of the add.
+func TestCompactingAheadWaitsForAnEarlierAtomicOperation(t *testing.T) {
+	s := newSpiller(t, 0, FormatSpill)
+	s.logged(s.txn(1, txn.TimestampAt(50)).plus(1))
+	s.logged(s.txn(2, txn.TimestampAt(10)).putWithTTL("x", "1", 10))
+	s.keepDeltaFile()
+	s.checkpointNow()
+	s.advance(txn.TimestampAt(60), txn.TimestampAt(60), 0)
+	s.options.LoadLimit = &loadLimit{replica: s, bytes: 1}
+	require.Equal(t, "equal", s.reopen(true))
+}

@@ -267,18 +267,15 @@ func (r *spillRun) step() {
 }
 
 // compareSpilled returns the first difference that a seed finds, or "".
-func compareSpilled(t testing.TB, omitted omit.Set, seed uint64, compared map[string]int) string {
+func compareSpilled(t testing.TB, seed uint64, compared map[string]int) string {
 	r := spillRun{
 		randomLog: &randomLog{Rand: rand.New(rand.NewPCG(seed, 2)), keys: 2 << (seed % 5), now: 100},
-		plain:     newSpiller(t, 0, FormatMoves).shard, disk: newSpiller(t, omitted, FormatMoves), compared: compared,
-	}
-	if omitted == omit.Of(RulePutHidesInstalled) { // a rule of the format, which all replicas follow
-		r.plain = newSpiller(t, omitted, FormatMoves).shard
+		plain:     newSpiller(t, 0, FormatMoves).shard, disk: newSpiller(t, 0, FormatMoves), compared: compared,
 	}
 	for i := 0; i < 1000 && r.difference == ""; i++ {
 		r.step()
 	}
-	if omitted == 0 && r.difference == "" {
+	if r.difference == "" {
 		check(t, r.disk.State)
 	}
 	return r.difference
@@ -287,37 +284,15 @@ func compareSpilled(t testing.TB, omitted omit.Set, seed uint64, compared map[st
 func TestASpilledStateEqualsOneInMemory(t *testing.T) {
 	compared := map[string]int{}
 	for seed := range uint64(testutil.Size(5, 150)) {
-		require.Empty(t, compareSpilled(t, 0, seed, compared), "seed %d", seed)
+		require.Empty(t, compareSpilled(t, seed, compared), "seed %d", seed)
 	}
-	require.Empty(t, compareSpilled(t, 0, 171, compared), "a restore compacts ahead of an atomic operation")
 	for _, what := range []string{"verdict", "proposed", "drop", "read", "scan", "watch", "export", "hash", "restart"} {
 		require.Greater(t, compared[what], 20, what)
 	}
 }
 
-func spillRules() (tests []ruleTest) {
-	results := map[omit.Set]string{} // the run with all rules is the same for each of them
-	search := func(s *shard) string {
-		omitted := s.options.Omit
-		for seed := uint64(0); results[omitted] == ""; seed++ {
-			switch {
-			case compareSpilled(s.t, omitted, seed, map[string]int{}) != "":
-				results[omitted] = "different"
-			case omitted == 0 || seed == 499:
-				results[omitted] = "equal"
-			}
-		}
-		return results[omitted]
-	}
-	for rule := RuleReadBase; rule <= RuleSnapshotHoldsView; rule++ {
-		if rule == RuleStoreNotAhead {
-			continue
-		}
-		tests = append(tests, ruleTest{
-			rule: rule, name: fmt.Sprint("random logs with spills, rule ", rule), with: "equal", without: "different",
-			run: search,
-		})
-	}
+func spillRules() []ruleTest {
+	tests := slices.Concat(spilledReadRules(), foldRules(), spilledExpiryRules(), spillFormatRules())
 	return append(tests, ruleTest{
 		rule: RuleStoreNotAhead, name: "a snapshot is written after a newer one",
 		run: func(options *shard) string {
