@@ -13,15 +13,20 @@ import (
 	"github.com/viewline/viewline/internal/roster"
 )
 
-// simulated returns the world of the first seed that violates an invariant, or of the last one.
-func simulated(options Options) (w *world) {
-	seeds := uint64(1)
-	if options.Omit != 0 {
-		seeds = 500
-	}
-	for seed := uint64(1); seed <= seeds && (w == nil || w.violation == nil); seed++ {
-		w = simulate(options, seed)
-	}
+// checkNoTask checks that a node with one replica ignores outdated assignments.
+func checkNoTask(options Options, replica Replica, assignments ...roster.Assignment) *world {
+	w := newWorld(options, 1, 1)
+	tasks := NewInventory(options).Tasks([]Replica{replica}, assignments)
+	w.check(len(tasks) == 0, "the node has the tasks %+v", tasks)
+	return w
+}
+
+// checkNotRetired checks that replica 4 keeps its assignment, although its group does not report it as a member.
+func checkNotRetired(options Options, report GroupReport) *world {
+	w := newWorld(options, 1, 1)
+	r := &round{planner: w.primary.planner, hosts: []*host{{health: Dead}}}
+	r.cleanUp(&group{report: &report, assignments: []roster.Assignment{{Group: 1, Replica: 4}}})
+	w.check(len(r.plan.Change.Retire) == 0, "the replica is retired")
 	return w
 }
 
@@ -63,12 +68,36 @@ func (w *world) checkBlocked(cause, remedy string) {
 }
 
 var scenarios = map[omit.Rule]func(Options) *world{
-	RuleCreateOnce:          simulated,
-	RuleDeleteOnlyRetired:   simulated,
-	RuleRetireSpentID:       simulated,
-	RuleRetireSettled:       simulated,
-	RuleOneReplicaPerNode:   simulated,
-	RuleLeftBehindIsRefused: func(options Options) *world { return simulateMoves(options, 1) },
+	RuleCreateOnce: func(options Options) *world {
+		return checkNoTask(options, Replica{Group: 1, Replica: 2}, roster.Assignment{Group: 1, Replica: 2})
+	},
+	RuleDeleteOnlyRetired: func(options Options) *world {
+		return checkNoTask(options, Replica{Group: 1, Replica: 2, Present: true})
+	},
+	RuleRetireSpentID: func(options Options) *world {
+		return checkNotRetired(options, GroupReport{LargestReplica: 3, Settled: true})
+	},
+	RuleRetireSettled: func(options Options) *world { return checkNotRetired(options, GroupReport{LargestReplica: 5}) },
+	RuleOneReplicaPerNode: func(options Options) *world {
+		// Two members are lost. A new node has the zone of one, but must replace the other, whose address it has.
+		w := grownWorld(options, 1, "b", "c", "d", "e")
+		w.setPolicy(roster.Policy{Replicas: 5})
+		w.run(50)
+		w.nodes[3].down = true
+		w.wipe(w.nodes[4]).Zone = w.nodes[3].Zone
+		w.run(100)
+		return w
+	},
+	RuleLeftBehindIsRefused: func(options Options) *world {
+		w := grownWorld(options, 1, "b", "c")
+		n := w.backup()
+		left := w.move(n, "x:1")
+		w.run(30)
+		n.down = true
+		w.run(30)
+		w.checkRefused(left)
+		return w
+	},
 	RuleOrderNamesEpoch: func(options Options) *world {
 		w := newWorld(options, 1, 1)
 		for _, zone := range []string{"b", "c", "d", "e"} {

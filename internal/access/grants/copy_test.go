@@ -122,3 +122,22 @@ func TestCopyContinuesWhileItGetsResponses(t *testing.T) {
 	require.True(t, c.Valid(c.asked+ValidMillis-1))
 	require.False(t, c.Valid(c.asked+ValidMillis))
 }
+
+// The users may have changed just after the request, however late its response arrives.
+func TestACopyExpiresAfterItsRequest(t *testing.T) {
+	const asked, received = 1000, 5000
+	renewed := func(omitted omit.Set) *Copy {
+		c := NewCopy()
+		omitted.Apply(c)
+		if mutant, ok := any(c).(interface{ SetNow(int64) }); ok {
+			mutant.SetNow(received)
+		}
+		return c.Renew(&Table{}, asked)
+	}
+	require.True(t, renewed(0).Valid(asked+ValidMillis-1))
+	require.False(t, renewed(0).Valid(asked+ValidMillis))
+	if omit.Enabled {
+		require.True(t, renewed(omit.Of(RuleAsked)).Valid(asked+ValidMillis))
+		require.True(t, renewed(omit.Of(RuleSilent)).Valid(asked+ValidMillis))
+	}
+}

@@ -17,9 +17,9 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-func randomBatches(t *testing.T, omitted omit.Set) error {
+func randomBatches(t *testing.T) error {
 	const keys = 300
-	f, random := newFixture(t, Options{tableBytes: 4 << 10}, omitted), rand.New(rand.NewPCG(1, 2))
+	f, random := newFixture(t, Options{tableBytes: 4 << 10}, 0), rand.New(rand.NewPCG(1, 2))
 	model, saved := content{}, content{}
 	require.NoError(t, f.fold(nil))
 	for range testutil.Size(40, 400) {
@@ -45,6 +45,20 @@ func randomBatches(t *testing.T, omitted omit.Set) error {
 	return nil
 }
 
+func cachedOverwrite(t *testing.T, omitted omit.Set) error {
+	f := newFixture(t, Options{}, omitted)
+	require.NoError(t, f.ingest(fill(0, 1, 1, 8)).compare(f, 0, 1))
+	return f.ingest(fill(0, 1, 1, 9)).compare(f, 0, 1)
+}
+
+// sparseDeletes deletes enough keys for a range delete, but keeps those in between.
+func sparseDeletes(t *testing.T, omitted omit.Set) error {
+	const keys = 4 * rangeDeleteMin
+	f := newFixture(t, Options{}, omitted)
+	model := f.ingest(fill(0, keys, 1, 8))
+	return model.with(f.ingest(fill(0, keys, 2, 0))).compare(f, 0, keys)
+}
+
 func lateFill(t *testing.T, omitted omit.Set) error {
 	f := newFixture(t, Options{}, omitted)
 	epoch := f.cache.epoch.Load()
@@ -63,14 +77,16 @@ func leftovers(t *testing.T, omitted omit.Set) error {
 	return err
 }
 
-func TestStoreEqualsAMap(t *testing.T)         { require.NoError(t, randomBatches(t, 0)) }
+func TestStoreEqualsAMap(t *testing.T)         { require.NoError(t, randomBatches(t)) }
+func TestOverwriteOfCachedRow(t *testing.T)    { require.NoError(t, cachedOverwrite(t, 0)) }
+func TestSparseDeletes(t *testing.T)           { require.NoError(t, sparseDeletes(t, 0)) }
 func TestLateReadIsNotCached(t *testing.T)     { require.NoError(t, lateFill(t, 0)) }
 func TestNewRemovesWorkingCopies(t *testing.T) { require.NoError(t, leftovers(t, 0)) }
 
 func TestEachRuleIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	scenarios := [ruleCount]func(*testing.T, omit.Set) error{
-		RuleInvalidate: randomBatches, RuleLateFill: lateFill, RuleAdjacent: randomBatches,
+		RuleInvalidate: cachedOverwrite, RuleLateFill: lateFill, RuleAdjacent: sparseDeletes,
 		RuleDamage: flippedBytes, RuleSweep: leftovers, RuleVerifyByClock: unreadDamage,
 	}
 	for rule, scenario := range scenarios {

@@ -34,8 +34,8 @@ func TestSimulationIsDeterministic(t *testing.T) {
 	require.Equal(t, first.history, second.history)
 }
 
-// TestEachRuleIsNeeded checks that the simulation detects each mutant, unless the rule has a directed test.
-func TestEachRuleIsNeeded(t *testing.T) {
+// TestSimulationDetectsMutants tests the simulation. It leaves out the mutants that need a rare schedule.
+func TestSimulationDetectsMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for rule := range ruleCount {
 		want := errNotLinearizable
