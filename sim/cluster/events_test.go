@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,7 +12,12 @@ import (
 
 func TestRecordingDoesNotChangeASeed(t *testing.T) {
 	seen := map[string]bool{}
-	for seed := uint64(1); seed <= 8; seed++ {
+	missing := []string{
+		"crash", "restart", "PREPARE", "read", "prepare_txn", "commit_txn", "raise_mark", "begin_term", "view reason",
+		"cause", "assigned timestamp", "expected op", "result on a backup",
+	}
+	for seed := uint64(1); seed <= 8 || len(missing) > 0; seed++ {
+		require.Less(t, seed, uint64(200), "no event shows %q", missing)
 		var recording bytes.Buffer
 		report, err := Record(seed, DrawParams(seed), &recording)
 		require.NoError(t, err)
@@ -19,6 +25,7 @@ func TestRecordingDoesNotChangeASeed(t *testing.T) {
 		events, err := trace.ReadRecording(&recording)
 		require.NoError(t, err)
 		checkEvents(t, events, seen)
+		missing = slices.DeleteFunc(missing, func(what string) bool { return seen[what] })
 		faults := map[string]int{} // the console counts them to know whether a replica is cut off
 		for _, e := range events {
 			if e.Fault != nil {
@@ -26,12 +33,6 @@ func TestRecordingDoesNotChangeASeed(t *testing.T) {
 			}
 		}
 		require.Equal(t, faults["partition"], faults["heal"], "seed %d", seed)
-	}
-	for _, what := range []string{
-		"crash", "restart", "PREPARE", "read", "prepare_txn", "commit_txn", "raise_mark", "begin_term", "view reason", "cause", "assigned timestamp",
-		"expected op", "result on a backup",
-	} {
-		require.True(t, seen[what], "no event shows: %s", what)
 	}
 }
 

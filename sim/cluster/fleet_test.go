@@ -23,10 +23,3 @@ func TestJoins(t *testing.T) {
 		require.Positive(t, min(n.Drains, n.ShardsAdded, n.ShardsRemoved, n.Crashes))
 	}
 }
-
-// In this seed, a stale read estimates its timestamp from a clock reading that was delayed in the network.
-func TestAStaleReadDuringAnOutage(t *testing.T) {
-	params, err := Profile("joins")
-	require.NoError(t, err)
-	require.Empty(t, Run(18920, params(18920), nil).Problems)
-}

@@ -8,12 +8,18 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
+// faultlessProfile returns the profile of a group of three whose only faults are those that a test injects.
+func faultlessProfile(durability core.Durability) faultProfile {
+	profile := faultProfile{members: 3, durability: durability, limits: drawProfile(1).limits}
+	profile.network.delayMax = 1
+	profile.chunks = drawChunks(1)
+	return profile
+}
+
 // idleGroup returns a group of three with no scheduled events, so that a test can feed events to the checker.
 func idleGroup(t *testing.T) *simulation {
 	t.Helper()
-	profile := drawProfile(1)
-	profile.members = 3
-	s := newSimulation(nil, Options{Seed: 1}, profile)
+	s := newSimulation(nil, Options{Seed: 1}, faultlessProfile(core.DurabilitySync))
 	s.checker.newOperations(9)
 	return s
 }
@@ -290,10 +296,7 @@ func TestCheckerOnMessages(t *testing.T) {
 // lossyGroup is like idleGroup, but with DurabilityAsync and a third replica that has lost data and is recovering.
 func lossyGroup(t *testing.T) (s *simulation, recovering *host) {
 	t.Helper()
-	drawn := drawProfile(1)
-	drawn.drawDurability(1, ChoiceAsync)
-	drawn.members = 3
-	s = newSimulation(nil, Options{Seed: 1}, drawn)
+	s = newSimulation(nil, Options{Seed: 1}, faultlessProfile(core.DurabilityAsync))
 	s.checker.newOperations(9)
 	recovering = s.hosts[2]
 	recovering.disk.write(core.Batch{HardState: &core.HardState{View: 1, LastNormalView: 1}})

@@ -11,7 +11,7 @@
 // or that it can hand over the primary role without dropping a proposal.
 //
 // Start reading at Run. checker.go lists the invariants, and profile.go the faults. A change to the order of random
-// draws changes what every seed does, including the seeds that the tests record.
+// draws changes what every seed does, so a bug that a seed finds needs a scripted test.
 //
 // The unit of simulated time is the moment; a clock without drift ticks every momentsPerTick moments. A run is not safe
 // for concurrent use, but runs share nothing, so many can run in parallel.

@@ -1,31 +1,25 @@
 package group
 
 import (
-	"context"
 	"flag"
-	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"math"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"text/tabwriter"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr/core"
+	"github.com/viewline/viewline/replication/vr/force"
+	"github.com/viewline/viewline/replication/vr/transfer"
 	"github.com/viewline/viewline/sim/internal/seeds"
 )
 
-var mutantSeedsFlag = flag.Uint64("mutant-seeds", 0,
-	"run this many seeds for each mutant, instead of stopping at the first violation")
-
-var mutantFlag = flag.String("mutant", "", "prefix of the names of the rules to disable; default all")
+var searchFlag = flag.String("search", "", "run TestSearchForMutants, with its hints in this directory of the module")
 
 // mutant is a core without one of its rules.
 type mutant struct {
@@ -45,9 +39,6 @@ type mutant struct {
 	archive bool
 	// directed names the core's test that detects the mutant, if random seeds do not within the budget.
 	directed string
-	// seed is where the default search starts, for mutants that few seeds detect. It was the first seed to detect the
-	// mutant by outcomes alone when the table was last updated, and after most changes it still is.
-	seed uint64
 }
 
 // mutants lists all rules of the core, in the core's order.
@@ -58,8 +49,8 @@ func protocolMutants() []mutant {
 		{name: "RulePrepareOKDurable", rule: core.RulePrepareOKDurable},
 		{name: "RuleViewDurable", rule: core.RuleViewDurable},
 		{name: "RuleNeverResume", rule: core.RuleNeverResume},
-		{name: "RuleLink", rule: core.RuleLink, seed: 415},
-		{name: "RuleLogChoice", rule: core.RuleLogChoice, seed: 704},
+		{name: "RuleLink", rule: core.RuleLink},
+		{name: "RuleLogChoice", rule: core.RuleLogChoice},
 		{name: "RuleStartViewOnce", rule: core.RuleStartViewOnce},
 		{name: "RuleOneDoViewChange", rule: core.RuleOneDoViewChange},
 		{name: "RuleNoGap", rule: core.RuleNoGap},
@@ -67,8 +58,8 @@ func protocolMutants() []mutant {
 		{name: "RuleNewStateAsked", rule: core.RuleNewStateAsked},
 		{name: "RulePrepareOKView", rule: core.RulePrepareOKView, directed: "TestPrepareOKCountsInItsOwnView"},
 		{name: "RulePrepareView", rule: core.RulePrepareView, directed: "TestPrepareOfALaterViewIsNotAppended"},
-		{name: "RuleWholeInherited", rule: core.RuleWholeInherited, seed: 1198},
-		{name: "RuleReadRound", rule: core.RuleReadRound, seed: 714},
+		{name: "RuleWholeInherited", rule: core.RuleWholeInherited},
+		{name: "RuleReadRound", rule: core.RuleReadRound},
 		{name: "RuleInheritedLogCommitted", rule: core.RuleInheritedLogCommitted},
 		{name: "RuleCheckQuorum", rule: core.RuleCheckQuorum},
 		{name: "RuleProbe", rule: core.RuleProbe},
@@ -84,11 +75,11 @@ func protocolMutants() []mutant {
 		{name: "RuleLeaseGrant", rule: core.RuleLeaseGrant, leases: true},
 		{name: "RuleLeaseAfterStart", rule: core.RuleLeaseAfterStart, leases: true},
 		{name: "RuleLeaseQuorum", rule: core.RuleLeaseQuorum, leases: true, directed: "TestLeaseNeedsAQuorum"},
-		{name: "RuleLeaseFromSending", rule: core.RuleLeaseFromSending, leases: true, seed: 333},
-		{name: "RuleLeaseMargin", rule: core.RuleLeaseMargin, leases: true, seed: 673},
+		{name: "RuleLeaseFromSending", rule: core.RuleLeaseFromSending, leases: true},
+		{name: "RuleLeaseMargin", rule: core.RuleLeaseMargin, leases: true},
 		{name: "RuleLeaseLeads", rule: core.RuleLeaseLeads, leases: true, directed: "TestLeaseOnlyWhenLeading"},
 		{name: "RuleLeaseDropped", rule: core.RuleLeaseDropped, leases: true},
-		{name: "RuleLeaseClock", rule: core.RuleLeaseClock, leases: true, seed: 880},
+		{name: "RuleLeaseClock", rule: core.RuleLeaseClock, leases: true},
 		{name: "RuleReconfigurationIsLast", rule: core.RuleReconfigurationIsLast},
 		{name: "RuleOneReconfiguration", rule: core.RuleOneReconfiguration},
 		{name: "RuleEpochIsCommitted", rule: core.RuleEpochIsCommitted},
@@ -101,7 +92,7 @@ func protocolMutants() []mutant {
 		{name: "RuleIDsAreNew", rule: core.RuleIDsAreNew, directed: "TestNoIDIsUsedTwice"},
 		{name: "RuleIncarnation", rule: core.RuleIncarnation, directed: "TestEarlierIncarnationIsRefused"},
 		{name: "RuleWipedNeedsIncarnation", rule: core.RuleWipedNeedsIncarnation},
-		{name: "RuleStaleConfirmed", rule: core.RuleStaleConfirmed, stale: true, seed: 111},
+		{name: "RuleStaleConfirmed", rule: core.RuleStaleConfirmed, stale: true},
 		{name: "RuleStaleRound", rule: core.RuleStaleRound, stale: true, directed: "TestRoundConfirmsOnlyEarlierReadings"},
 		{name: "RuleStaleLeads", rule: core.RuleStaleLeads, stale: true, directed: "TestOnlyALeadingPrimaryConfirmsReadings"},
 		{name: "RuleStaleClock", rule: core.RuleStaleClock, stale: true, directed: "TestReadingsOfAnotherClockAreIgnored"},
@@ -125,8 +116,8 @@ func archiveMutants() []mutant {
 	return []mutant{
 		{name: "RuleArchiveCommitted", rule: core.RuleArchiveCommitted, archive: true, directed: "TestArchiveRead"},
 		{name: "RuleArchiveBelowLog", rule: core.RuleArchiveBelowLog, archive: true},
-		{name: "RuleAdoptCommitted", rule: core.RuleAdoptCommitted, archive: true, seed: 701},
-		{name: "RuleAdoptKeepsSuffix", rule: core.RuleAdoptKeepsSuffix, archive: true, seed: 181},
+		{name: "RuleAdoptCommitted", rule: core.RuleAdoptCommitted, archive: true},
+		{name: "RuleAdoptKeepsSuffix", rule: core.RuleAdoptKeepsSuffix, archive: true},
 		{name: "RuleAdoptInView", rule: core.RuleAdoptInView, archive: true, directed: "TestLongTransferIgnoresOldLogs"},
 	}
 }
@@ -166,104 +157,112 @@ func testsOfTheCore(t *testing.T) string {
 	return text.String()
 }
 
-// searchResult is the result of a search for a violation.
-type searchResult struct {
-	seeds, found uint64
-	// first is the lowest failing seed that was run, and claim the invariant that it violated.
-	first uint64
-	claim string
+// options enables only the features that the rule concerns, which shortens the search.
+func (m *mutant) options(t *testing.T) Options {
+	options := Options{Omit: omit.Of(m.rule), Durability: ChoiceSync, Leases: LeasesOff}
+	features := map[string]bool{"stale": m.stale, "witnesses": m.witness, "behind": m.behind, "archive": m.archive}
+	for feature, needed := range features {
+		if !needed {
+			options.Calm |= without(t, feature)
+		}
+	}
+	if m.leases {
+		options.Leases = LeasesOn
+	}
+	if m.stale {
+		options.Leases = LeasesDrawn
+	}
+	if m.lossy {
+		options.Durability = ChoiceLossy
+	}
+	return options
 }
 
-// searchSeeds runs count seeds from options.Seed on. It stops at the first violation unless runAll is set.
-func searchSeeds(options Options, count uint64, runAll bool) searchResult {
-	var seen searchResult
-	failuresMax := 1
-	if runAll {
-		failuresMax = math.MaxInt
-	}
-	seeds.Range[Report]{
-		Start: max(options.Seed, 1), Count: count, RepeatEvery: math.MaxUint64, FailuresMax: failuresMax, NewWorker: options.newWorker,
-		Add: func(report *Report, _ bool) int {
-			if seen.seeds++; report.Violation != nil {
-				seen.found++
-				if seen.first == 0 || report.Seed < seen.first {
-					seen.first, seen.claim = report.Seed, report.Violation.Claim
-				}
-			}
-			return int(seen.found)
-		},
-	}.Run(context.Background())
-	return seen
+// searchCase is a defect that some seed must detect.
+type searchCase struct {
+	name    string
+	options Options
+	// needsAllChecks exempts the case from the second search, which has only the checks that a user could make.
+	needsAllChecks bool
+	claim          string // the invariant to violate; "" for any
 }
 
-// mutantSeedsMax is the number of seeds within which the default search must detect a mutant.
-const mutantSeedsMax = 3000
-
-// TestMutations disables each rule of the core. Seeds must detect that, both with all checks and with only those that a
-// user could make, unless the table names a directed test.
-func TestMutations(t *testing.T) {
-	testutil.SkipUnlessMutants(t)
-	count, runAll := uint64(mutantSeedsMax), *mutantSeedsFlag > 0
-	if runAll {
-		count = *mutantSeedsFlag
-	}
-	var table strings.Builder
-	rows := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(rows, "without\tevery check\t\toutcomes alone\t\tdirected test\n")
+func searchCases(t *testing.T) (cases []searchCase) {
 	for _, m := range mutants() {
-		if !strings.HasPrefix(m.name, *mutantFlag) {
-			continue
-		}
-		if m.directed != "" && !runAll {
-			fmt.Fprintf(rows, "%s\t\t\t\t\t%s\n", m.name, m.directed)
-			continue
-		}
-		options := Options{Omit: omit.Of(m.rule), Durability: ChoiceSync, Leases: LeasesOff, Calm: without(t, "stale,witnesses,behind")}
-		if m.leases {
-			options.Leases = LeasesOn
-		}
-		if m.stale {
-			options.Leases, options.Calm = LeasesDrawn, without(t, "witnesses,behind")
-		}
-		if m.witness {
-			options.Calm = without(t, "stale,behind")
-		}
-		if m.behind {
-			options.Calm = without(t, "stale,witnesses")
-		}
-		if !m.archive {
-			options.Calm |= without(t, "archive")
-		}
-		if m.lossy {
-			options.Durability = ChoiceLossy
-		}
-		if !runAll {
-			options.Seed = m.seed
-		}
-		allChecks := searchSeeds(options, count, runAll)
-		options.OutcomesOnly = true
-		outcome := searchSeeds(options, count, runAll)
-		fmt.Fprintf(rows, "%s\t%s\t%s\t%s\t%s\t%s\n", m.name, allChecks, allChecks.claim, outcome, outcome.claim, m.directed)
-		if m.directed == "" && (allChecks.found == 0 || outcome.found == 0) {
-			t.Errorf("%d seeds did not detect that %s is disabled: every check %s, outcomes alone %s", count, m.name, allChecks, outcome)
+		if m.directed == "" {
+			cases = append(cases, searchCase{name: "core." + m.name, options: m.options(t)})
 		}
 	}
-	require.NoError(t, rows.Flush())
-	t.Log("\n" + table.String())
+	ofTransfer := func(rule omit.Rule) Options {
+		return Options{OmitTransfer: omit.Of(rule), Calm: without(t, "archive")}
+	}
+	ofForce := func(rule omit.Rule) Options {
+		return Options{OmitForce: omit.Of(rule), Durability: ChoiceLossy, BeyondF: true, Calm: without(t, "archive")}
+	}
+	drift := func(name, claim string, leases LeaseChoice, calm string) searchCase {
+		options := Options{Leases: leases, Durability: ChoiceSync, ClocksApart: true, Calm: without(t, calm)}
+		return searchCase{name: name, options: options, needsAllChecks: true, claim: claim}
+	}
+	return append(cases, []searchCase{
+		{name: "transfer.RuleChunkChecksum", options: ofTransfer(transfer.RuleChunkChecksum)},
+		{name: "transfer.RuleSameCheckpoint", options: ofTransfer(transfer.RuleSameCheckpoint)},
+		{name: "force.RuleExactlyAQuorum", options: ofForce(force.RuleExactlyAQuorum)},
+		{name: "force.RuleWitnessJoins", options: ofForce(force.RuleWitnessJoins)},
+		// A user would see only extra transfers, or a loss that is permitted.
+		{name: "transfer.RuleHeldLog", options: ofTransfer(transfer.RuleHeldLog), needsAllChecks: true},
+		{name: "force.RuleLogView", options: ofForce(force.RuleLogView), needsAllChecks: true},
+		// Reads become too stale if clock rates differ by more than the margin.
+		drift("DriftWithLeases", claimReads, LeasesOn, "stale,witnesses,behind,archive"),
+		drift("DriftWithStaleReads", claimStale, LeasesOff, "behind,archive"),
+	}...)
 }
 
-// without disables the features that a rule does not concern, so that its recorded seed stays valid.
+// detect returns a seed of a range that detects the defect, or 0.
+func (c *searchCase) detect(t *testing.T, start, count uint64) uint64 {
+	totals := Batch{Options: c.options, Start: start, Count: count, FailuresMax: 1}.Run(t.Context())
+	require.Empty(t, totals.TwoWays, "these seeds are not deterministic")
+	if len(totals.Failures) == 0 {
+		return 0
+	}
+	failure := totals.Failures[0]
+	t.Logf("seed %d, outcomes only %t: %s", failure.Seed, c.options.OutcomesOnly, failure.Violation.Claim)
+	if c.claim != "" {
+		require.Equal(t, c.claim, failure.Violation.Claim)
+	}
+	return failure.Seed
+}
+
+// mutantSeedsMax is far above the few thousand seeds that the rarest mutants need.
+const mutantSeedsMax = 100_000
+
+// TestSearchForMutants tests the simulator: its faults and checks must be strong enough to detect each mutant.
+func TestSearchForMutants(t *testing.T) {
+	if *searchFlag == "" {
+		t.Skip("run `make mutant-search`")
+	}
+	require.True(t, omit.Enabled, "the search needs the overlay of the mutants")
+	hints := filepath.Join(*searchFlag, "group")
+	if !filepath.IsAbs(hints) {
+		hints = filepath.Join("..", "..", hints)
+	}
+	for _, c := range searchCases(t) {
+		t.Run(c.name, func(t *testing.T) {
+			detect := func(start, count uint64) uint64 { return c.detect(t, start, count) }
+			_, err := seeds.Find(filepath.Join(hints, c.name), mutantSeedsMax, detect)
+			require.NoError(t, err, "with all checks")
+			if !c.needsAllChecks {
+				c.options.OutcomesOnly = true
+				_, err = seeds.Find(filepath.Join(hints, c.name+".outcomes"), mutantSeedsMax, detect)
+				require.NoError(t, err, "with the checks that a user could make")
+			}
+		})
+	}
+}
+
+// without returns the Calm that disables the named features.
 func without(t *testing.T, names string) Calm {
 	t.Helper()
 	calm, err := ParseCalm(names)
 	require.NoError(t, err)
 	return calm
-}
-
-// String reports how many seeds failed, and the first one.
-func (s searchResult) String() string {
-	if s.found == 0 {
-		return fmt.Sprintf("0 of %d", s.seeds)
-	}
-	return fmt.Sprintf("%d of %d (seed %d)", s.found, s.seeds, s.first)
 }

@@ -14,14 +14,12 @@ import (
 )
 
 // TestEveryRuleHasATestAndAComment fails if no test disables some rule, or if its comment does not state it.
+// The searches of the simulators do not count.
 func TestEveryRuleHasATestAndAComment(t *testing.T) {
 	module := os.DirFS("../../..")
 	packages, err := loadPackages(module)
 	require.NoError(t, err)
-	others := referencesOfTests(t, module, "sim/cluster")
-	maps.DeleteFunc(others, func(name string, _ bool) bool { return !strings.HasPrefix(name, "coordinator.") })
-	maps.Copy(others, referencesOfTests(t, module, "sim/group"))
-	maps.Copy(others, referencesOfTests(t, module, "replication/vr/storage"))
+	others := referencesOfTests(t, module, "replication/vr/storage")
 	for _, p := range packages {
 		if len(p.rules) == 0 {
 			continue
