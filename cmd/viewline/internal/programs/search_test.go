@@ -10,10 +10,12 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -59,31 +61,30 @@ func (s score) String() string {
 	return fmt.Sprintf("goodput %.2f, half load %.3f, wrapper %.2f", s.goodput, s.halfLoad, s.wrapper)
 }
 
-// measure runs a program, unless -results has its result.
-func measure(t *testing.T, p program) (r result) {
-	file := filepath.Join(*resultsFlag, fmt.Sprint(p.Seed, ".json"))
-	if text, err := os.ReadFile(file); *resultsFlag != "" && err == nil && json.Unmarshal(text, &r) == nil {
+// measure runs a program, unless the directory results has its result.
+func measure(t *testing.T, p program, results string) (r result) {
+	file := filepath.Join(results, fmt.Sprint(p.Seed, ".json"))
+	if text, err := os.ReadFile(file); results != "" && err == nil && json.Unmarshal(text, &r) == nil {
 		return r
 	}
 	synctest.Test(t, func(t *testing.T) { r = newTestbed(t, p).measure() })
-	if *resultsFlag != "" && !t.Failed() {
+	if results != "" && !t.Failed() {
 		text, _ := json.Marshal(r) // it has only numbers and strings
-		require.NoError(t, os.MkdirAll(*resultsFlag, 0o700))
+		require.NoError(t, os.MkdirAll(results, 0o700))
 		require.NoError(t, os.WriteFile(file, text, 0o600))
 	}
 	return r
 }
 
-// judge returns the score of a seed, or false if its deadline is too short. No program may have less than half of the
-// goodput target, or wait beyond its deadline.
-func judge(t *testing.T, seed uint64) (score, bool) {
-	p := draw(seed)
-	r := measure(t, p)
+// judge returns the score of a program, or false if its deadline is too short. No program may have less than half of
+// the goodput target, or wait beyond its deadline.
+func judge(t *testing.T, p program, results string) (score, bool) {
+	r := measure(t, p, results)
 	if !r.qualifies(p) {
 		return score{}, false
 	}
 	s := r.score(p)
-	if t.Logf("seed %d: %v", seed, s); !s.meetsTargets() {
+	if t.Logf("seed %d: %v", p.Seed, s); !s.meetsTargets() {
 		t.Logf("missed: %v\n%+v", p, r)
 	}
 	assert.GreaterOrEqual(t, s.goodput, goodputTarget/2)
@@ -91,14 +92,55 @@ func judge(t *testing.T, seed uint64) (score, bool) {
 	return s, true
 }
 
-// TestSomePrograms is the short form of the search: a key with a slow and a fast function, a key behind a gateway with a
-// long queue, a busy shard, and two keys. Its programs are far from the targets' limits.
+// somePrograms returns programs that are far from the targets' limits.
+func somePrograms() map[string]program {
+	const ms, us = time.Millisecond, time.Microsecond
+	return map[string]program{
+		"a slow and a fast function": {
+			Backend: cluster.BackendRaft, Shards: 1, Replicas: 1, Deadline: 336 * ms, RoundTrip: 330 * us,
+			Keys: 1, Clerks: 2, Load: 3.5,
+			Functions: []function{
+				{Reads: 1, Writes: 1, Rounds: 1, Think: 39 * ms, Weight: 3},
+				{Reads: 1, Writes: 1, Rounds: 1, Think: 13 * ms, Weight: 3},
+			},
+		},
+		"a long queue behind a gateway": {
+			Backend: cluster.BackendRaft, Shards: 2, Replicas: 1, Deadline: 222 * ms, RoundTrip: 240 * us,
+			Keys: 1, Clerks: 1, Gateways: 1, Wrapped: true, Load: 2.3,
+			Functions: []function{
+				{Reads: 1, Writes: 1, Rounds: 1, Think: 580 * us, Weight: 4},
+				{Reads: 1, Writes: 1, Rounds: 1, Think: 30 * us, Weight: 4},
+				{Reads: 1, Writes: 1, Rounds: 1, Think: 90 * us, Weight: 2},
+			},
+		},
+		"a busy shard": {
+			Backend: cluster.BackendVR, Shards: 2, Replicas: 1, Deadline: 1875 * ms, RoundTrip: 350 * us,
+			PerByte: 20 * us, Keys: manyKeys, Clerks: 4, Gateways: 3, Load: 3, Regular: true,
+			Functions: []function{
+				{Reads: 1, Writes: 1, Rounds: 1, Think: 84 * ms, Weight: 1},
+				{Reads: 2, Writes: 2, Rounds: 2, Think: 3 * ms, Weight: 2},
+				{Reads: 3, Writes: 3, Rounds: 3, Think: 27 * ms, Weight: 4},
+			},
+		},
+		"two keys": {
+			Backend: cluster.BackendVR, Shards: 2, Replicas: 1, Deadline: 482 * ms, RoundTrip: 210 * us,
+			Keys: 2, Clerks: 1, Wrapped: true, Load: 4, Regular: true,
+			Functions: []function{
+				{Reads: 2, Writes: 2, Rounds: 1, Think: 35 * ms, Weight: 2},
+				{Reads: 1, Writes: 1, Rounds: 1, Think: 20 * ms, Weight: 3},
+				{Reads: 2, Writes: 2, Rounds: 1, Think: 2 * ms, Weight: 2},
+			},
+		},
+	}
+}
+
+// TestSomePrograms is the short form of the search.
 func TestSomePrograms(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	for _, seed := range []uint64{45, 37, 262, 44} {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+	for name, p := range somePrograms() {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, qualifies := judge(t, seed)
+			s, qualifies := judge(t, p, "")
 			require.True(t, qualifies)
 			require.True(t, s.meetsTargets())
 		})
@@ -120,7 +162,7 @@ func TestSearch(t *testing.T) {
 				next++
 				t.Run(fmt.Sprint(seed), func(t *testing.T) {
 					t.Parallel()
-					if s, qualifies := judge(t, seed); qualifies {
+					if s, qualifies := judge(t, draw(seed), *resultsFlag); qualifies {
 						mu.Lock()
 						defer mu.Unlock()
 						scores = append(scores, s)
