@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -23,6 +24,9 @@ import (
 
 // transactionsMin is the length of the shortest history that proves anything.
 const transactionsMin = 20
+
+// compareTimeout only ends a hang, so it is far above what a slow machine needs to compare the replicas.
+const compareTimeout = 2 * time.Minute
 
 var (
 	errShort    = errors.New("too few transactions to prove anything")
@@ -99,7 +103,7 @@ func compareSum(ctx context.Context, added int) error {
 
 // awaitEqualStates waits until the replicas of each group have applied the same operations, and compares their states.
 func awaitEqualStates(ctx context.Context, nodes []string) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
 	for {
 		err := compareStates(ctx, nodes)
@@ -110,14 +114,21 @@ func awaitEqualStates(ctx context.Context, nodes []string) error {
 	}
 }
 
+// compareStates asks all nodes at once, because even an idle group applies operations from time to time.
 func compareStates(ctx context.Context, nodes []string) error {
+	states := make([][]*pb.ReplicaStatus, len(nodes))
+	errs := make([]error, len(nodes))
+	var requests sync.WaitGroup
+	for i, address := range nodes {
+		requests.Go(func() { states[i], errs[i] = statesOf(ctx, address) })
+	}
+	requests.Wait()
 	first := map[uint32]*pb.ReplicaStatus{} // by group
-	for _, address := range nodes {
-		replicas, err := statesOf(ctx, address)
-		if err != nil {
-			return fmt.Errorf("%s: %w", address, err)
+	for i, address := range nodes {
+		if errs[i] != nil {
+			return fmt.Errorf("%s: %w", address, errs[i])
 		}
-		for _, replica := range replicas {
+		for _, replica := range states[i] {
 			group := replica.GetGroup()
 			other := first[group]
 			switch {
