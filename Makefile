@@ -106,7 +106,7 @@ e2e: ## the tests with real processes, signals, sockets and the largest sizes
 browser: build ## the tests of the console in headless Chromium; needs chromium and npm
 	scripts/browser.sh --test --test-reporter=spec cmd/viewline/internal/console/browser/console.test.mjs
 
-python: build ## lint, install and test the Python client; needs micromamba, or Python 3.10 or later with venv
+python: build ## install and test the Python client; needs micromamba, or Python 3.10 or later with venv
 	VIEWLINE_TEST_BINARY=$(TOOLS)/viewline scripts/python.sh
 
 screenshot: build ## regenerate docs/images/console*.png; needs chromium, npm and the font Inter
@@ -128,7 +128,7 @@ lint: $(GOLANGCI) ## vet and the other linters, in their pinned version, on all 
 	status=0; for module in . bench/peers packaging; do (cd $$module && $(GOLANGCI) run) || status=1; done; exit $$status
 	! grep -E 'hashicorp/go-metrics v0\.[7-9]' go.mod # go.mod says why
 
-lint-scripts: ## lint and type-check the console's page, and the Python and JavaScript examples; needs npm
+lint-scripts: ## lint and type-check the Python and JavaScript code; needs npm, and micromamba or Python with venv
 	scripts/lint-scripts.sh
 
 cross: ## type-check everything for macOS and Windows, and vet the code that is specific to them
@@ -263,7 +263,7 @@ bench-peers: build ## compare with etcd, or with SYSTEM=postgres, in interleaved
 	go build -C bench/peers -o $(TOOLS)/bench-$(SYSTEM) ./$(SYSTEM)
 	$(TOOLS)/bench-$(SYSTEM) --viewline $(TOOLS)/viewline $(PEERS)
 
-bench-release: ## compare this tree with the latest release: about 15 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="c8f2caf8 6 --shards 2" sets the release, pairs and flags, NEW another commit or program, and NEW_ENV its environment
+bench-release: ## compare this tree with the latest release: about 15 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="38d56346 6 --shards 2" sets the release, pairs and flags, NEW another commit or program, and NEW_ENV its environment
 	scripts/bench-release.sh $(RELEASE)
 
 bench-protocols: ## compare VR with Raft, one difference at a time, and rewrite docs/measure/VR-OR-RAFT.md: twelve minutes, resumable; PROTOCOLS="--help" lists flags

@@ -44,7 +44,7 @@ describe_machine() {
   echo "$EUID"
   go version
   go env -changed
-  mapfile -t paths < <(command -v make micromamba "${programs[@]%:*}")
+  mapfile -t paths < <(command -v helm make micromamba "${programs[@]%:*}")
   LC_ALL=C TZ=UTC ls -lLn "${paths[@]}"
   for variable in "${!VIEWLINE_@}" BASE BUDGET CACHED MUTANTS MAKEFLAGS GOMAXPROCS TMPDIR; do
     echo "$variable=${!variable:-}"

@@ -36,13 +36,13 @@ OPTIONAL = """
     backup.tokenSecret=reader backup.envSecret=s3 backup.serviceAccountName=role backup.podAnnotations.job=b
     backup.keepFull=2 backup.maxAge=3h backup.deadlineSeconds=60 backup.extraArgs={--rate=5}
     backup.resources.limits.memory=5Gi restore.extraArgs={--at=1}
-""".split()
+"""
 # Each case has the chart's values before a change, and the change.
 CHART_CASES = [
     ("", BACKUP),
-    (BACKUP, ",".join(OPTIONAL)),
+    (BACKUP, ",".join(OPTIONAL.split())),
     (BACKUP, "fullnameOverride=other,enabled=true,global.a=b,leases=true,gateway.caSecret=ca,backup.keepFull=0"),
-    (RESTORE, ",".join([*OPTIONAL, "restore.location=/backups/b"])),
+    (RESTORE, ",".join([*OPTIONAL.split(), "restore.location=/backups/b"])),
 ]
 
 

@@ -1,15 +1,11 @@
 #!/usr/bin/env bash
-# Lints the Python client, installs it from a git URL and from a wheel, and tests the installed wheel against the
+# Installs the Python client from a git URL and from a wheel, and tests the installed wheel against the
 # binary in VIEWLINE_TEST_BINARY. Arguments go to unittest, for example: -k watch.
 set -euo pipefail
 cd "$(dirname "$0")/../clients/python"
 
 tools=$(../../scripts/python-tools.sh)
 export PATH=$tools/bin:$PATH PIP_QUIET=1 PIP_NO_INDEX=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore
-
-ruff check --no-cache
-ruff format --no-cache --check
-mypy --strict --cache-dir "$tools/mypy-cache" src
 
 # A temporary repository includes uncommitted changes, and keeps the build's files out of the checkout.
 work=$(mktemp -d)
