@@ -17,7 +17,7 @@ import (
 
 // Every workload runs on a real cluster, with contention, and its history is verified.
 func TestRunsAreSerializable(t *testing.T) {
-	clustertest.Run(t, cluster.Options{}, testRunsAreSerializable)
+	clustertest.Run(t, testutil.Size(cluster.Options{Coordinators: 1, Replicas: 1}, cluster.Options{}), testRunsAreSerializable)
 }
 
 func testRunsAreSerializable(t *testing.T, c *cluster.Cluster) {

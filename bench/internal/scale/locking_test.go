@@ -29,7 +29,18 @@ func lockingWorkloads() []workload {
 		w.Order, w.RoundTrip, w.Clerks = together, ms, 4
 		w.WarmUp, w.Window = max(300*ms, 30*w.uncontended()), max(700*ms, 60*w.uncontended())
 	}
-	return append(all, drawWorkload(136))
+	return append(all, distantHotKeys())
+}
+
+// distantHotKeys returns a workload whose callers hold the locks of a few keys for long round trips.
+func distantHotKeys() workload {
+	w := workload{
+		Keys: 10, Reads: 2, Skew: 0.5, Written: 0.5, Order: together, RoundTrip: 10 * ms,
+		Shards: 1, Clerks: 4, Callers: 64, Deadline: time.Minute,
+	}
+	w.WarmUp = 40 * w.uncontended()
+	w.Window = 120 * w.uncontended()
+	return w
 }
 
 // TestLockingBackoff compares the default backoffs with others, and prints the throughput of each workload relative to
@@ -70,7 +81,7 @@ func TestLockingBackoff(t *testing.T) {
 
 // Under wait-die a call keeps its age, so the slowest one is much faster than under no-wait.
 func TestWaitDieBoundsTheWait(t *testing.T) {
-	w := drawWorkload(136)
+	w := distantHotKeys()
 	noWait := startLoad(t, w, callopt.ModeNoWait, costs{}).finish(t)
 	waitDie := startLoad(t, w, callopt.ModeWaitDie, costs{}).finish(t)
 	assert.Less(t, waitDie.slowest, noWait.slowest*2/3)
