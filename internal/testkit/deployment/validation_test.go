@@ -62,7 +62,9 @@ func TestKubernetesValuesKeepTheirMeaning(t *testing.T) {
 	`
 	o.run("kubectl create namespace old; kubectl create quota none -n old --hard pods=0")
 	for _, release := range []struct{ commit, values string }{
-		{"3b84b0c5", ""}, {"c8f2caf8", optionalValues}, {"c8f2caf8", "gateway.caSecret=ca"},
+		{"3b84b0c5", ""},
+		{"c8f2caf8", optionalValues},
+		{"c8f2caf8", "gateway.caSecret=ca"},
 		{"38d56346", optionalValues + "," + backupValues},
 	} {
 		o.run(`git -C %s archive --prefix db/ -o $PWD/db.tgz %s:contrib/helm/viewline
