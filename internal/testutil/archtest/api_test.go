@@ -3,7 +3,6 @@ package archtest
 import (
 	"flag"
 	"go/importer"
-	"go/parser"
 	"go/token"
 	"go/types"
 	"io"
@@ -35,12 +34,9 @@ var forApplications = []string{
 func publicPackages(t *testing.T) map[string]string {
 	comments := map[string]string{}
 	for _, file := range sourceFiles(t) {
-		parsed, err := parser.ParseFile(token.NewFileSet(), "", file.text,
-			parser.ParseComments|parser.PackageClauseOnly)
-		require.NoError(t, err)
 		pkg := path.Dir(file.path)
-		if parsed.Name.Name != "main" && !isInternal(pkg) && !withinAny(pkg, []string{"cmd", "bench/peers"}) {
-			comments[pkg] += parsed.Doc.Text()
+		if file.syntax.Name.Name != "main" && !isInternal(pkg) && !withinAny(pkg, []string{"cmd", "bench/peers"}) {
+			comments[pkg] += file.syntax.Doc.Text()
 		}
 	}
 	return comments

@@ -2,8 +2,6 @@ package archtest
 
 import (
 	"go/ast"
-	"go/parser"
-	"go/token"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,10 +12,8 @@ import (
 func TestConnectionsUseNoProxy(t *testing.T) {
 	connecting := 0
 	for _, file := range sourceFiles(t) {
-		parsed, err := parser.ParseFile(token.NewFileSet(), file.path, file.text, 0)
-		require.NoError(t, err)
 		connects, direct := 0, 0
-		ast.Inspect(parsed, func(node ast.Node) bool {
+		ast.Inspect(file.syntax, func(node ast.Node) bool {
 			selected, ok := node.(*ast.SelectorExpr)
 			if from, named := selectorOf(selected, ok); !named || from != "grpc" {
 				return true

@@ -17,7 +17,7 @@ import (
 // TestDocumentsNameTestsThatExist finds claims whose test was renamed or removed.
 func TestDocumentsNameTestsThatExist(t *testing.T) {
 	exists := map[string]bool{}
-	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w*)\(`)
+	declared := regexp.MustCompile(`\nfunc ((?:Test|Fuzz)\w*)\(`) // a literal prefix makes the search fast
 	for _, text := range filesNamed(t, "*_test.go") {
 		for _, found := range declared.FindAllStringSubmatch(text, -1) {
 			exists[found[1]] = true
@@ -226,8 +226,9 @@ func codeBlocks(page string) (blocks []codeBlock) {
 
 // anchors returns the link names of a page's headings.
 func anchors(text string) (names []string) {
-	for _, heading := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(text, -1) {
-		name := regexp.MustCompile(`[^a-z0-9 -]`).ReplaceAllString(strings.ToLower(heading[1]), "")
+	punctuation := regexp.MustCompile(`[^a-z0-9 -]`)
+	for _, heading := range regexp.MustCompile(`\n#+ (.*)`).FindAllStringSubmatch("\n"+text, -1) {
+		name := punctuation.ReplaceAllString(strings.ToLower(heading[1]), "")
 		names = append(names, strings.ReplaceAll(name, " ", "-"))
 	}
 	return names

@@ -2,15 +2,12 @@ package archtest
 
 import (
 	"go/ast"
-	"go/parser"
-	"go/token"
 	"go/types"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 )
 
 // readsRawCauses lists the files that may call context.Cause. They never return the cause of a caller's context: they
@@ -32,10 +29,8 @@ var readsRawCauses = []string{
 func libraryFiles(t *testing.T) map[string]*ast.File {
 	files := map[string]*ast.File{}
 	for _, file := range sourceFiles(t) {
-		parsed, err := parser.ParseFile(token.NewFileSet(), file.path, file.text, 0)
-		require.NoError(t, err)
-		if parsed.Name.Name != "main" {
-			files[file.path] = parsed
+		if file.syntax.Name.Name != "main" {
+			files[file.path] = file.syntax
 		}
 	}
 	return files

@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -74,8 +75,10 @@ func root(t *testing.T) string {
 }
 
 type sourceFile struct {
-	path string
-	text string
+	path   string
+	text   string
+	syntax *ast.File
+	lines  *token.File
 }
 
 // sourceFiles returns the hand-written Go files that are not tests.
@@ -83,16 +86,27 @@ func sourceFiles(t *testing.T) []sourceFile { return goFiles(t, false) }
 
 func goFiles(t *testing.T, tests bool) []sourceFile {
 	t.Helper()
-	var files []sourceFile
-	top := root(t)
-	require.NoError(t, filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
+	files, err := parsedGoFiles()
+	require.NoError(t, err)
+	files = slices.DeleteFunc(slices.Clone(files), func(file sourceFile) bool {
+		return !tests && strings.HasSuffix(file.path, "_test.go")
+	})
+	require.Greater(t, len(files), 20)
+	return files
+}
+
+// parsedGoFiles reads and parses the repository once. The tests share the syntax trees, and must not change them.
+var parsedGoFiles = sync.OnceValues(func() (files []sourceFile, err error) {
+	top := filepath.FromSlash("../../..")
+	set := token.NewFileSet()
+	err = filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		if entry.IsDir() && path != top && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "bin" || entry.Name() == "testdata") { // bin has tools
 			return filepath.SkipDir
 		}
-		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") || !tests && strings.HasSuffix(path, "_test.go") {
+		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") {
 			return nil
 		}
 		text, err := os.ReadFile(path)
@@ -100,12 +114,18 @@ func goFiles(t *testing.T, tests bool) []sourceFile {
 			return err
 		}
 		name, err := filepath.Rel(top, path)
-		files = append(files, sourceFile{path: filepath.ToSlash(name), text: string(text)})
-		return err
-	}))
-	require.Greater(t, len(files), 20)
-	return files
-}
+		if err != nil {
+			return err
+		}
+		syntax, err := parser.ParseFile(set, name, text, parser.ParseComments|parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		files = append(files, sourceFile{filepath.ToSlash(name), string(text), syntax, set.File(syntax.Pos())})
+		return nil
+	})
+	return files, err
+})
 
 func TestFilesAndFunctionsAreShort(t *testing.T) {
 	var long []string
@@ -113,12 +133,10 @@ func TestFilesAndFunctionsAreShort(t *testing.T) {
 		if lines := strings.Count(file.text, "\n"); lines > fileLinesMax {
 			long = append(long, fmt.Sprintf("%s has %d lines: split it by subject", file.path, lines))
 		}
-		set := token.NewFileSet()
-		parsed, err := parser.ParseFile(set, file.path, file.text, 0)
-		require.NoError(t, err)
-		for _, declaration := range parsed.Decls {
+		for _, declaration := range file.syntax.Decls {
 			if function, ok := declaration.(*ast.FuncDecl); ok {
-				if lines := set.Position(function.End()).Line - set.Position(function.Pos()).Line + 1; lines > functionLinesMax {
+				lines := file.lines.Line(function.End()) - file.lines.Line(function.Pos()) + 1
+				if lines > functionLinesMax {
 					long = append(long, fmt.Sprintf("%s: %s has %d lines", file.path, function.Name.Name, lines))
 				}
 			}
@@ -152,9 +170,7 @@ func TestNoGlobalsThatChangeAndNoInit(t *testing.T) {
 	var found []string
 	for _, file := range sourceFiles(t) {
 		pkg := filepath.ToSlash(filepath.Dir(file.path))
-		parsed, err := parser.ParseFile(token.NewFileSet(), file.path, file.text, 0)
-		require.NoError(t, err)
-		for _, declaration := range parsed.Decls {
+		for _, declaration := range file.syntax.Decls {
 			switch declaration := declaration.(type) {
 			case *ast.FuncDecl:
 				require.False(t, declaration.Recv == nil && declaration.Name.Name == "init", "%s has an init function", file.path)
@@ -188,9 +204,7 @@ func TestEveryPackageHasAComment(t *testing.T) {
 	documented := map[string]bool{}
 	for _, file := range sourceFiles(t) {
 		pkg := filepath.ToSlash(filepath.Dir(file.path))
-		parsed, err := parser.ParseFile(token.NewFileSet(), file.path, file.text, parser.ParseComments|parser.PackageClauseOnly)
-		require.NoError(t, err)
-		documented[pkg] = documented[pkg] || parsed.Doc != nil
+		documented[pkg] = documented[pkg] || file.syntax.Doc != nil
 	}
 	packages := make([]string, 0, len(documented))
 	for pkg := range documented {

@@ -161,13 +161,13 @@ func TestClerkDoesNotLinkExpvar(t *testing.T) {
 // A package compiles the methods of every generic type that the fields of its types reach, even private ones. For a
 // node's types that takes seconds, and it would be repeated in each package whose tests use a cluster.
 func TestUsersOfAClusterCompileNoGenericsOfANode(t *testing.T) {
-	for _, pkg := range []string{"./cluster", "./cluster/clustertest", "./examples/visits"} {
-		archive, err := os.ReadFile(goList(t, "-export", "-json=Export", pkg)[0].Export)
+	for _, p := range goList(t, "-export", "-json=Export", "./cluster", "./cluster/clustertest", "./examples/visits") {
+		archive, err := os.ReadFile(p.Export)
 		require.NoError(t, err)
 		for _, library := range []string{"github.com/cockroachdb/", "github.com/tidwall/btree"} {
 			instances := regexp.MustCompile(regexp.QuoteMeta(library) + `[\w/.%]*\(\*\w+\[go\.shape`)
 			assert.False(t, instances.Match(archive),
-				"%s compiles generic methods of %s: see server.rowCaches and package opaque", pkg, library)
+				"%s compiles generic methods of %s: see server.rowCaches and package opaque", p.ImportPath, library)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package archtest
 
 import (
 	"go/ast"
-	"go/parser"
 	"go/token"
 	"go/types"
 	"regexp"
@@ -11,16 +10,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 )
 
 // In `if s.decode(); spills {`, the call looks conditional, but is not.
 func TestOneActionPerLine(t *testing.T) {
 	for _, file := range sourceFiles(t) {
-		set := token.NewFileSet()
-		parsed, err := parser.ParseFile(set, file.path, file.text, 0)
-		require.NoError(t, err)
-		for node := range ast.Preorder(parsed) {
+		for node := range ast.Preorder(file.syntax) {
 			var start ast.Stmt
 			var tested ast.Node
 			switch statement := node.(type) {
@@ -30,7 +25,7 @@ func TestOneActionPerLine(t *testing.T) {
 				start, tested = statement.Init, statement
 			}
 			if start != nil && !preparesCondition(start, tested) {
-				assert.Fail(t, "give the first statement its own line", set.Position(start.Pos()).String())
+				assert.Fail(t, "give the first statement its own line", file.lines.Position(start.Pos()).String())
 			}
 		}
 	}
@@ -59,6 +54,9 @@ func preparesCondition(start ast.Stmt, condition ast.Node) bool {
 func TestCountersAreReadAsFields(t *testing.T) {
 	byName := regexp.MustCompile(`[cC]ounters(\(\))?\["[^"]*"\]( = |\+\+|, [\w.]*[cC]ounters\[.*\] = )?`)
 	for _, file := range sourceFiles(t) {
+		if !strings.Contains(file.text, "ounters") { // much faster than the regular expression
+			continue
+		}
 		for _, match := range byName.FindAllStringSubmatch(file.text, -1) {
 			isRead := match[2] == ""
 			assert.False(t, isRead && !within(file.path, "replication/replicationtest"), "%s reads %s", file.path, match[0])
@@ -77,6 +75,10 @@ func TestOptionalInterfacesHaveNames(t *testing.T) {
 func TestPollsWaitForRest(t *testing.T) {
 	polls := regexp.MustCompile(`(require|assert)\.Eventually\w*\(`)
 	for _, file := range goFiles(t, true) {
-		assert.False(t, polls.MatchString(file.text), "%s: use testutil.Eventually or testutil.Within", file.path)
+		for line := range strings.Lines(file.text) {
+			if strings.Contains(line, ".Eventually") { // much faster than the regular expression
+				assert.NotRegexp(t, polls, line, "%s: use testutil.Eventually or testutil.Within", file.path)
+			}
+		}
 	}
 }
