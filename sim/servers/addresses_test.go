@@ -3,7 +3,6 @@ package servers_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -26,8 +25,7 @@ func (w *world) dial(t *testing.T, limit, refused time.Duration, coordinators ..
 // Dial fails at once if all addresses belong to shards. If all refuse connections, it retries until its deadline,
 // because the cluster may be starting, and then names them all.
 func TestDialErrorNamesTheCause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 1)
+	withRaftInFull(t, 1, func(t *testing.T, w *world) {
 		shard := []string{address(1, 1), address(1, 2)}
 		for _, refused := range []time.Duration{0, 2 * time.Second} {
 			_, took, err := w.dial(t, 10*time.Second, refused, w.coordinators()...)
@@ -64,8 +62,7 @@ func TestDialErrorNamesTheCause(t *testing.T) {
 // If the only node that can serve is at its client limit, a new client soon gets a definite error that names the node.
 // Connected clients continue.
 func TestNodeAtClientLimitRefusesNewClients(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 1)
+	withRaftInFull(t, 1, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		early, late := w.clerk(t, "early"), w.clerk(t, "late")

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -45,8 +44,8 @@ func (h *history) began(v clerk.Viewed) time.Time {
 
 // ViewAgo meets its staleness bound while the coordinator's primary does not change.
 func TestViewAgoMeetsItsStalenessBound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	testutil.SkipUnlessFull(t)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		h := newHistory()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,8 +18,7 @@ import (
 // that none is refused.
 func TestCoordinatorClockSkewDoesNotStopCollection(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 1)
+	withRaftInFull(t, 1, func(t *testing.T, w *world) {
 		w.skews = []time.Duration{0, 8 * time.Hour, -8 * time.Hour}
 		w.tune = func(o *shardserver.Options) {
 			o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag, o.DecisionsMax = 6*time.Second, 10*time.Second, 20*time.Second, 150

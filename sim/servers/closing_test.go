@@ -3,7 +3,6 @@ package servers_test
 import (
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -14,8 +13,7 @@ import (
 // No replica of shard 2 runs, so many commits cannot be sent. When the clerk is closed, each fails with a definite
 // error.
 func TestCloseWithCommitsThatWereNeverSent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "closed", func(o *clerk.Options) { o.DrainTimeout = 100 * time.Millisecond })

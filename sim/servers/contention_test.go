@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -24,7 +23,7 @@ import (
 // The loads of this file run in virtual time, so they measure the protocol and not the CPU: a client's round trip takes
 // 0.5 ms and replication about 1 ms. This command prints their results as a table:
 //
-//	go test ./sim/servers -v -run 'TestContention' | grep '|'
+//	go test ./sim/servers -v -run 'TestContention/./vr' | grep '|'
 
 const (
 	manyKeys   = 100_000
@@ -49,10 +48,11 @@ type contentionLoad struct {
 }
 
 func TestContentionThroughput(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	const ms = time.Millisecond
 	t.Logf("| %-8s | %9s | %4s | %8s | %6s | %6s |", "load", "commits/s", "runs", "max runs", "p50 ms", "p99 ms")
 	for _, load := range []contentionLoad{
-		{name: "pair", keys: 2, duration: 400 * ms, rateMin: 700, short: true},
+		{name: "pair", keys: 2, duration: 400 * ms, rateMin: 700},
 		{name: "ten", keys: 10, duration: 600 * ms, rateMin: 1800},
 		{name: "crowd", keys: 10, callers: 320, oneClerk: true, duration: 600 * ms, rateMin: 700},
 		{name: "tengets", keys: 10, sequentialReads: true, duration: 600 * ms, rateMin: 800},
@@ -65,11 +65,8 @@ func TestContentionThroughput(t *testing.T) {
 		{name: "r4w1", keys: manyKeys, theta: 0.99, reads: 4, writes: 1, duration: 200 * ms, rateMin: 3200},
 	} {
 		t.Run(load.name, func(t *testing.T) {
-			if !load.short {
-				testutil.SkipUnlessFull(t)
-			}
-			synctest.Test(t, func(t *testing.T) {
-				run := startLoad(t, load)
+			withRaftInFull(t, cmp.Or(load.shards, 2), func(t *testing.T, w *world) {
+				run := startLoad(t, w, load)
 				time.Sleep(load.duration)
 				run.stop()
 				rate := float64(run.commits) / load.duration.Seconds()
@@ -113,8 +110,8 @@ func TestContentionProgress(t *testing.T) {
 			if !c.load.short {
 				testutil.SkipUnlessFull(t)
 			}
-			synctest.Test(t, func(t *testing.T) {
-				run := startLoad(t, c.load)
+			withRaftInFull(t, cmp.Or(c.load.shards, 2), func(t *testing.T, w *world) {
+				run := startLoad(t, w, c.load)
 				defer run.stop()
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
@@ -158,10 +155,10 @@ type loadRun struct {
 }
 
 // startLoad starts a cluster and the callers, and returns after a warm-up.
-func startLoad(t *testing.T, load contentionLoad) *loadRun {
-	load.shards, load.callers, load.reads = cmp.Or(load.shards, 2), max(cmp.Or(load.callers, 64), 0), cmp.Or(load.reads, 2)
+func startLoad(t *testing.T, w *world, load contentionLoad) *loadRun {
+	load.callers = max(cmp.Or(load.callers, 64), 0)
+	load.reads = cmp.Or(load.reads, 2)
 	load.writes = cmp.Or(load.writes, load.reads)
-	w := newWorld(t, 1, load.shards)
 	w.checkpointEvery = 1 << 20
 	w.slow = map[uint32]time.Duration{1: load.replication, 2: load.replication}
 	w.roundTrip = func(client string) time.Duration {
@@ -174,7 +171,7 @@ func startLoad(t *testing.T, load contentionLoad) *loadRun {
 	r := &loadRun{contentionLoad: load, t: t, world: w, increments: map[string]int{}}
 	for i := range loadClerks {
 		c := w.clerk(t, strconv.Itoa(i))
-		for shard := range load.shards {
+		for shard := range w.shards {
 			require.NoError(t, c.Put(t.Context(), keyOn(c, uint32(shard+1), "connect"), nil))
 		}
 		r.clerks = append(r.clerks, c)
@@ -206,7 +203,7 @@ func (r *loadRun) call(caller int) {
 	for stopped := false; assert.NoError(r.t, err) && !stopped; {
 		keys, began, runs := r.keys, time.Now(), 0
 		if r.keyspace != nil {
-			keys = r.keyspace.Draw(zipf, random, r.reads, min(r.shards, 2))
+			keys = r.keyspace.Draw(zipf, random, r.reads, min(r.world.shards, 2))
 		}
 		if caller >= r.callers {
 			err = c.View(ctx, func(s *clerk.Snapshot) error { _, err := s.GetMulti(ctx, keys...); return err })

@@ -3,7 +3,6 @@ package servers_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,8 +12,7 @@ import (
 
 // Shards may defer a commit for 100 ms, but neither the next commit nor Close waits for that, whatever BackgroundMax is.
 func TestNoCallerWaitsForADeferredCommit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		for _, limit := range []int{0, 1, 4} {

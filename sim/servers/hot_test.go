@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -26,8 +25,7 @@ func TestManyAddToOneCounter(t *testing.T) {
 	// The usual value is 1.1. With two shards, about one run in 200 has a goroutine order that makes it nearly 2.
 	for shards, most := range map[int]float64{1: 1.5, 2: 2.5} {
 		t.Run(fmt.Sprintf("%d shards", shards), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 1, shards)
+			withRaftInFull(t, shards, func(t *testing.T, w *world) {
 				w.start()
 				defer w.close()
 				var runs atomic.Int64
@@ -69,8 +67,7 @@ func TestManyAddToOneCounter(t *testing.T) {
 // Transactions that use the same keys on several shards, in any order, do not block each other.
 func TestManyAddToTwoCounters(t *testing.T) {
 	const callers, rounds = 24, 5
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "clerk")
@@ -94,8 +91,7 @@ func TestManyAddToTwoCounters(t *testing.T) {
 
 // Callers of Begin and Commit, and clerks without claims, do not starve next to Update.
 func TestManualTransactionsDoNotStarve(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 1)
+	withRaftInFull(t, 1, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "clerk")
@@ -147,8 +143,7 @@ func add(ctx context.Context, tx *clerk.Txn, oids ...string) error {
 func TestHotKeysOnTwoShards(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	const callers, duration = 48, 2 * time.Second
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "clerk")
@@ -193,8 +188,7 @@ func TestSlowFunctionDoesNotStarve(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	for shards := 1; shards <= 2; shards++ {
 		for _, takes := range []time.Duration{20 * time.Millisecond, 300 * time.Millisecond} {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 1, shards)
+			withRaftInFull(t, shards, func(t *testing.T, w *world) {
 				w.start()
 				defer w.close()
 				c := w.clerk(t, "clerk")

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -61,8 +60,7 @@ func large(t *testing.T, c *clerk.Clerk, small string, mib int, limit time.Durat
 func TestReadersDoNotStarveALargeWriter(t *testing.T) {
 	for name, tune := range map[string]func(*clerk.Options){"current clerk": func(*clerk.Options) {}, "older clerk": withoutSizeHints} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 1, 2)
+			withRaftInFull(t, 2, func(t *testing.T, w *world) {
 				w.byte = 8 * time.Nanosecond
 				w.start()
 				defer w.close()
@@ -108,8 +106,7 @@ func TestLargeTransactionCommitsOverSlowLink(t *testing.T) {
 	} {
 		for _, megabits := range clerks.lines {
 			t.Run(fmt.Sprintf("%s, %d Mbit/s", name, megabits), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					w := newWorld(t, 1, 2)
+				withRaftInFull(t, 2, func(t *testing.T, w *world) {
 					w.byte = 8 * time.Microsecond / megabits
 					w.start()
 					defer w.close()
@@ -130,8 +127,7 @@ func TestLargeTransactionCommitsOverSlowLink(t *testing.T) {
 // the same clerk reads other keys of that shard as fast as before. The blocked reads finish soon after the decision.
 func TestReadsOfInDoubtKeyDoNotBlockOtherReads(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "service")

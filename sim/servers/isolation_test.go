@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -43,8 +42,7 @@ func (w *world) isolate(shard uint32) {
 // definite error that names the shard.
 func TestUnreachableShardDoesNotSlowOthers(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 3)
+	withRaftInFull(t, 3, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "service", func(o *clerk.Options) { o.BackgroundMax = 8 })
@@ -97,8 +95,7 @@ func TestUnreachableShardDoesNotSlowOthers(t *testing.T) {
 // Every connection to shard 2 is refused or hangs. Writes that involve it definitely have no effect, and fail with
 // ErrUnavailable, like reads.
 func TestWritesToNeverReachedShardFailDefinitely(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "service")
@@ -131,10 +128,10 @@ func TestWritesToNeverReachedShardFailDefinitely(t *testing.T) {
 // its keys on shard 1, with every kind of read. The same clerk still reads and writes another key of shard 1 as fast as
 // before.
 func TestInDoubtKeyDoesNotSlowOtherKeys(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	for _, objects := range []int{1, 3} {
 		t.Run(fmt.Sprint(objects), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 1, 2)
+			withRaftInFull(t, 2, func(t *testing.T, w *world) {
 				w.tune = func(o *shardserver.Options) { o.HandBackAfter = time.Hour } // like older releases, whose reads do not time out
 				w.start()
 				defer w.close()

@@ -5,18 +5,22 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // Many callers write a key of shard 1 together with a key of shard 2, which replicates slowly, so some writer is always
 // undecided. GetLatest still finishes: it does not wait for writers that arrive after it.
 func TestGetLatestDoesNotStarveOnBusyKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	testutil.SkipUnlessFull(t)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.slow = map[uint32]time.Duration{2: 160 * time.Millisecond}
+		if w.raft {
+			w.slow[2] = 100 * time.Millisecond // a leader needs an answer to a heartbeat within its election timeout
+		}
 		w.start()
 		defer w.close()
 		writer, reader := w.clerk(t, "writer"), w.clerk(t, "reader")

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -22,8 +21,7 @@ import (
 // blocked transactions finish.
 func TestOutageIsConfinedToItsShard(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 3)
+	withRaftInFull(t, 3, func(t *testing.T, w *world) {
 		w.tune = func(o *shardserver.Options) { o.PreparedMax, o.TerminationsMax = 64, 8 }
 		w.start()
 		defer w.close()

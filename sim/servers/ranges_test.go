@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,8 +14,7 @@ import (
 // Three shards split the key space at g and n, and two keys are pinned. Transactions over all shards commit, even after
 // every shard has changed its primary and every coordinator replica has restarted from its log.
 func TestRangePlacementSurvivesFailover(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 3)
+	withRaftInFull(t, 3, func(t *testing.T, w *world) {
 		w.layout.Technique = pb.Technique_TECHNIQUE_NAMES
 		w.layout.Placement = &pb.Placement{
 			Splits: [][]byte{[]byte("g"), []byte("n")}, Pins: []*pb.Pin{{Oid: []byte("b"), Slot: 2}, {Oid: []byte("z"), Slot: 0}},

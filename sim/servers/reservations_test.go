@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -16,8 +15,7 @@ import (
 
 // withTwoKeys runs a scenario with two clerks and a recently written key on each of two shards.
 func withTwoKeys(t *testing.T, play func(t *testing.T, w *world, first, second *clerk.Clerk, a, b string)) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		first, second := w.clerk(t, "first"), w.clerk(t, "second")

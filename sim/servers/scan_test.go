@@ -7,7 +7,6 @@ import (
 	"iter"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -22,8 +21,7 @@ import (
 
 // scans runs clerks that insert and delete keys on two shards, often with an old timestamp, while others scan them. It
 // returns the number of scans and the first anomaly.
-func scans(t *testing.T, seed uint64, omitted omit.Set) (scanned int, wrong error) {
-	w := newWorld(t, seed, 2)
+func scans(t *testing.T, w *world, omitted omit.Set) (scanned int, wrong error) {
 	w.tune = func(o *shardserver.Options) { o.OmitHistory = omitted }
 	w.start()
 	defer w.close()
@@ -84,30 +82,37 @@ func drain(scan iter.Seq2[clerk.Object, error]) error {
 	return nil
 }
 
-// Scans are serializable with concurrent inserts and deletes, but not if one of the rules for ranges is disabled.
-func TestScansMissRules(t *testing.T) {
-	for name, rule := range map[string]omit.Set{
-		"none": 0, "RuleWritersOfRange": omit.Of(shard.RuleWritersOfRange), "RuleRangeReadTimestamp": omit.Of(shard.RuleRangeReadTimestamp),
-		"RuleRangeFingerprint": omit.Of(shard.RuleRangeFingerprint),
-	} {
-		t.Run(name, func(t *testing.T) {
-			if rule != 0 {
-				testutil.SkipUnlessMutants(t)
-			}
-			synctest.Test(t, func(t *testing.T) {
-				for seed := uint64(1); ; seed++ {
-					scanned, wrong := scans(t, seed, rule)
-					t.Logf("seed %d, %d scans: %v", seed, scanned, wrong)
-					require.Greater(t, scanned, 100)
-					if rule == 0 {
-						require.NoError(t, wrong)
-					}
-					if wrong != nil || rule == 0 && seed == testutil.Size[uint64](1, 3) {
-						return
-					}
-					require.Less(t, seed, uint64(10), "no seed fails without the rule")
-				}
+func TestScansAreSerializable(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for seed := range testutil.Size[uint64](1, 3) {
+		t.Run(fmt.Sprint("seed", seed+1), func(t *testing.T) {
+			forEachBackend(t, seed+1, 2, func(t *testing.T, w *world) {
+				scanned, wrong := scans(t, w, 0)
+				require.Greater(t, scanned, 100)
+				require.NoError(t, wrong)
 			})
+		})
+	}
+}
+
+// Scans are not serializable if one of the rules for ranges is disabled.
+func TestScansMissRules(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
+	for name, rule := range map[string]omit.Set{
+		"RuleWritersOfRange":     omit.Of(shard.RuleWritersOfRange),
+		"RuleRangeReadTimestamp": omit.Of(shard.RuleRangeReadTimestamp),
+		"RuleRangeFingerprint":   omit.Of(shard.RuleRangeFingerprint),
+	} {
+		testutil.RunVirtual(t, name, func(t *testing.T) {
+			for seed := uint64(1); ; seed++ {
+				scanned, wrong := scans(t, newWorld(t, seed, 2), rule)
+				t.Logf("seed %d, %d scans: %v", seed, scanned, wrong)
+				require.Greater(t, scanned, 100)
+				if wrong != nil {
+					return
+				}
+				require.Less(t, seed, uint64(10), "no seed fails without the rule")
+			}
 		})
 	}
 }

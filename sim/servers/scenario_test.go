@@ -6,27 +6,37 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 )
 
 // forEachBackend runs a test in virtual time on VR and on Raft. The test configures the world and starts it.
 func forEachBackend(t *testing.T, seed uint64, shards int, test func(*testing.T, *world)) {
-	for _, backend := range []string{"vr", "raft"} {
-		t.Run(backend, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, seed, shards)
-				w.raft = backend == "raft"
-				test(t, w)
-			})
-		})
-	}
+	onBackend(t, "vr", seed, shards, test)
+	onBackend(t, "raft", seed, shards, test)
+}
+
+// withRaftInFull is like forEachBackend, but leaves Raft to `make full`.
+func withRaftInFull(t *testing.T, shards int, test func(*testing.T, *world)) {
+	onBackend(t, "vr", 1, shards, test)
+	onBackend(t, "raft", 1, shards, func(t *testing.T, w *world) {
+		testutil.SkipUnlessFull(t)
+		test(t, w)
+	})
+}
+
+func onBackend(t *testing.T, backend string, seed uint64, shards int, test func(*testing.T, *world)) {
+	testutil.RunVirtual(t, backend, func(t *testing.T) {
+		w := newWorld(t, seed, shards)
+		w.raft = backend == "raft"
+		test(t, w)
+	})
 }
 
 // scenario runs a test on a new cluster of each backend, with default options.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,8 +15,7 @@ import (
 // Transactions and scans within one hash tag need only its shard: they work while the other shard is down, also after
 // a failover.
 func TestHashTagNeedsOnlyItsShard(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.layout.Technique, w.layout.Placement = pb.Technique_TECHNIQUE_TAGS, &pb.Placement{Tags: true}
 		w.start()
 		defer w.close()

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -26,8 +25,7 @@ func TestVerifyOutlivesItsSnapshot(t *testing.T) {
 		require.NoError(t, os.WriteFile(file(n), nil, 0o600))
 		require.NoError(t, os.Truncate(file(n), 64<<20))
 	}
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "tree")

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 var errLost = errors.New("the total is not 100")
@@ -45,8 +45,7 @@ func failureModes(t *testing.T) []failureMode {
 // The test moves money between the two reads of a function, which then sees a total that never existed. However the
 // function reports that, Update does not return it as a validated result.
 func TestUpdateDoesNotTrustInconsistentReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c, other := w.clerk(t, "one"), w.clerk(t, "other")
@@ -115,12 +114,11 @@ func number(value []byte) int {
 
 // The inner Update conflicts with the outer one on every attempt. When the context ends, the error names the key.
 func TestNestedUpdateErrorNamesTheKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 1)
+	withRaftInFull(t, 1, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "one")
-		for last := range 20 * time.Millisecond / time.Millisecond { // so that the context ends at every point of a run
+		for last := range testutil.Size[time.Duration](3, 20) { // so that the context ends at every point of a run
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second+last*time.Millisecond)
 			err := c.Update(ctx, func(tx *clerk.Txn) error {
 				if _, err := tx.Get(ctx, "counter"); err != nil && !errors.Is(err, clerk.ErrNotFound) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,8 +18,7 @@ import (
 func TestViewLastsUntilVersionHorizon(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	for keeps, duration := range map[time.Duration]time.Duration{0: 115 * time.Second, 3 * time.Minute: 175 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, 1, 2)
+		withRaftInFull(t, 2, func(t *testing.T, w *world) {
 			w.tune = func(o *shardserver.Options) { o.VersionHorizonLag = keeps }
 			w.start()
 			defer w.close()
@@ -50,8 +48,8 @@ func TestViewLastsUntilVersionHorizon(t *testing.T) {
 
 // A view of the past repeatedly sees the state at its timestamp, until the shards collect it.
 func TestAViewOfThePast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, 2)
+	testutil.SkipUnlessFull(t)
+	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "reader")
