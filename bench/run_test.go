@@ -17,7 +17,8 @@ import (
 
 // Every workload runs on a real cluster, with contention, and its history is verified.
 func TestRunsAreSerializable(t *testing.T) {
-	clustertest.Run(t, testutil.Size(cluster.Options{Coordinators: 1, Replicas: 1}, cluster.Options{}), testRunsAreSerializable)
+	options := testutil.Size(cluster.Options{Coordinators: 1, Replicas: 1}, cluster.Options{})
+	clustertest.Run(t, options, testRunsAreSerializable)
 }
 
 func testRunsAreSerializable(t *testing.T, c *cluster.Cluster) {

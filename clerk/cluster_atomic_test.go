@@ -22,7 +22,8 @@ import (
 // testCounting: many clients add to the same two keys on two shards, while others read both from a snapshot. No
 // transaction is rejected, no increment is lost, and the two counters are always equal.
 func testCounting(t *testing.T, c *cluster.Cluster) {
-	const callers, each = 8, 25
+	const callers = 8
+	each := testutil.Size(8, 25)
 	var refused atomic.Int64
 	connected := clustertest.ClerkWith(t, c, clerk.Options{Hooks: clerk.Hooks{Aborted: func(txn.Verdict) { refused.Add(1) }}})
 	one, two := onShard(connected, 1, "counting/a"), onShard(connected, 2, "counting/b")

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/memnet"
 	"github.com/viewline/viewline/txn"
 )
@@ -190,7 +191,7 @@ func testBoundedAddsDoNotStarve(t *testing.T, c *cluster.Cluster) {
 			}
 		})
 	}
-	for range 10 {
+	for range testutil.Size(3, 10) {
 		runs := 0
 		require.NoError(t, far.Update(within(t), func(tx *clerk.Txn) error {
 			if runs++; runs > 10 {

@@ -64,7 +64,7 @@ func TestTheSameErrorOnEveryPlacement(t *testing.T) {
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		clustertest.Run(t, cluster.Options{Backend: backend, Coordinators: 1, Shards: 3, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
 			connected := clustertest.Clerk(t, c)
-			for seed := range uint64(testutil.Size(100, 500)) {
+			for seed := range uint64(testutil.Size(15, 500)) {
 				checkRandomFaults(t, connected, seed)
 			}
 			checkFaultAfterLargeValues(t, connected)

@@ -247,7 +247,7 @@ func TestCombinedOperationsKeepTheirRate(t *testing.T) {
 func TestConcurrentCombinedOperationsMatchAModel(t *testing.T) {
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
 		connected := clustertest.Clerk(t, c)
-		for i := range testutil.Size(2, 20) {
+		for i := range testutil.Size(1, 20) {
 			ttl := time.Duration(3+i*7) * time.Millisecond
 			loadOneKey(t, connected, fmt.Sprint("quota", i), always(
 				numberOperation{kind: txn.SetIfAbsent, ttl: ttl}, boundedAdd(1, 5)))

@@ -40,7 +40,7 @@ func onShard(c *clerk.Clerk, shard uint32, stem string) string {
 
 // TestOnACluster shares one cluster between all tests that do not damage it.
 func TestOnACluster(t *testing.T) {
-	clustertest.Run(t, cluster.Options{}, testOnACluster)
+	clustertest.Run(t, testutil.Size(cluster.Options{Coordinators: 1, Replicas: 1}, cluster.Options{}), testOnACluster)
 }
 
 func testOnACluster(t *testing.T, c *cluster.Cluster) {
@@ -56,7 +56,6 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		{"write skew", testWriteSkew},
 		{"blind writes do not conflict", testBlindWrites},
 		{"transfers between shards", testTransfers},
-		{"many pages", testManyPages},
 		{"a queue", testQueue},
 		{"a cache", testCache},
 		{"an error after a scan", testErrorAfterAScan},
@@ -70,13 +69,18 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		{"deleting a range", testDeleteRange},
 		{"copies of keys", testCopyWithExpiry},
 		{"watches", testWatch},
-		{"the largest transactions", testLargest},
 		{"an ended context", testEndedContext},
 		{"outcomes", testOutcomes},
 		{"close", testClose},
 	} {
 		testutil.Step(t, part.name, func(t *testing.T) { part.test(t, c) })
 	}
+}
+
+func TestLargeScansAndTransactions(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	clustertest.Run(t, cluster.Options{}, testManyPages)
+	clustertest.Run(t, cluster.Options{}, testLargest)
 }
 
 func testValues(t *testing.T, c *cluster.Cluster) {
@@ -277,7 +281,7 @@ func testTransfers(t *testing.T, c *cluster.Cluster) {
 	for caller := range 4 {
 		mover, reader := clustertest.Clerk(t, c), clustertest.Clerk(t, c)
 		work.Go(func() {
-			for range 25 {
+			for range testutil.Size(8, 25) {
 				if err := move(within(t), mover, accounts[caller%2], accounts[1-caller%2]); err != nil {
 					errs <- err
 					return
@@ -285,7 +289,7 @@ func testTransfers(t *testing.T, c *cluster.Cluster) {
 			}
 		})
 		work.Go(func() {
-			for range 50 {
+			for range testutil.Size(16, 50) {
 				values, err := reader.GetMulti(within(t), accounts...)
 				if err == nil && number(values[0])+number(values[1]) != 200 {
 					err = fmt.Errorf("a snapshot shows %s and %s", values[0].Bytes, values[1].Bytes)

@@ -107,7 +107,7 @@ func testCountingWhilePrimariesChange(t *testing.T, c *cluster.Cluster) {
 	var done atomic.Bool
 	var added atomic.Int64
 	var callers sync.WaitGroup
-	for range 8 {
+	for range testutil.Size(4, 8) {
 		callers.Go(func() {
 			for !done.Load() {
 				if err := connected.Update(within(t), func(tx *clerk.Txn) error { return errors.Join(tx.Add(one, 1), tx.Append(two, []byte("x"))) }); err != nil {
@@ -118,7 +118,7 @@ func testCountingWhilePrimariesChange(t *testing.T, c *cluster.Cluster) {
 			}
 		})
 	}
-	for _, shard := range []uint32{1, 2, 1, 2} {
+	for _, shard := range []uint32{1, 2, 1, 2}[:testutil.Size(2, 4)] {
 		before := added.Load()
 		primary, err := c.Primary(within(t), shard)
 		require.NoError(t, err)

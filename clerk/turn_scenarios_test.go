@@ -430,7 +430,7 @@ func timeOfAHopelessRetry(s *turnStage) float64 {
 // The harm is the percentage of a key's time that serves no call that commits.
 func TestOverloadedKeysStayBusy(t *testing.T) {
 	scenarios := []turnScenario{{"long function", wastedByALongFunction, 20, rules(clerk.RuleLeaveTimeForWork)}}
-	for multiple := range testutil.Size[time.Duration](2, 4) {
+	for multiple := range testutil.Size[time.Duration](1, 4) {
 		timeout := (multiple + 1) * timeouts.Blocked
 		scenarios = append(scenarios, turnScenario{fmt.Sprint("near ", timeout), wastedNear(timeout), 20, nil})
 	}

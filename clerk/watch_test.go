@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -65,7 +66,7 @@ func (c *changing) answer(request *pb.Request) *pb.Response {
 // TestWatchMergesShards: whatever the shards respond, and even if the watch is resumed from its last resolved
 // timestamp, each change is returned once, in order, and together with the rest of its transaction.
 func TestWatchMergesShards(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testutil.Size[uint64](3, 20) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &changing{random: rand.New(rand.NewPCG(seed, 1)), last: 1000}
 			f := &fake{shard: s.answer, maps: make(chan *pb.ShardMap, 1)}

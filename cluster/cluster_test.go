@@ -123,7 +123,7 @@ func TestPrimariesAreKilledAndComeBack(t *testing.T) {
 func testPrimariesAreKilledAndComeBack(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{})
 	connected := clustertest.Clerk(t, c)
-	for n, group := range []uint32{1, cluster.CoordinatorGroup, 2} {
+	for n, group := range []uint32{1, cluster.CoordinatorGroup, 2}[:testutil.Size(2, 3)] {
 		oids := []string{onShard(connected, 1, "one"), onShard(connected, 2, "two")}
 		put(t, connected, oids[0], fmt.Sprint(n))
 		primary, err := c.Primary(within(t), group)

@@ -108,8 +108,8 @@ func testDrainedPrimaryCausesNoFailedRequest(t *testing.T) {
 	const timeout = 10 * time.Second
 	c := startCluster(t, cluster.Options{Tuning: cluster.Tuning{ViewChangeTimeoutMin: timeout, ViewChangeTimeoutMax: 2 * timeout}})
 	connected := clustertest.Clerk(t, c)
-	l := startLoad(t, connected, 16)
-	l.progress(t, testutil.Size[uint64](50, 200))
+	l := startLoad(t, connected, testutil.Size(4, 16))
+	l.progress(t, testutil.Size[uint64](20, 200))
 	for _, group := range []uint32{1, cluster.CoordinatorGroup, 2} {
 		primary, err := c.Primary(within(t), group)
 		require.NoError(t, err)
@@ -117,7 +117,7 @@ func testDrainedPrimaryCausesNoFailedRequest(t *testing.T) {
 		began := time.Now()
 		require.NoError(t, c.Drain(within(t), group, primary))
 		took := time.Since(began)
-		l.progress(t, testutil.Size[uint64](50, 200))
+		l.progress(t, testutil.Size[uint64](20, 200))
 		gap := time.Duration(l.longest.Load())
 		t.Logf("group %d: drained in %v, longest transaction %v (before: %v)", group, took.Round(time.Millisecond),
 			gap.Round(time.Millisecond), time.Duration(usual).Round(time.Millisecond))

@@ -24,7 +24,7 @@ func testKeysAreLinearizable(t *testing.T, backend string) {
 	oids := []string{onShard(clustertest.Clerk(t, c), 1, "x"), onShard(clustertest.Clerk(t, c), 2, "y"), onShard(clustertest.Clerk(t, c), 1, "z")}
 	h := registers.New(func(r *rand.Rand) string { return oids[r.IntN(len(oids))] }, time.Minute)
 	var clerks []*clerk.Clerk
-	for range 6 {
+	for range testutil.Size(3, 6) {
 		clerks = append(clerks, clustertest.Clerk(t, c))
 	}
 	driver := workload.NewDriver(t.Context())
@@ -34,9 +34,9 @@ func testKeysAreLinearizable(t *testing.T, backend string) {
 		primary, err := c.Primary(within(t), group)
 		require.NoError(t, err)
 		heal := fault(group, primary)
-		awaitProgress(t, h, testutil.Size(50, 150))
+		awaitProgress(t, h, testutil.Size(25, 150))
 		heal()
-		awaitProgress(t, h, testutil.Size(20, 50))
+		awaitProgress(t, h, testutil.Size(10, 50))
 		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
 	require.NoError(t, driver.Finish())

@@ -10,11 +10,15 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // A new replica catches up but takes part in nothing until it is a member. Growing, shrinking, replacing a member,
 // and restoring a member that has lost its disk take one call each, and the clerk continues to work.
-func TestMembersChange(t *testing.T) { onBackends(t, testMembersChange) }
+func TestMembersChange(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBackends(t, testMembersChange)
+}
 
 func testMembersChange(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{Coordinators: 1, Shards: 1})

@@ -137,7 +137,7 @@ func visitors(t *testing.T, c *cluster.Cluster, directory, address string) []vis
 
 // Every port of every node is tried with every kind of invalid certificate.
 func TestInvalidCertificatesAreRejectedOnEveryPort(t *testing.T) {
-	onBackends(t, testInvalidCertificatesAreRejectedOnEveryPort)
+	onBackendsInFull(t, testInvalidCertificatesAreRejectedOnEveryPort)
 }
 
 func testInvalidCertificatesAreRejectedOnEveryPort(t *testing.T, backend string) {
@@ -253,7 +253,10 @@ func testClientsWithoutAnIdentity(t *testing.T) {
 }
 
 // TestMembersChangeWithTLS: a new node gets its certificate from the CA, and one that lost its disk keeps its own.
-func TestMembersChangeWithTLS(t *testing.T) { inVirtualTime(t, testMembersChangeWithTLS) }
+func TestMembersChangeWithTLS(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	inVirtualTime(t, testMembersChangeWithTLS)
+}
 
 func testMembersChangeWithTLS(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3, TLS: true})

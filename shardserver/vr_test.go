@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -213,6 +214,7 @@ func increment(c *cluster, s *sequence, oid string) (bool, error) {
 // A real group of three loses its primary repeatedly. Every acknowledged increment counts exactly once, and
 // transactions in doubt are decided.
 func TestRealGroupFailsOver(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, real := newReal(t, nil)
 		defer real.close(t, c)

@@ -64,7 +64,7 @@ func TestRaisingAVersionFailsNoWrite(t *testing.T) {
 		t.Run(backend, func(t *testing.T) {
 			options := cluster.Options{Backend: backend, Coordinators: 1, Shards: 1 + rand.N(4), Replicas: 1}
 			runOn(t, options, func(f *fixture) {
-				for i := range testutil.Size(2, 12) {
+				for i := range testutil.Size(1, 12) {
 					f.name = fmt.Sprint("table ", i)
 					f.deploy(deployment{
 						programs: pick(1, 4, 16), callers: 16 + rand.N(16), read: pick("", "row", "index"),

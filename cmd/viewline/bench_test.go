@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 func TestBenchUsageErrors(t *testing.T) {
@@ -98,6 +99,7 @@ func TestBenchRejectsInvalidFlags(t *testing.T) {
 
 // Flags are validated before the results directory is created.
 func TestSweepRejectsInvalidFlags(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	directory := filepath.Join(t.TempDir(), "results")
 	for line, message := range map[string]string{
 		"--vary theta":                                   "--vary theta has no values; for example: theta=0,0.9",

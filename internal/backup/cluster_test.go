@@ -275,7 +275,10 @@ func testIncrementAfterTheHistory(t *testing.T, source *cluster.Cluster) {
 }
 
 // TestBackupResumes: a backup that spans several snapshots survives changes of primary and the crash of a node.
-func TestBackupResumes(t *testing.T) { clustertest.Run(t, cluster.Options{}, testBackupResumes) }
+func TestBackupResumes(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	clustertest.Run(t, cluster.Options{}, testBackupResumes)
+}
 
 func testBackupResumes(t *testing.T, source *cluster.Cluster) {
 	connected := clustertest.Clerk(t, source)

@@ -164,24 +164,21 @@ func (s slowStore) Write(ctx context.Context, name string, data []byte) error {
 // Each file takes the store longer than the history lasts, so no snapshot survives one. The store takes 64 values in
 // 4 seconds.
 func TestSlowStoreAndShortHistory(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	const valueBytes, perFile = 8 << 10, 4 * time.Second
 	for _, test := range []struct {
-		name       string
-		perSecond  int // changed keys
-		options    Options
-		wantErr    error
-		onlyIfFull bool
+		name      string
+		perSecond int // changed keys
+		options   Options
+		wantErr   error
 	}{
 		{name: "the store is faster", perSecond: 12},
-		{name: "the store is slower", perSecond: 32, wantErr: ErrTooSlow, onlyIfFull: true},
-		{name: "the scan pauses", perSecond: 8, options: Options{scanPeriod: 5 * time.Second}, onlyIfFull: true},
-		{name: "few keys may be pending", perSecond: 8, options: Options{pendingBytes: 8 << 10}, onlyIfFull: true},
-		{name: "too many keys are pending", perSecond: 32, options: Options{pendingBytes: 2 << 10}, wantErr: ErrTooSlow, onlyIfFull: true},
+		{name: "the store is slower", perSecond: 32, wantErr: ErrTooSlow},
+		{name: "the scan pauses", perSecond: 8, options: Options{scanPeriod: 5 * time.Second}},
+		{name: "few keys may be pending", perSecond: 8, options: Options{pendingBytes: 8 << 10}},
+		{name: "too many keys are pending", perSecond: 32, options: Options{pendingBytes: 2 << 10}, wantErr: ErrTooSlow},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if test.onlyIfFull {
-				testutil.SkipUnlessFull(t)
-			}
 			forEachBackend(t, shortHistory(), func(t *testing.T, source *cluster.Cluster) {
 				c, store, options := clustertest.Clerk(t, source), newMemoryStore(), test.options
 				l := newLedger(t, c, 600, valueBytes)

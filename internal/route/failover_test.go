@@ -324,7 +324,7 @@ func TestAStreamLeavesTheNodeOfAnOutdatedName(t *testing.T) {
 // A primary with a slow disk answers reads at once. They must not keep the timeout too short for any write.
 func TestSlowWritesSucceedBesideFastReads(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
-	for range 10 {
+	for range testutil.Size(2, 10) {
 		latency := time.Duration(600+random.IntN(5000)) * time.Millisecond
 		readInterval := time.Duration(20+random.IntN(300)) * time.Millisecond
 		synctest.Test(t, func(t *testing.T) {

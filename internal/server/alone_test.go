@@ -78,7 +78,7 @@ func TestStoresThatListEachOtherAreNotReady(t *testing.T) {
 
 // The end is the procedure for a restore in containers.
 func TestAStoreWithExpectIsReadyOnceEmptyNodesHaveJoined(t *testing.T) {
-	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+	withRaftInFull(t, provision.StoreLayout{}, func(f *fleet) {
 		f.runAlone(1, 2)
 		require.NoError(f, f.launchAsOneOfThree(1, 3)())
 		require.ErrorContains(f, f.launchAsOneOfThree(2, 3)(), "belongs to cluster")

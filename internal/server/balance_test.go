@@ -134,6 +134,7 @@ func fourRanges() provision.StoreLayout {
 }
 
 func TestASpilledTableIsSplitWithoutAKey(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	onBothBackends(t, fourRanges(), func(f *fleet) {
 		f.history, f.adjust = 5*time.Second, func(o *NodeOptions) { o.memoryBudget = 2 << 20 }
 		s := f.weighed(6000, func(i int) string { // more than a page
@@ -155,7 +156,7 @@ func TestASpilledTableIsSplitWithoutAKey(t *testing.T) {
 }
 
 func TestAHotRangeIsSpreadOverTheShards(t *testing.T) {
-	onBothBackends(t, fourRanges(), func(f *fleet) {
+	withRaftInFull(t, fourRanges(), func(f *fleet) {
 		s := f.weighed(2000, numberedKey)
 		s.balance(manage.BalanceOptions{By: manage.Bytes})
 		require.Contains(f, s.balance(manage.BalanceOptions{By: manage.Load}).Reason, "too few")
@@ -175,7 +176,7 @@ func TestAHotRangeIsSpreadOverTheShards(t *testing.T) {
 }
 
 func TestTheLoadOfAscendingKeysIsNotSplit(t *testing.T) {
-	onBothBackends(t, fourRanges(), func(f *fleet) {
+	withRaftInFull(t, fourRanges(), func(f *fleet) {
 		s := f.weighed(100, numberedKey)
 		defer s.repeat(10*time.Millisecond, func(n int) error { return s.client.Put(f.ctx, numberedKey(100+n), nil) })()
 		forecast := s.balance(manage.BalanceOptions{By: manage.Load})
@@ -185,7 +186,7 @@ func TestTheLoadOfAscendingKeysIsNotSplit(t *testing.T) {
 }
 
 func TestAMeasurementChangesNothingIfItIsDisturbed(t *testing.T) {
-	onBothBackends(t, fourRanges(), func(f *fleet) {
+	withRaftInFull(t, fourRanges(), func(f *fleet) {
 		s, none := f.weighed(100, numberedKey), manage.ChangeOptions{}
 		during := func(ctx context.Context, disturb func()) error {
 			once := sync.OnceFunc(disturb)

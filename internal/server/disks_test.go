@@ -43,7 +43,7 @@ func (f *fleet) shardStatus(i int) replication.Status {
 }
 
 func TestReplicasSurviveFullDisks(t *testing.T) {
-	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+	withRaftInFull(t, provision.StoreLayout{}, func(f *fleet) {
 		var disks [4]fakeDisk
 		for i := 1; i <= 3; i++ {
 			f.launchFounder(i, func(o *StoreOptions) { o.Node.diskSpace = &disks[i] })
@@ -83,6 +83,7 @@ func TestReplicasSurviveFullDisks(t *testing.T) {
 
 // Restore and import write through a bulk.Writer.
 func TestBulkWritesWaitForAnOverloadedShard(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		s := newSite(f)
 		s.records = time.Minute // longer than the outage, so that the writer learns every outcome
@@ -164,6 +165,7 @@ func TestAReplicaWithADamagedIdentityIsRebuilt(t *testing.T) {
 }
 
 func TestFullDisksWithDurabilityMemoryAreUnhealthyButServe(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	onSites(t, provision.StoreLayout{Durability: "memory"}, func(s *site) {
 		s.fillDisk()
 		for _, i := range s.running() {

@@ -56,7 +56,7 @@ func TestShortestHistoryAcrossAMoveAndAFailover(t *testing.T) {
 }
 
 func TestCallsOutlastTheShortestHistory(t *testing.T) {
-	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
+	withRaftInFull(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
 		const keys = 24
 		c, all := f.startWithShortestHistory(), clerk.Prefix("")
 		for i := range keys {

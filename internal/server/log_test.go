@@ -25,7 +25,7 @@ func (l blockedLog) Handle(context.Context, slog.Record) error {
 }
 
 func TestNodesServeWhileTheirLogIsBlocked(t *testing.T) {
-	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+	withRaftInFull(t, provision.StoreLayout{}, func(f *fleet) {
 		log := make(blockedLog)
 		defer close(log)
 		f.logger = slog.New(log)

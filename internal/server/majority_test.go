@@ -140,7 +140,7 @@ func (f *fleet) crashReplica(i int, replica string) {
 
 // The founder has replica 1 of every group, and its node.toml files list no other member.
 func TestTheFounderOfAClusterRestartsAfterACrash(t *testing.T) {
-	onBothBackends(t, provision.StoreLayout{Durability: "memory"}, func(f *fleet) {
+	withRaftInFull(t, provision.StoreLayout{Durability: "memory"}, func(f *fleet) {
 		all, c := f.foundWithData()
 		f.crashReplica(1, "shard-1-1")
 		f.start(1, all...)

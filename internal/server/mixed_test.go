@@ -32,8 +32,9 @@ import (
 // TestMixedWorkload runs the workload of package model on real nodes in virtual time, while commits are delayed, nodes
 // fail, shards spill and slots move. Backups and exports run beside it (mixed_copies_test.go).
 //
-// The first tier has one shortened run on each backend, and `make full` a complete one. `make search` runs many seeds.
+// With -run alone, it has one shortened run on each backend. `make full` has a complete one, and `make search` many.
 func TestMixedWorkload(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	count, isShort := cmp.Or(*seedCount, 1), *seedCount == 0 && !testutil.Full()
 	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {

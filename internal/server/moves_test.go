@@ -126,6 +126,16 @@ func onBothBackends(t *testing.T, layout provision.StoreLayout, scenario func(*f
 	}
 }
 
+// withRaftInFull is like onBothBackends, but leaves Raft to `make full`. Another test must cover the feature on Raft.
+func withRaftInFull(t *testing.T, layout provision.StoreLayout, scenario func(*fleet)) {
+	onBothBackends(t, layout, func(f *fleet) {
+		if f.layout.Backend == config.BackendRaft {
+			testutil.SkipUnlessFull(f.T)
+		}
+		scenario(f)
+	})
+}
+
 func TestRangesAreSplitMovedAndMerged(t *testing.T) {
 	onBothBackends(t, provision.StoreLayout{Shards: 2, Placement: "range", Splits: []string{"m"}}, func(f *fleet) {
 		f.start(1)

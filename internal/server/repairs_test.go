@@ -89,7 +89,7 @@ func TestTheDrainOfAnUnreachableNodeEnds(t *testing.T) {
 }
 
 func TestAWaitForCancelledMovesFails(t *testing.T) {
-	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
+	withRaftInFull(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
 		all := f.found(3)
 		c, none := f.manager(all...), manage.ChangeOptions{}
 		f.settle(c)

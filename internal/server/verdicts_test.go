@@ -44,7 +44,7 @@ func TestAllCommandsAgreeAboutASickNode(t *testing.T) {
 }
 
 func TestStatusTellsThatOnlyItsOwnMachineMissesAPrimary(t *testing.T) {
-	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+	withRaftInFull(t, provision.StoreLayout{}, func(f *fleet) {
 		f.foundWithData()
 		f.makeCoordinatorPrimary(2)
 		f.network.Partition("laptop", f.address(2))

@@ -77,7 +77,8 @@ func TestOrder(t *testing.T) {
 // Each producer and worker has its own Queue, as in separate processes.
 func TestEachItemIsProcessedOnce(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
-		const processes, callers, items = 3, 4, 100
+		const processes, callers = 3, 4
+		items := testutil.Size(15, 100)
 		ctx := within(t)
 		var all sync.WaitGroup
 		var done atomic.Int32
@@ -90,7 +91,7 @@ func TestEachItemIsProcessedOnce(t *testing.T) {
 					}
 				})
 				all.Go(func() {
-					for done.Add(1) <= processes*callers*items {
+					for int(done.Add(1)) <= processes*callers*items {
 						assert.NoError(t, q.Take(ctx, markDone(ctx)))
 					}
 				})

@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/recipes/queue"
 )
 
@@ -92,7 +93,8 @@ func TestTakeRunsOnce(t *testing.T) {
 	for name, interval := range map[string]time.Duration{"one by one": 200 * time.Millisecond, "backlog": 0} {
 		t.Run(name, func(t *testing.T) {
 			onCluster(t, func(t *testing.T, c *cluster.Cluster) {
-				const processes, items = 8, 20
+				const processes = 8
+				items := testutil.Size[int32](10, 20)
 				ctx, stop := context.WithCancel(within(t))
 				defer stop()
 				connected := clustertest.Clerk(t, c)

@@ -224,6 +224,9 @@ func TestHoldIsMeasuredInLongestIntervals(t *testing.T) {
 		"too many bytes":      {everyMax: 1000, bytes: 16, replaced: 1},
 	} {
 		testutil.RunVirtual(t, name, func(t *testing.T) {
+			if test.bytes > 0 { // it writes many checkpoints
+				testutil.SkipUnlessFull(t)
+			}
 			values, _ := fetchWhileNewerAreWritten(t, 1, withFiles, func(o *vr.Options) {
 				o.CheckpointEveryMax, o.CheckpointBytes = test.everyMax, test.bytes
 			})

@@ -72,7 +72,7 @@ func drawWorld(t *testing.T, seed uint64) *world {
 }
 
 func TestDrawnClustersBecomeEvenOrSayWhyNot(t *testing.T) {
-	for seed := range uint64(testutil.Size(54, 300)) {
+	for seed := range uint64(testutil.Size(18, 300)) {
 		w := drawWorld(t, seed)
 		before, solution := w.largest(Bytes), w.rebalance(Bytes)
 		require.LessOrEqual(t, w.largest(Bytes), before+1e-9, "seed %d", seed)

@@ -73,7 +73,10 @@ func unreadDamage(t *testing.T, omitted omit.Set) (result error) {
 	return result
 }
 
-func TestDailyPassFindsDamageOfAnUnreadTable(t *testing.T) { require.NoError(t, unreadDamage(t, 0)) }
+func TestDailyPassFindsDamageOfAnUnreadTable(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	require.NoError(t, unreadDamage(t, 0))
+}
 
 func TestDailyPassIsSlowAndContinuesAfterErrorsAndRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

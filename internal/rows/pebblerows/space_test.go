@@ -107,6 +107,7 @@ func requireIdle(t *testing.T, disk *countingDisk) {
 }
 
 func TestSmallTablesAreMerged(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	around := fill(1e6, 1e6+100, 1, 100_000).with(content{"k": "first"}) // enough for two levels
 	for name, before := range map[string]content{"in the last level": {}, "above a table": around} {
 		t.Run(name, func(t *testing.T) {
@@ -373,7 +374,7 @@ func TestRewritesChangeNoContent(t *testing.T) {
 			var views []openView
 			space.free.Store(1 << 30)
 			require.NoError(t, f.fold(nil))
-			for range 150 {
+			for range testutil.Size(50, 150) {
 				switch from := random.IntN(keys); random.IntN(10) {
 				case 0:
 					views = append(views, openView{f.View(), model})

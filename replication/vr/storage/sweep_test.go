@@ -163,7 +163,10 @@ func equalStates(want, got *storedState) bool {
 }
 
 // With any one bit flipped, a directory is either reported as damaged or loads unchanged.
-func TestSweepFlips(t *testing.T) { forEachLog(t, testSweepFlips) }
+func TestSweepFlips(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	forEachLog(t, testSweepFlips)
+}
 
 func testSweepFlips(t *testing.T, log Log) {
 	s, begun := newSweep(t, log), time.Now()

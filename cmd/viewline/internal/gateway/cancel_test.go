@@ -107,7 +107,7 @@ func (s narrowStream) SendMsg(message any) error {
 }
 
 func TestCancelWorksAtABusyShard(t *testing.T) {
-	onBackends(t, 1, func(t *testing.T, f *fixture) {
+	withRaftInFull(t, func(t *testing.T, f *fixture) {
 		options := f.options
 		options.Clerk.DialOptions = append(f.cluster.ClerkOptions().DialOptions, grpc.WithChainStreamInterceptor(func(
 			ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer,
@@ -139,7 +139,7 @@ func TestCancelWorksAtABusyShard(t *testing.T) {
 // Copies of an order and of its cancellation arrive at random times and gateways, some with too little time. The order
 // invalidates its own reads, conditions and bounds.
 func TestAllCopiesOfARequestAgree(t *testing.T) {
-	onBackends(t, 1, func(t *testing.T, f *fixture) {
+	withRaftInFull(t, func(t *testing.T, f *fixture) {
 		busy := serve(t, f.cluster, f.options)
 		busy.buffered.Store(bufferedBytesMax)
 		gateways := []*fixture{f, serve(t, f.cluster, f.options), busy}

@@ -144,7 +144,7 @@ func withDrawnTimeouts(t *testing.T, stream uint64, test func(t *testing.T, f *f
 	for seed := range uint64(testutil.Size(1, 2)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			draw := drawer{mathrand.New(mathrand.NewPCG(seed, stream))}
-			onBackends(t, 1, func(t *testing.T, f *fixture) {
+			withRaftInFull(t, func(t *testing.T, f *fixture) {
 				options := f.options
 				options.Timeout = draw.between(time.Second, DefaultTimeout)
 				test(t, serve(t, f.cluster, options), draw)
@@ -162,6 +162,7 @@ func (d drawer) between(low, high time.Duration) time.Duration {
 // The queue is longer than the gateway's timeout. At full size, it is also longer than the shards' priority window and
 // turnLifetimeMax.
 func TestACallKeepsItsPlaceInALongQueue(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	for i, row := range []struct {
 		name string
 		call func(*remoteCall) response
@@ -244,7 +245,7 @@ func nameBeside(connected *clerk.Clerk, prefix string, sameShard bool) string {
 }
 
 func TestOnlyTheShardsThatARequestNeedsMustRespond(t *testing.T) {
-	onBackends(t, 1, func(t *testing.T, f *fixture) {
+	withRaftInFull(t, func(t *testing.T, f *fixture) {
 		connected := clustertest.Clerk(t, f.cluster)
 		const records = DefaultIdempotencyPrefix + "anonymous/"
 		far, nearRecord := nameBeside(connected, "", false), "Idempotency-Key: "+nameBeside(connected, records, true)
@@ -411,7 +412,7 @@ func TestEveryConflictWithoutATokenIsRecorded(t *testing.T) {
 }
 
 func TestOnlyAHardDeadlineEndsTheTurnOfACall(t *testing.T) {
-	onBackends(t, 1, func(t *testing.T, f *fixture) {
+	withRaftInFull(t, func(t *testing.T, f *fixture) {
 		for hard, want := range map[bool]int{false: http.StatusOK, true: http.StatusConflict} {
 			c := f.newCall(time.Second)
 			c.hard = hard
@@ -426,7 +427,7 @@ func TestOnlyAHardDeadlineEndsTheTurnOfACall(t *testing.T) {
 }
 
 func TestTheFunctionPostponesTheRefusalOfATurn(t *testing.T) {
-	onBackends(t, 1, func(t *testing.T, f *fixture) {
+	withRaftInFull(t, func(t *testing.T, f *fixture) {
 		_, stop := f.startQueue(2, 3*time.Second)
 		defer stop()
 		c := f.newCall(4 * time.Second)

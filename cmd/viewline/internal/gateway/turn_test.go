@@ -29,14 +29,25 @@ import (
 
 // onBackends is run on each backend, with this many replicas of each shard.
 func onBackends(t *testing.T, replicas int, test func(t *testing.T, f *fixture)) {
-	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			options := cluster.Options{Backend: backend, Coordinators: 1, Shards: 2, Replicas: replicas}
-			clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
-				test(t, serve(t, c, Options{Clerk: c.ClerkOptions()}))
-			})
-		})
+	onBackend(t, cluster.BackendVR, replicas, test)
+	onBackend(t, cluster.BackendRaft, replicas, test)
+}
+
+// withRaftInFull runs a test on groups of one replica, and leaves Raft to `make full`.
+func withRaftInFull(t *testing.T, test func(t *testing.T, f *fixture)) {
+	onBackend(t, cluster.BackendVR, 1, test)
+	if testutil.Full() {
+		onBackend(t, cluster.BackendRaft, 1, test)
 	}
+}
+
+func onBackend(t *testing.T, backend string, replicas int, test func(t *testing.T, f *fixture)) {
+	t.Run(backend, func(t *testing.T) {
+		options := cluster.Options{Backend: backend, Coordinators: 1, Shards: 2, Replicas: replicas}
+		clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
+			test(t, serve(t, c, Options{Clerk: c.ClerkOptions()}))
+		})
+	})
 }
 
 // turnClient runs one transaction with a turn.
@@ -161,7 +172,7 @@ func (f *fixture) records() int {
 }
 
 func TestCallersOfAHotKeyTakeTurns(t *testing.T) {
-	onBackends(t, 1, func(t *testing.T, f *fixture) {
+	withRaftInFull(t, func(t *testing.T, f *fixture) {
 		callers, calls, commits := testutil.Size(8, 32), 4, 0
 		for _, keys := range [][]string{{"one"}, {"a", "b"}} {
 			var runs atomic.Int64
@@ -186,7 +197,7 @@ func TestCallersOfAHotKeyTakeTurns(t *testing.T) {
 }
 
 func TestASlowTransactionCommitsBesideGoWriters(t *testing.T) {
-	onBackends(t, 1, func(t *testing.T, f *fixture) {
+	withRaftInFull(t, func(t *testing.T, f *fixture) {
 		stop := f.startWriters(2, incrementInGo("hot"))
 		time.Sleep(50 * time.Millisecond)
 		assert.LessOrEqual(t, f.newTurn().increment(300*time.Millisecond, "hot"), 3)
@@ -336,7 +347,7 @@ func TestATurnBelongsToItsUser(t *testing.T) {
 }
 
 func TestTurnsEnd(t *testing.T) {
-	onBackends(t, 1, func(t *testing.T, f *fixture) {
+	withRaftInFull(t, func(t *testing.T, f *fixture) {
 		hold := func(headers ...string) *turnClient {
 			f.put("k", "0")
 			c := f.newTurn(headers...)
@@ -465,7 +476,7 @@ func TestAnOverloadedKeyRefusesReadsInTime(t *testing.T) {
 
 // Over twice as many callers arrive as the key can serve.
 func TestAnOverloadedKeyKeepsItsCapacity(t *testing.T) {
-	onBackends(t, 1, func(t *testing.T, f *fixture) {
+	withRaftInFull(t, func(t *testing.T, f *fixture) {
 		const interval, think, timeout = 10 * time.Millisecond, 20 * time.Millisecond, 300 * time.Millisecond
 		callers := testutil.Size(100, 1000)
 		f.newTurn().increment(think, "hot")
@@ -518,6 +529,7 @@ func (f *fixture) incrementWithin(timeout, think time.Duration, key string) resp
 // The clerk estimates a turn from the calls on its key. So only fast functions on that key can cost a slow one more
 // than the run that shows its length.
 func TestASlowTransactionCommitsWithinFourRuns(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	rivals := map[string]func(*clerk.Txn) error{
 		"updates":      incrementInGo("hot"),
 		"blind writes": func(tx *clerk.Txn) error { return tx.Add("hot", 1) },
@@ -525,7 +537,7 @@ func TestASlowTransactionCommitsWithinFourRuns(t *testing.T) {
 	for name, rival := range rivals {
 		for _, fastKey := range []string{"hot", "other", ""}[:testutil.Size(2, 3)] {
 			t.Run(name+", fast turns at "+cmp.Or(fastKey, "no key"), func(t *testing.T) {
-				onBackends(t, 1, func(t *testing.T, f *fixture) {
+				withRaftInFull(t, func(t *testing.T, f *fixture) {
 					defer f.startWriters(2, rival)()
 					var stopped atomic.Bool
 					var fast sync.WaitGroup
