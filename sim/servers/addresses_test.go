@@ -40,7 +40,7 @@ func TestDialErrorNamesTheCause(t *testing.T) {
 			require.InDelta(t, refused, took, float64(time.Second))
 		}
 
-		time.AfterFunc(6*time.Second, w.start)
+		time.AfterFunc(6*time.Second, w.startNodes)
 		defer w.close()
 		c, _, err := w.dial(t, 10*time.Second, 0, w.coordinators()...)
 		require.NoError(t, err, "a cluster that is started meanwhile")
