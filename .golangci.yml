@@ -1,6 +1,6 @@
 version: "2"
 run:
-  timeout: 10m
+  timeout: 1h
   build-tags: [e2e]
 linters:
   default: none
