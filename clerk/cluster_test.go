@@ -78,7 +78,7 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 }
 
 func TestLargeScansAndTransactions(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	clustertest.Run(t, cluster.Options{}, testManyPages)
 	clustertest.Run(t, cluster.Options{}, testLargest)
 }

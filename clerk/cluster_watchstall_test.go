@@ -75,7 +75,7 @@ func TestIdleWatchIsNotStalled(t *testing.T) {
 // TestClerkHoldsTheMaximumOfWatches: each has two shards. Events are prompt, other requests are still admitted, and one
 // more is an error.
 func TestClerkHoldsTheMaximumOfWatches(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	watchCluster(t, 2, func(t *testing.T, c *cluster.Cluster) {
 		k, ctx := clustertest.Clerk(t, c), watchContext(t, time.Minute)
 		streams := make([]*watchStream, txn.WatchesMax)

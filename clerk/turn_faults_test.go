@@ -26,7 +26,7 @@ import (
 // Every caller keeps committing during and after each fault, and the balances match the committed transfers. In the
 // quick size, each backend has half of the faults.
 func TestTurnsContinueAcrossFaults(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for seed := range testutil.Size[uint64](2, 8) {
 		options := cluster.Options{Coordinators: 1, Backend: []string{cluster.BackendVR, cluster.BackendRaft}[seed%2]}
 		t.Run(fmt.Sprint(options.Backend, "/", seed), func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 // A new replica catches up but takes part in nothing until it is a member. Growing, shrinking, replacing a member,
 // and restoring a member that has lost its disk take one call each, and the clerk continues to work.
 func TestMembersChange(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onBackends(t, testMembersChange)
 }
 

@@ -97,7 +97,7 @@ func testAllNodesMove(t *testing.T, backend string) {
 // TestLostMemberRejoinsAtNewAddress: a member whose machine is lost with its disk returns with its own number on
 // another machine. The others have checkpoints, and still know the address of the lost machine.
 func TestLostMemberRejoinsAtNewAddress(t *testing.T) {
-	onBackendsInFull(t, func(t *testing.T, backend string) {
+	onBackends(t, func(t *testing.T, backend string) {
 		c := startOn(t, backend,
 			cluster.Options{Coordinators: 1, Shards: 1, Tuning: cluster.Tuning{CheckpointEvery: 5}})
 		connected := clustertest.Clerk(t, c)

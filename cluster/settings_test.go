@@ -66,7 +66,7 @@ func TestARetiredAdministratorDoesNotReturnWithANewNode(t *testing.T) {
 }
 
 func TestANewNodeGetsTheSettingsOfItsGroup(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft}[:testutil.Size(1, 2)] {
 		clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Backend: backend}, func(t *testing.T, c *cluster.Cluster) {
 			const edited = "memory = \"1GiB\"\nhistory = \"2h\"\nsessions_max = 99\ntimeouts = {heartbeat = \"100ms\", view_change = \"400ms\"}\ngroup ="

@@ -137,7 +137,7 @@ func visitors(t *testing.T, c *cluster.Cluster, directory, address string) []vis
 
 // Every port of every node is tried with every kind of invalid certificate.
 func TestInvalidCertificatesAreRejectedOnEveryPort(t *testing.T) {
-	onBackendsInFull(t, testInvalidCertificatesAreRejectedOnEveryPort)
+	onBackends(t, testInvalidCertificatesAreRejectedOnEveryPort)
 }
 
 func testInvalidCertificatesAreRejectedOnEveryPort(t *testing.T, backend string) {
@@ -254,7 +254,7 @@ func testClientsWithoutAnIdentity(t *testing.T) {
 
 // TestMembersChangeWithTLS: a new node gets its certificate from the CA, and one that lost its disk keeps its own.
 func TestMembersChangeWithTLS(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	inVirtualTime(t, testMembersChangeWithTLS)
 }
 

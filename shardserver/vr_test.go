@@ -214,7 +214,7 @@ func increment(c *cluster, s *sequence, oid string) (bool, error) {
 // A real group of three loses its primary repeatedly. Every acknowledged increment counts exactly once, and
 // transactions in doubt are decided.
 func TestRealGroupFailsOver(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, real := newReal(t, nil)
 		defer real.close(t, c)

@@ -215,7 +215,7 @@ func (f *fixture) write(p program, count int) (result tally) {
 // TestTwoProgramsShareATable runs each kind of change without a version, with one that is introduced, and with one that
 // is enforced. Primaries fail meanwhile.
 func TestTwoProgramsShareATable(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {
 			runOn(t, cluster.Options{Backend: backend}, func(f *fixture) {

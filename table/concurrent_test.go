@@ -28,7 +28,7 @@ const (
 
 // TestIndexesEqualTheTable adds indexes under load, while primaries fail and slots move.
 func TestIndexesEqualTheTable(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		t.Run(backend, func(t *testing.T) { runOn(t, cluster.Options{Backend: backend}, testIndexesEqualTheTable) })
 	}

@@ -304,7 +304,7 @@ func (f *fixture) rewriteBeside(total, hot int, perRow, pause time.Duration, dur
 }
 
 func TestRewriteBesideWriters(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	runBackends(t, func(f *fixture) {
 		for _, test := range []struct {
 			rows   int
@@ -321,7 +321,7 @@ func TestRewriteBesideWriters(t *testing.T) {
 }
 
 func TestRewriteAcrossAFailover(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {
 			runOn(t, cluster.Options{Backend: backend}, func(f *fixture) {

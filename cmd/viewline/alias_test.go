@@ -64,7 +64,7 @@ func joinWithToken(t *testing.T, on server.Network, backend string, addresses ..
 }
 
 func TestFirstContactThroughAnAlias(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		testutil.RunVirtual(t, backend, func(t *testing.T) { testAliases(t, backend) })
 	}

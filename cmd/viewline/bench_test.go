@@ -99,7 +99,7 @@ func TestBenchRejectsInvalidFlags(t *testing.T) {
 
 // Flags are validated before the results directory is created.
 func TestSweepRejectsInvalidFlags(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	directory := filepath.Join(t.TempDir(), "results")
 	for line, message := range map[string]string{
 		"--vary theta":                                   "--vary theta has no values; for example: theta=0,0.9",

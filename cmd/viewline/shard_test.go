@@ -100,7 +100,7 @@ func testShardCommands(t *testing.T) {
 }
 
 func TestShardsAreMeasuredAndEvenedOut(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		startThree(t, t.TempDir(), "--shards", "2", "--placement", "range", "--split", "z")
 		run := func(line string) string { return succeed(t, "", strings.Fields(line)...) }

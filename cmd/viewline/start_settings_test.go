@@ -226,7 +226,7 @@ func TestForceTakesTheDirectoryOfASingleNode(t *testing.T) {
 }
 
 func TestStartRefusesDamageUntilTheReplicaIsDeleted(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	testutil.RunVirtual(t, "vr", func(t *testing.T) {
 		root := tempdir.New(t)
 		stop := startThree(t, root)

@@ -97,7 +97,7 @@ func TestUserListAndStatusShowTheAdministratorsOfTheNodes(t *testing.T) {
 
 // One replica of each group can be in the large zone, so three of its four nodes have no data, and two no replica.
 func TestStatusAdvisesShardsForIdleNodes(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{"vr", "raft"} {
 		testutil.RunVirtual(t, backend, func(t *testing.T) {
 			const founders = "127.0.0.1:9001,127.0.0.1:9002,127.0.0.1:9003"

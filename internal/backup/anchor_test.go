@@ -216,7 +216,7 @@ func TestManifestOfOlderReleases(t *testing.T) {
 
 // Each run returns the whole cluster to one copy and the clock to one time, so views, op-numbers and timestamps repeat.
 func TestClusterAndClockReturnToACopy(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	options, copied, store := small(), tempdir.New(t), NewDirectory(tempdir.New(t))
 	options.Directory = copied
 	clustertest.Run(t, options, func(*testing.T, *cluster.Cluster) {})

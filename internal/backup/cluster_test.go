@@ -276,7 +276,7 @@ func testIncrementAfterTheHistory(t *testing.T, source *cluster.Cluster) {
 
 // TestBackupResumes: a backup that spans several snapshots survives changes of primary and the crash of a node.
 func TestBackupResumes(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	clustertest.Run(t, cluster.Options{}, testBackupResumes)
 }
 

@@ -134,7 +134,7 @@ func fourRanges() provision.StoreLayout {
 }
 
 func TestASpilledTableIsSplitWithoutAKey(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, fourRanges(), func(f *fleet) {
 		f.history, f.adjust = 5*time.Second, func(o *NodeOptions) { o.memoryBudget = 2 << 20 }
 		s := f.weighed(6000, func(i int) string { // more than a page

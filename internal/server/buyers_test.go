@@ -25,7 +25,7 @@ import (
 
 // The first sale lasts through a failover of the shard with the stock, and the second through a move of the stock.
 func TestBuyersBuyExactlyTheStock(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{Shards: 2, Placement: "range", Splits: []string{"m"}}, func(f *fleet) {
 		all := f.found(3)
 		manager, none := f.manager(all...), manage.ChangeOptions{}

@@ -203,7 +203,7 @@ func (f *fleet) moveByCopy(from, to int, c *manage.Client) {
 }
 
 func TestTheDirectoryThatAMoveLeavesBehindIsRefused(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		all, c := f.foundWithData()
 		for _, move := range [][2]int{{3, 4}, {4, 3}}[:testutil.Size(1, 2)] {

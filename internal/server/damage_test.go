@@ -37,7 +37,7 @@ func makeUnreadable(f *fleet, path string) (restore func()) {
 
 // A single node has no other copy, so it would lose whatever it discarded.
 func TestUnreadableFileIsNoDamage(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onSpilledFleets(t, 1, func(s *spilledFleet) {
 		data := s.replica(1).config.Data
 		patterns := []string{"*.db", "IDENTITY", "RAFT", "OWNER", "segment-*", "checkpoint-*", "snapshot-*", "file-*"}

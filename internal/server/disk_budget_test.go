@@ -55,7 +55,7 @@ func onSmallVolume(t *testing.T, scenario func(*fleet, *clerk.Clerk)) {
 }
 
 func TestASmallVolumeIsFilledAndFreed(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onSmallVolume(t, func(f *fleet, c *clerk.Clerk) {
 		value, first, next := make([]byte, 256<<10), 0, 0
 		for range testutil.Size(2, 4) {
@@ -97,7 +97,7 @@ func (v *sharedVolume) Measure(string) (free, total uint64, known bool) {
 }
 
 func TestGrowthNeedsRoomOnAMajority(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		var volumes [4]sharedVolume
 		all := []int{1, 2, 3}

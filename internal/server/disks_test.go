@@ -83,7 +83,7 @@ func TestReplicasSurviveFullDisks(t *testing.T) {
 
 // Restore and import write through a bulk.Writer.
 func TestBulkWritesWaitForAnOverloadedShard(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		s := newSite(f)
 		s.records = time.Minute // longer than the outage, so that the writer learns every outcome
@@ -165,7 +165,7 @@ func TestAReplicaWithADamagedIdentityIsRebuilt(t *testing.T) {
 }
 
 func TestFullDisksWithDurabilityMemoryAreUnhealthyButServe(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onSites(t, provision.StoreLayout{Durability: "memory"}, func(s *site) {
 		s.fillDisk()
 		for _, i := range s.running() {

@@ -29,7 +29,7 @@ import (
 )
 
 func TestOneNodeGrowsToFiveAndEachIsWipedInTurn(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	runFleet(t, config.BackendVR, growAndWipe)
 	if testutil.Full() {
 		runFleet(t, config.BackendRaft, growAndWipe)

@@ -32,9 +32,9 @@ import (
 // TestMixedWorkload runs the workload of package model on real nodes in virtual time, while commits are delayed, nodes
 // fail, shards spill and slots move. Backups and exports run beside it (mixed_copies_test.go).
 //
-// With -run alone, it has one shortened run on each backend. `make full` has a complete one, and `make search` many.
+// `make race` has one shortened run on each backend, and `make full` a complete one. `make search` runs many seeds.
 func TestMixedWorkload(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	count, isShort := cmp.Or(*seedCount, 1), *seedCount == 0 && !testutil.Full()
 	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {

@@ -130,7 +130,7 @@ func onBothBackends(t *testing.T, layout provision.StoreLayout, scenario func(*f
 func withRaftInFull(t *testing.T, layout provision.StoreLayout, scenario func(*fleet)) {
 	onBothBackends(t, layout, func(f *fleet) {
 		if f.layout.Backend == config.BackendRaft {
-			testutil.SkipUnlessFull(f.T)
+			testutil.SkipUnlessFullOrRace(f.T)
 		}
 		scenario(f)
 	})

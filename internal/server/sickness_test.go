@@ -325,7 +325,7 @@ func (s *site) views() map[uint32]uint64 {
 }
 
 func TestNothingStepsDownIfNoNodeIsBetterOff(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		s := newUserSite(f)
 		s.placePrimary(1, 1)
@@ -478,7 +478,7 @@ func TestASlowNodeReturnsAsABackup(t *testing.T) {
 }
 
 func TestDiskErrorsOfAMajorityCallForNoRecovery(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onSites(t, provision.StoreLayout{}, func(s *site) {
 		s.startPulse()
 		s.lastFault = time.Now().Add(time.Minute)

@@ -202,7 +202,7 @@ func TestNearlyFullDiskAcceptsOnlyDeletes(t *testing.T) {
 }
 
 func TestOverwrittenValuesFreeTheirSpaceOnAnIdleShard(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for name, free := range map[string]uint64{"ample disk": 0, "nearly full disk": 900 << 20} {
 		t.Run(name, func(t *testing.T) {
 			onSpilledFleets(t, 1, func(s *spilledFleet) {
@@ -256,7 +256,7 @@ func TestRefuseDamageEndsANodeWithADamagedTable(t *testing.T) {
 }
 
 func TestASmallerNodeGetsAShardOnceItsDataCanSpill(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		f.history = 4 * time.Second
 		f.found(2)

@@ -165,7 +165,7 @@ func (c *trio) failOver(silent bool) (pause, elections time.Duration) {
 
 // When the node with both primaries fails, no request waits for a timeout of its own after the elections.
 func TestFailoversOfOneNodeOverlap(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	const (
 		headroom = 600 * time.Millisecond // of the high-water mark, which the coordinator's next primary waits for
 		slack    = 2*route.DefaultBackoffMax + timeouts.Suspect

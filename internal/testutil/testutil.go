@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,6 +55,20 @@ func SkipUnlessFull(t testing.TB) {
 	t.Helper()
 	if !Full() && flag.Lookup("test.run").Value.String() == "" {
 		t.Skip("set VIEWLINE_TEST_FULL=1, or select this test with -run")
+	}
+}
+
+// FullOrRace reports whether tests run at full size, or under the race detector.
+func FullOrRace() bool {
+	build, ok := debug.ReadBuildInfo()
+	return Full() || (ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}))
+}
+
+// SkipUnlessFullOrRace is SkipUnlessFull for a test that the race detector must run too, at its quick size.
+func SkipUnlessFullOrRace(t testing.TB) {
+	t.Helper()
+	if !FullOrRace() {
+		SkipUnlessFull(t)
 	}
 }
 

@@ -42,7 +42,7 @@ func (s *succession) begin(t *testing.T, term *lease.Term) {
 // TestRandomFaults: callers give up at random times, their networks stall for up to twice Lasts, and the coordinator changes its
 // primary. Terms never overlap, and afterwards the lease is free without a wait.
 func TestRandomFaults(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for seed := range testutil.Size[uint64](1, 15) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			clustertest.Run(t, cluster.Options{Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {

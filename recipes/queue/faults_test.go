@@ -47,7 +47,7 @@ func randomStep(ctx context.Context, random *rand.Rand, c *clerk.Clerk, q *queue
 
 // Under random operations, cancellations and stalls, each item either commits exactly once or becomes dead.
 func TestRandomFaults(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for seed := range testutil.Size[uint64](1, 15) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			onCluster(t, func(t *testing.T, c *cluster.Cluster) {

@@ -225,7 +225,7 @@ func TestHoldIsMeasuredInLongestIntervals(t *testing.T) {
 	} {
 		testutil.RunVirtual(t, name, func(t *testing.T) {
 			if test.bytes > 0 { // it writes many checkpoints
-				testutil.SkipUnlessFull(t)
+				testutil.SkipUnlessFullOrRace(t)
 			}
 			values, _ := fetchWhileNewerAreWritten(t, 1, withFiles, func(o *vr.Options) {
 				o.CheckpointEveryMax, o.CheckpointBytes = test.everyMax, test.bytes

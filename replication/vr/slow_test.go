@@ -107,7 +107,7 @@ func defaultOptions(*vr.Options) {}
 
 // A load above the link's capacity gets the link's full throughput, because queued messages are not resent.
 func TestAFullLinkCarriesEachOperationOnce(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	const speed = 6_300_000
 	for name, load := range map[string]struct{ callers, bytes int }{
 		"many small": {500, 10_000},
@@ -156,7 +156,7 @@ func TestASlowMachineKeepsThePrimary(t *testing.T) {
 // If one operation takes longer to transmit than any timeout, operations still complete and the view stays: heartbeats
 // overtake them, and nothing is sent twice.
 func TestLargeOperationsKeepThePrimary(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	const bytes, speed = 8 << 20, 6_300_000
 	inVirtualTime(t, vrtest.Link{Delay: time.Millisecond, BytesPerSecond: speed}, quick, defaultOptions, func(g slowGroup) {
 		changes, sent := g.sum("view_changes"), g.sum("bytes_sent")
@@ -210,7 +210,7 @@ func TestSlowLinksAndDisksHaveAPrimary(t *testing.T) {
 // A lagging replica catches up with a single checkpoint fetch, although the group writes 4 MB/s, checkpoints every 6
 // MB, and Restore takes 14 s.
 func TestARestoreUnderLoadCatchesUp(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	lazy := func() replication.StateMachine { return &slowMachine{restore: 14 * time.Second} }
 	often := func(o *vr.Options) { o.CheckpointBytes = 6 << 20 }
 	inVirtualTime(t, vrtest.Link{Delay: time.Millisecond, BytesPerSecond: 20_000_000}, lazy, often, func(g slowGroup) {

@@ -44,7 +44,7 @@ func (h *history) began(v clerk.Viewed) time.Time {
 
 // ViewAgo meets its staleness bound while the coordinator's primary does not change.
 func TestViewAgoMeetsItsStalenessBound(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()

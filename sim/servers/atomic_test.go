@@ -147,6 +147,6 @@ func runAtomicHistory(t *testing.T, w *world, seed uint64) {
 
 // This is TestHistories with atomic operations, conditions and TTLs.
 func TestHistoriesOfAtomicOps(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	forEachSeed(t, runAtomicHistory)
 }

@@ -128,7 +128,7 @@ func TestWritesToNeverReachedShardFailDefinitely(t *testing.T) {
 // its keys on shard 1, with every kind of read. The same clerk still reads and writes another key of shard 1 as fast as
 // before.
 func TestInDoubtKeyDoesNotSlowOtherKeys(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for _, objects := range []int{1, 3} {
 		t.Run(fmt.Sprint(objects), func(t *testing.T) {
 			withRaftInFull(t, 2, func(t *testing.T, w *world) {

@@ -15,7 +15,7 @@ import (
 // Many callers write a key of shard 1 together with a key of shard 2, which replicates slowly, so some writer is always
 // undecided. GetLatest still finishes: it does not wait for writers that arrive after it.
 func TestGetLatestDoesNotStarveOnBusyKey(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.slow = map[uint32]time.Duration{2: 160 * time.Millisecond}
 		if w.raft {

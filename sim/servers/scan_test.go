@@ -83,7 +83,7 @@ func drain(scan iter.Seq2[clerk.Object, error]) error {
 }
 
 func TestScansAreSerializable(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for seed := range testutil.Size[uint64](1, 3) {
 		t.Run(fmt.Sprint("seed", seed+1), func(t *testing.T) {
 			forEachBackend(t, seed+1, 2, func(t *testing.T, w *world) {

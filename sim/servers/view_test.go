@@ -48,7 +48,7 @@ func TestViewLastsUntilVersionHorizon(t *testing.T) {
 
 // A view of the past repeatedly sees the state at its timestamp, until the shards collect it.
 func TestAViewOfThePast(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()

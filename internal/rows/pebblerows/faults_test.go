@@ -74,7 +74,7 @@ func unreadDamage(t *testing.T, omitted omit.Set) (result error) {
 }
 
 func TestDailyPassFindsDamageOfAnUnreadTable(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	require.NoError(t, unreadDamage(t, 0))
 }
 

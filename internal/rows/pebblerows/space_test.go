@@ -107,7 +107,7 @@ func requireIdle(t *testing.T, disk *countingDisk) {
 }
 
 func TestSmallTablesAreMerged(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	around := fill(1e6, 1e6+100, 1, 100_000).with(content{"k": "first"}) // enough for two levels
 	for name, before := range map[string]content{"in the last level": {}, "above a table": around} {
 		t.Run(name, func(t *testing.T) {

@@ -28,7 +28,7 @@ func heap() int64 {
 // TestNonReadingClientsUseBoundedMemory request far more data than the node may hold for all clients. The node's memory stays
 // bounded, other clients are served, and a client that finally reads gets a response to every request.
 func TestNonReadingClientsUseBoundedMemory(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	synctest.Test(t, testNonReadingClientsUseBoundedMemory)
 }
 

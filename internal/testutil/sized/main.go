@@ -23,7 +23,10 @@ import (
 )
 
 func main() {
-	names := []string{"testutil.Full", "testutil.Size", "testutil.SkipUnlessFull"}
+	names := []string{
+		"testutil.Full", "testutil.Size", "testutil.SkipUnlessFull",
+		"testutil.FullOrRace", "testutil.SkipUnlessFullOrRace",
+	}
 	if slices.Contains(os.Args[1:], "mutants") {
 		names = []string{"omit.Enabled", "omit.Of", "testutil.SkipUnlessMutants"}
 	}

@@ -101,7 +101,7 @@ func TestTornOrDamaged(t *testing.T) {
 // Only a prefix of the last batch reaches the file, which either has its preallocated length or ends there. All earlier
 // batches are loaded, and the log is writable. The last batch is loaded once its last nonzero byte is present.
 func TestABatchTornAtEveryByte(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	directory, path, entries, starts := halfRecordedLog(t)
 	files, start := readFiles(t, directory), starts[9]
 	whole := files[filepath.Base(path)]

@@ -249,7 +249,7 @@ func FuzzReadSet(f *testing.F) {
 }
 
 func TestReadsOfACommitMayExceedOneResponse(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	clustertest.Run(t, cluster.Options{
 		Coordinators: 1, Shards: 1, Replicas: 1,
 	}, func(t *testing.T, c *cluster.Cluster) {

@@ -162,7 +162,7 @@ func (d drawer) between(low, high time.Duration) time.Duration {
 // The queue is longer than the gateway's timeout. At full size, it is also longer than the shards' priority window and
 // turnLifetimeMax.
 func TestACallKeepsItsPlaceInALongQueue(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	for i, row := range []struct {
 		name string
 		call func(*remoteCall) response

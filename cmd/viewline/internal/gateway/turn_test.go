@@ -36,7 +36,7 @@ func onBackends(t *testing.T, replicas int, test func(t *testing.T, f *fixture))
 // withRaftInFull runs a test on groups of one replica, and leaves Raft to `make full`.
 func withRaftInFull(t *testing.T, test func(t *testing.T, f *fixture)) {
 	onBackend(t, cluster.BackendVR, 1, test)
-	if testutil.Full() {
+	if testutil.FullOrRace() {
 		onBackend(t, cluster.BackendRaft, 1, test)
 	}
 }
@@ -529,7 +529,7 @@ func (f *fixture) incrementWithin(timeout, think time.Duration, key string) resp
 // The clerk estimates a turn from the calls on its key. So only fast functions on that key can cost a slow one more
 // than the run that shows its length.
 func TestASlowTransactionCommitsWithinFourRuns(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessFullOrRace(t)
 	rivals := map[string]func(*clerk.Txn) error{
 		"updates":      incrementInGo("hot"),
 		"blind writes": func(tx *clerk.Txn) error { return tx.Add("hot", 1) },
