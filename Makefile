@@ -62,7 +62,7 @@ help: ## list the common targets
 	@: $(info $(HELP))
 
 help-all: ## list every target
-	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/; s/.(MINUTES) minutes/MINUTES ($(MINUTES))/; s/.(FUZZ)/FUZZ ($(FUZZ))/'
 
 build: ## build the binary into ./bin
 	go build -o $(TOOLS)/viewline ./cmd/viewline
@@ -80,25 +80,27 @@ full: ## the tests that have more seeds and larger sizes, at full size, and thos
 	VIEWLINE_PORTABLE_IO=1 go test -vet=off ./replication/raft -run 'WAL|Prefix|Damaged' || status=1; \
 	exit $$status
 
-all-calls: ## inject every fault at every call of the operations of many steps; the other tiers inject a sample
+all-calls: ## inject every fault at every call of the operations of many steps; the other targets inject a sample
 	VIEWLINE_TEST_ALL_CALLS=1 go test -vet=off -timeout 1h $$(grep -rl --include='*_test.go' 'failcall\.Run\|VIEWLINE_TEST_ALL_CALLS' . | xargs -n1 dirname | sort -u)
 
 test-mutants = go test -vet=off -overlay $(TOOLS)/mutants/overlay.json
 
 mutants: ## disable each safety rule, and check that a scripted test detects it; MUTANTS="./sim/group -v" selects packages and flags, and CACHED=1 skips unchanged packages
 	go run ./internal/testutil/mutants $(TOOLS)/mutants
-ifeq ($(origin MUTANTS)$(CACHED),file)
+ifeq ($(origin MUTANTS)$(filter 1,$(CACHED)),file)
 	: >$(TOOLS)/mutants/disabled
 	VIEWLINE_TEST_DISABLED=$(TOOLS)/mutants/disabled $(test-mutants) -count=1 -timeout 60m $(MUTANTS)
 	go test -count=1 ./internal/testutil/mutants -run TestEveryRuleWasDisabled -disabled $(TOOLS)/mutants/disabled
 else
-	$(test-mutants) $(if $(CACHED),,-count=1) -timeout 60m $(MUTANTS)
+	$(test-mutants) $(if $(filter 1,$(CACHED)),,-count=1) -timeout 60m $(MUTANTS)
 endif
 
+mutant-search: SHELL := bash -o pipefail
 mutant-search: ## check that the simulators' random faults detect the disabled rules too; resumable; takes CASES
 	go run ./internal/testutil/mutants $(TOOLS)/mutants
 	$(test-mutants) -count=1 -timeout 0 -v ./sim/group ./sim/cluster -run '^TestSearchForMutants$$/($(CASES))' \
-		-search $(TOOLS)/mutant-seeds
+		-search $(TOOLS)/mutant-seeds | tee $(TOOLS)/mutants/search.log
+	@grep -q 'PASS: TestSearchForMutants/' $(TOOLS)/mutants/search.log || { echo "no mutant matches CASES" >&2 && exit 1; }
 
 e2e: ## the tests with real processes, signals, sockets and the largest sizes
 	scripts/e2e.sh
@@ -128,7 +130,10 @@ lint: $(GOLANGCI) ## vet and the other linters, in their pinned version, on all 
 	status=0; for module in . bench/peers packaging; do (cd $$module && $(GOLANGCI) run) || status=1; done; exit $$status
 	! grep -E 'hashicorp/go-metrics v0\.[7-9]' go.mod # go.mod says why
 
-lint-scripts: ## lint and type-check the Python and JavaScript code; needs npm, and micromamba or Python with venv
+lint-python: ## lint and type-check the Python client; needs micromamba, or Python 3.10 or later with venv
+	scripts/lint-python.sh
+
+lint-scripts: ## lint and type-check the console's page, and the Python and JavaScript examples; needs npm
 	scripts/lint-scripts.sh
 
 cross: ## type-check everything for macOS and Windows, and vet the code that is specific to them
@@ -250,7 +255,7 @@ bench-load: ## load 10^6 and 10^7 keys into one replica, and print the costs per
 bench-import: ## import 10^5 and 10^6 lines, and print the ratio to one caller's puts and the peak memory: a few minutes; IMPORT_LINES sets the sizes
 	go test ./cmd/viewline/internal/dump -run '^$$' -bench '^BenchmarkImport$$' -benchtime 1x -timeout 1h -lines '$(or $(IMPORT_LINES),100000 1000000)'
 
-bench-nodes: ## one BENCH of real nodes, without publishing: Aged (35 minutes), Disk (90, and 15 GB), ManyShards (6), Moves (12) or ScaleOut (8); needs Linux; takes CASES=vr and FLAGS="-rounds 4"
+bench-nodes: ## measure real nodes without publishing; BENCH is ManyShards, Moves or ScaleOut (about ten minutes each), Aged (35 minutes) or Disk (90 minutes, 15 GB); needs Linux, and cgroups for ScaleOut; takes CASES=vr and FLAGS
 	$(if $(filter Aged Disk ManyShards Moves ScaleOut,$(BENCH)),,$(error BENCH must be Aged, Disk, ManyShards, Moves or ScaleOut))
 	go test -vet=off -tags e2e ./cmd/viewline -run '^$$' -bench '^Benchmark$(BENCH)$$/$(CASES)' -benchtime 1x -timeout 0 $(FLAGS)
 
@@ -259,6 +264,7 @@ bench-random: ## compare the default mode with plain OCC on 200 random workloads
 
 bench-peers: SYSTEM ?= etcd
 bench-peers: build ## compare with etcd, or with SYSTEM=postgres, in interleaved runs: half an hour; PEERS="--help" lists flags, PEERS="--rows put1" sets one
+	$(if $(filter etcd postgres,$(SYSTEM)),,$(error SYSTEM must be etcd or postgres))
 	$(if $(filter postgres,$(SYSTEM)),go test -C bench/peers -tags e2e -run Postgres ./internal/compare)
 	go build -C bench/peers -o $(TOOLS)/bench-$(SYSTEM) ./$(SYSTEM)
 	$(TOOLS)/bench-$(SYSTEM) --viewline $(TOOLS)/viewline $(PEERS)

@@ -32,9 +32,13 @@ install_programs() {
   fi
 }
 
-# if_installed PROGRAM COMMAND... runs the command, unless the program is missing and cannot be installed.
+# if_installed PROGRAM COMMAND... runs the command, or skips the step if the program is missing and cannot be installed.
 if_installed() {
-  if is_installed "$1" || can_install; then "${@:2}"; else echo "$1 is not installed: skipped"; fi
+  if ! is_installed "$1" && ! can_install; then
+    echo "$1 is not installed"
+    exit "${skipped:?}"
+  fi
+  "${@:2}"
 }
 
 # describe_machine prints the user, Go's configuration, the sizes and dates of the programs, and the variables that
@@ -46,7 +50,8 @@ describe_machine() {
   go env -changed
   mapfile -t paths < <(command -v helm make micromamba "${programs[@]%:*}")
   LC_ALL=C TZ=UTC ls -lLn "${paths[@]}"
-  for variable in "${!VIEWLINE_@}" BASE BUDGET CACHED MUTANTS MAKEFLAGS GOMAXPROCS TMPDIR; do
+  if [ -n "${BASE:-}" ]; then git rev-parse --verify --quiet "$BASE" || echo "$BASE"; fi
+  for variable in "${!VIEWLINE_@}" BUDGET CACHED MUTANTS MAKEFLAGS GOMAXPROCS TMPDIR; do
     echo "$variable=${!variable:-}"
   done
 }

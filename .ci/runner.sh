@@ -2,6 +2,13 @@
 # Runs steps, records those that pass, and prints their times. Source it in the root of a git checkout, and define
 # describe_machine, which prints everything besides files that can change a step's result.
 
+# In a git hook, these variables would direct the git commands of a test's own repository to this one.
+mapfile -t git_variables < <(git rev-parse --local-env-vars)
+unset "${git_variables[@]}"
+
+# A step that exits with this status was skipped.
+readonly skipped=77
+
 records=$PWD/bin/ci
 declare -A inputs_of command_of
 steps=() # in the order of their definitions
@@ -22,7 +29,8 @@ fingerprint() (
   index=$records/index.$BASHPID
   trap 'rm -f "$index"' EXIT
   git ls-files -z --cached --others --exclude-standard -- "${pathspecs[@]}" |
-    GIT_INDEX_FILE=$index git update-index -z --add --remove --info-only --stdin
+    GIT_INDEX_FILE=$index git -c core.autocrlf=false -c core.filemode=true \
+      update-index -z --add --remove --info-only --stdin
   {
     echo "${command_of[$1]}"
     describe_machine
@@ -46,7 +54,11 @@ run_step() {
   status=${PIPESTATUS[0]}
   set -e
   local seconds=$((SECONDS - began))
-  if [ "$status" != 0 ]; then
+  if [ "$status" = "$skipped" ]; then
+    status=0
+    summarize "$1" "$seconds" "SKIPPED; see bin/ci/$1.log"
+  elif [ "$status" != 0 ]; then
+    rm -f "$records/$1.passed" # of a concurrent run
     summarize "$1" "$seconds" "FAILED; see bin/ci/$1.log"
   elif [ "$(fingerprint "$1")" != "$2" ]; then
     summarize "$1" "$seconds" "passed, but its inputs changed meanwhile"
@@ -70,6 +82,10 @@ run_steps() {
       exit 2
     fi
   done
+  if ! git ls-files --error-unmatch .ci >/dev/null; then
+    echo "git does not track this directory: run CI in a clone" >&2
+    exit 2
+  fi
   mkdir -p "$records"
   trap 'printf "%s\n" "" "== summary after $SECONDS s" "${summary[@]}"' EXIT
   # An interrupted step has not passed, even if its command handles the signal and exits with 0.

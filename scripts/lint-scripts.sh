@@ -1,14 +1,7 @@
 #!/usr/bin/env bash
-# Lints and type-checks the Python and JavaScript code, in the strict modes of pinned tools.
+# Lints and type-checks the console's page and the Python and JavaScript examples, in the strict modes of pinned tools from npm.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-
-python_tools=$(scripts/python-tools.sh)
-(
-  cd clients/python
-  "$python_tools/bin/ruff" check --no-cache --config pyproject.toml . ../../scripts
-  "$python_tools/bin/mypy" --strict --cache-dir "$python_tools/mypy-cache" src
-)
 
 tools=bin/lint
 scripts/npm-tools.sh $tools pyright@1.1.414 typescript@7.1.2 @types/node@20.19.9 eslint@10.17.0 @eslint/js@10.0.1 globals@17.15.1

@@ -8,6 +8,7 @@ tools=$(../../scripts/python-tools.sh)
 export PATH=$tools/bin:$PATH PIP_QUIET=1 PIP_NO_INDEX=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore
 
 # A temporary repository includes uncommitted changes, and keeps the build's files out of the checkout.
+unset GIT_DIR GIT_INDEX_FILE GIT_WORK_TREE # set in a git hook
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$work/repository/clients"

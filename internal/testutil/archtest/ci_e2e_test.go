@@ -140,7 +140,7 @@ func TestCIRepeatsAStepWhoseInputsHaveChanged(t *testing.T) {
 	require.NotContains(t, repeated, "chaos")
 
 	withGo := slices.DeleteFunc(slices.Clone(all), func(step string) bool {
-		return step == "programs" || step == "lint-workflows"
+		return step == "install" || step == "lint-python" || step == "lint-workflows"
 	})
 	for _, change := range []string{"echo >>apply.go", "touch 'new file.go'", "rm apply.go"} {
 		c.shell("cd txn/history && " + change)
@@ -154,4 +154,25 @@ func TestCIRecordsNoStepDuringWhichItsInputsChanged(t *testing.T) {
 	c.run("demo", "TRIGGER=demo", "ACTION=touch new.go")
 	c.shell("rm new.go")
 	require.Contains(t, c.run("all").steps, "demo")
+}
+
+func TestCIReportsASkippedStep(t *testing.T) {
+	skipped := newCICheckout(t).run("browser", "TRIGGER=browser", "ACTION=exit 77")
+	require.Zero(t, skipped.code)
+	require.Regexp(t, `\nbrowser +\d+ s  SKIPPED`, skipped.output)
+}
+
+func TestCIHidesTheRepositoryOfAGitHookFromItsSteps(t *testing.T) {
+	c := newCICheckout(t)
+	result := c.run("python", "GIT_DIR="+c.directory+"/.git", "TRIGGER=python", `ACTION=test -z "$GIT_DIR"`)
+	require.Zero(t, result.code, result.output)
+}
+
+// Git would list no inputs in a copy that it ignores.
+func TestCIRefusesAnUntrackedCopy(t *testing.T) {
+	c := newCICheckout(t)
+	c.shell("git rm -r --cached . && echo '*' >.gitignore")
+	result := c.run("all")
+	require.Equal(t, 2, result.code)
+	require.Contains(t, result.output, "run CI in a clone")
 }
