@@ -17,15 +17,15 @@ import (
 // finds every difference.
 func TestVerifyOutlivesItsSnapshot(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	root := t.TempDir()
-	file := func(n int) string { return filepath.Join(root, strconv.Itoa(n), "file") }
-	for n := range 3 {
-		require.NoError(t, os.Mkdir(filepath.Dir(file(n)), 0o755))
-		// A file of this size ends one part of the verification.
-		require.NoError(t, os.WriteFile(file(n), nil, 0o600))
-		require.NoError(t, os.Truncate(file(n), 64<<20))
-	}
 	withRaftInFull(t, 2, func(t *testing.T, w *world) {
+		root := t.TempDir()
+		file := func(n int) string { return filepath.Join(root, strconv.Itoa(n), "file") }
+		for n := range 3 {
+			require.NoError(t, os.Mkdir(filepath.Dir(file(n)), 0o755))
+			// A file of this size ends one part of the verification.
+			require.NoError(t, os.WriteFile(file(n), nil, 0o600))
+			require.NoError(t, os.Truncate(file(n), 64<<20))
+		}
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "tree")
