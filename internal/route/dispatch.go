@@ -356,7 +356,8 @@ func (r *Router) resume(g *group) {
 		case q.node == nil:
 			r.enqueue(q)
 		case q.node.address != g.choose():
-			r.schedule(q, r.now()+int64(timeouts.Suspect))
+			now := r.now()
+			r.schedule(q, min(now+int64(timeouts.Suspect), r.overdueAt(q, now)))
 		}
 	}
 	r.dispatch(g)

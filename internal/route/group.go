@@ -164,15 +164,18 @@ func (g *group) failed(address string) {
 }
 
 // served records a response that only a primary sends. It counts only while no primary is known, because the response
-// may predate the announcement of the next primary.
-func (g *group) served(address string) {
+// may predate the announcement of the next primary. It returns whether the primary has changed.
+func (g *group) served(address string) bool {
 	if g.hasPrimary() {
-		return
-	}
-	if g.primary.Address != address {
-		g.primary.Address, g.primary.Replica = address, 0
+		return false
 	}
 	g.suspected = false
+	if g.primary.Address == address {
+		return false
+	}
+	g.primary.Address = address
+	g.primary.Replica = 0
+	return true
 }
 
 // compare compares the known (epoch, view) with another one; the result is negative if the other is newer.
@@ -188,7 +191,7 @@ func (g *group) compare(epoch, view uint64) int {
 }
 
 // observe updates the group after an event of a request. It returns the redirect to follow, if any, and whether a
-// newer view became known.
+// newer view or another primary became known.
 func (g *group) observe(e event) (redirect string, update bool) {
 	switch e.kind {
 	case eventRejected:
@@ -203,7 +206,7 @@ func (g *group) observe(e event) (redirect string, update bool) {
 	case eventResponse:
 		g.silentSince = 0
 		if !e.anywhere {
-			g.served(e.address)
+			return "", g.served(e.address)
 		}
 	case eventBroken, eventNoStream:
 		g.failed(e.address)

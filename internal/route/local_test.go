@@ -7,8 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -163,4 +165,33 @@ func TestLocalTimestamps(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Only a response shows the new primary here: no redirect and no map names it.
+func TestAResponseOfANewPrimaryEndsTheWaitForASilentOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		c1 := w.node("c1", never)
+		w.node("c2", func(r received) {
+			r.answer(&pb.Response{Body: &pb.Response_Bound{Bound: &pb.BoundResponse{Bound: fromC2}}})
+		})
+		c1.tell(&pb.WatchMapResponse{Map: theMap(1), Primaries: []*pb.Primary{{View: 5, Replica: 1, Address: "c1"}}})
+		node := &localNode{address: "c2", response: issuedFrom(fromLocal), released: make(chan struct{})}
+		close(node.released)
+		r := w.router(func(o *route.Options) { o.Local = node })
+		synctest.Wait()
+
+		began := time.Now()
+		defer r.PrefetchTimestamp().Discard() // the local node answers it once it is overdue
+		go func() {
+			time.Sleep(time.Millisecond)
+			_, err := r.CommonTimestamp(t.Context(), txn.TxnID{}, 0)
+			assert.NoError(t, err)
+			assert.LessOrEqual(t, time.Since(began), 2*route.DefaultBackoffMin, "it needs no grace period")
+		}()
+		bound, err := r.RefreshBound(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, fromC2, bound)
+		require.Equal(t, route.DefaultBackoffMin+timeouts.Suspect, time.Since(began))
+	})
 }
