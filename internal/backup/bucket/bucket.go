@@ -46,7 +46,7 @@ func (b *Bucket) String() string { return Scheme + b.name + "/" + b.prefix }
 
 // Write is part of backup.Store.
 func (b *Bucket) Write(ctx context.Context, name string, data []byte) error {
-	return b.retry(ctx, func(ctx context.Context, client *minio.Client) error {
+	return b.retry(ctx, "writing "+b.prefix+name, func(ctx context.Context, client *minio.Client) error {
 		return b.put(ctx, client, name, data, minio.PutObjectOptions{})
 	})
 }
@@ -61,7 +61,7 @@ func (b *Bucket) put(ctx context.Context, client *minio.Client, name string, dat
 // Replace is part of backup.Store. It reads the object, and writes on the condition that the ETag is still the same. It is not atomic
 // on a store that ignores or rejects conditions.
 func (b *Bucket) Replace(ctx context.Context, name string, old, data []byte) error {
-	return b.retry(ctx, func(ctx context.Context, client *minio.Client) error {
+	return b.retry(ctx, "replacing "+b.prefix+name, func(ctx context.Context, client *minio.Client) error {
 		for conditional := true; ; conditional = false {
 			found, etag, err := b.get(ctx, client, name, int64(max(len(old), len(data))))
 			switch {
@@ -89,7 +89,7 @@ func (b *Bucket) Replace(ctx context.Context, name string, old, data []byte) err
 
 // Read is part of backup.Store.
 func (b *Bucket) Read(ctx context.Context, name string, most int64) (data []byte, err error) {
-	err = b.retry(ctx, func(ctx context.Context, client *minio.Client) (err error) {
+	err = b.retry(ctx, "reading "+b.prefix+name, func(ctx context.Context, client *minio.Client) (err error) {
 		data, _, err = b.get(ctx, client, name, most)
 		return err
 	})
@@ -108,7 +108,7 @@ func (b *Bucket) get(ctx context.Context, client *minio.Client, name string, mos
 
 // List is part of backup.Store.
 func (b *Bucket) List(ctx context.Context) (sizes map[string]int64, err error) {
-	err = b.retry(ctx, func(ctx context.Context, client *minio.Client) error {
+	err = b.retry(ctx, "listing "+b.prefix+"*", func(ctx context.Context, client *minio.Client) error {
 		sizes = map[string]int64{}
 		for object := range client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
 			if object.Err != nil {
@@ -125,13 +125,14 @@ func (b *Bucket) List(ctx context.Context) (sizes map[string]int64, err error) {
 
 // Remove is part of backup.Store.
 func (b *Bucket) Remove(ctx context.Context, name string) error {
-	return b.retry(ctx, func(ctx context.Context, client *minio.Client) error {
+	return b.retry(ctx, "deleting "+b.prefix+name, func(ctx context.Context, client *minio.Client) error {
 		return client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	})
 }
 
 // retry repeats an idempotent operation with exponential backoff while it fails transiently. A stall is such a failure.
-func (b *Bucket) retry(ctx context.Context, operation func(context.Context, *minio.Client) error) error {
+func (b *Bucket) retry(ctx context.Context, action string, operation func(context.Context, *minio.Client) error) error {
+	subject := b.name + ": " + action
 	var failingSince time.Time
 	for backoff := backoffMin; ; backoff = min(2*backoff, backoffMax) {
 		err := b.attempt(ctx, operation)
@@ -149,18 +150,18 @@ func (b *Bucket) retry(ctx context.Context, operation func(context.Context, *min
 		case err == nil || errors.Is(err, backup.ErrDamaged) || errors.Is(err, backup.ErrBusy):
 			return err
 		case responseOf(err).Code == minio.NoSuchKey:
-			return fmt.Errorf("backup: bucket %s: %w: %w", b.name, fs.ErrNotExist, err)
+			return fmt.Errorf("backup: bucket %s: %w: %w", subject, fs.ErrNotExist, err)
 		case ctx.Err() != nil || !transient(err):
-			return fmt.Errorf("backup: bucket %s: %w", b.name, err)
+			return fmt.Errorf("backup: bucket %s: %w", subject, err)
 		case time.Since(failingSince) >= limit:
-			return fmt.Errorf("backup: bucket %s: retried for %v: %w", b.name, limit, err)
+			return fmt.Errorf("backup: bucket %s: retried for %v: %w", subject, limit, err)
 		}
 		delay := min(backoff/2+rand.N(backoff/2), limit-time.Since(failingSince))
 		if b.retrying != nil {
 			b.retrying(err, delay)
 		}
 		if !env.Pause(ctx, delay) {
-			return fmt.Errorf("backup: bucket %s: %w, after: %w", b.name, ctx.Err(), err)
+			return fmt.Errorf("backup: bucket %s: %w, after: %w", subject, ctx.Err(), err)
 		}
 	}
 }

@@ -83,7 +83,7 @@ func TestRefused(t *testing.T) {
 }
 
 func TestAddresses(t *testing.T) {
-	for _, variable := range []string{"AWS_ENDPOINT_URL", "AWS_CA_BUNDLE", "AWS_SECRET_ACCESS_KEY"} {
+	for _, variable := range []string{"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_CA_BUNDLE", "AWS_SECRET_ACCESS_KEY"} {
 		t.Setenv(variable, "")
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", "key")

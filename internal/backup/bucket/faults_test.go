@@ -64,7 +64,7 @@ func (store transport) open(t *testing.T, address string, f fault) *Bucket {
 	if f != nil {
 		through = func(r *http.Request) (*http.Response, error) { return f(r, store) }
 	}
-	b, err := Open(address, Options{transport: through})
+	b, err := Open(address, Options{Transport: through})
 	require.NoError(t, err)
 	return b
 }

@@ -35,12 +35,12 @@ type Options struct {
 	Insecure bool
 	// Retrying, if set, is called before each backoff with the error and the delay, possibly concurrently.
 	Retrying func(err error, delay time.Duration)
-	// transport replaces the network in tests, also for credentials.
-	transport http.RoundTripper
+	// Transport replaces the network in tests, also for credentials.
+	Transport http.RoundTripper
 }
 
-// Open returns the store at an address. It connects to nothing yet. What the address omits comes from AWS_ENDPOINT_URL, AWS_REGION and
-// AWS_CA_BUNDLE. Without a region, the store is asked for the bucket's.
+// Open returns the store at an address. It connects to nothing yet. What the address omits comes from the variables
+// and files of Amazon's tools. Without a region, the store is asked for the bucket's.
 func Open(address string, options Options) (*Bucket, error) {
 	parsed, err := url.Parse(address)
 	if err != nil || !strings.HasPrefix(address, Scheme) || parsed.Host == "" {
@@ -55,16 +55,20 @@ func Open(address string, options Options) (*Bucket, error) {
 			return nil, fmt.Errorf("%w: it has %q, and the parameters are endpoint, region and credentials", ErrAddress, key)
 		}
 	}
-	endpoint, err := endpointOf(query.Get("endpoint"), options.Insecure)
+	configured, err := configuredEndpoint(query)
 	if err != nil {
 		return nil, err
 	}
-	if options.transport == nil {
-		if options.transport, err = transportOf(endpoint.Scheme == "https"); err != nil {
+	endpoint, err := endpointOf(configured, options.Insecure)
+	if err != nil {
+		return nil, err
+	}
+	if options.Transport == nil {
+		if options.Transport, err = transportOf(endpoint.Scheme == "https"); err != nil {
 			return nil, err
 		}
 	}
-	source, err := credentialsOf(query.Get("credentials"), options.transport)
+	source, err := credentialsOf(query.Get("credentials"), options.Transport)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +80,7 @@ func Open(address string, options Options) (*Bucket, error) {
 	connect := func(region string) (*minio.Client, error) {
 		// minio-go needs a second attempt to correct the region. All other retries are those of Bucket.retry.
 		return minio.New(endpoint.Host, &minio.Options{
-			Creds: source, Secure: endpoint.Scheme == "https", Transport: watchedTransport{options.transport},
+			Creds: source, Secure: endpoint.Scheme == "https", Transport: watchedTransport{options.Transport},
 			Region: region, MaxRetries: 2,
 		})
 	}
@@ -123,7 +127,7 @@ func credentialsOf(source string, transport http.RoundTripper) (*credentials.Cre
 }
 
 func endpointOf(text string, insecure bool) (*url.URL, error) {
-	text = cmp.Or(text, os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
+	text = cmp.Or(text, "https://s3.amazonaws.com")
 	if !strings.Contains(text, "://") {
 		text = "https://" + text
 	}
