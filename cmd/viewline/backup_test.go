@@ -141,6 +141,9 @@ func TestBackupMaintenanceUsage(t *testing.T) {
 	lines := []usageCase{
 		{"backup prune x", "a retention policy is required"},
 		{"backup prune x --keep-full -1 --keep-within 1h", "a retention policy is required"},
+		{"backup x --prune-when-full", "a retention policy is required"},
+		{"backup x --keep-full 7", "need --prune-when-full"},
+		{"backup x --idempotency-key \xff", "must be UTF-8"},
 		{"backup list x --max-age -1h", "must be positive"},
 		{"backup x --rate 0.099", "must be at least 0.1"},
 	}

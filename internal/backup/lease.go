@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -9,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/viewline/viewline/internal/sys/diskspace"
 )
 
 const (
@@ -29,8 +32,23 @@ type Lease struct {
 	Renewed time.Time `json:"renewed"`
 }
 
+// edit is a change of the list of backups.
+type edit struct {
+	// admit gets the manifest that the store has, or nil. It returns the one to start from, or refuses the command
+	// before anything is written.
+	admit func(*Manifest) (*Manifest, error)
+	// change returns the new list. Its context ends if the lease is lost.
+	change func(context.Context, Manifest) ([]Backup, error)
+	// shrinks promises that change writes nothing, and only drops the oldest chains, never the newest. No other command
+	// builds on those, so the edit may proceed under the store's lock if there is no room for the lease.
+	shrinks bool
+	// cleanupFailed, if set, is told of unused files that could not be removed. They never fail the edit.
+	cleanupFailed func(error)
+}
+
 // editor is a command that changes the manifest. One goroutine at a time uses it.
 type editor struct {
+	edit
 	store    Store
 	lease    Lease
 	locked   bool // the store has a lock for this host, and the editor holds it
@@ -41,14 +59,10 @@ type editor struct {
 // locker is a Store that can exclude other processes of this host.
 type locker interface{ Lock() (func() error, error) }
 
-// editManifest changes the list of backups under a lease, and then removes the files of backups that left the list. admit gets the
-// manifest that the store has, or nil, and returns the one to start from, or refuses the command before anything is written. The
-// context of change ends if the lease is lost.
-func editManifest(
-	ctx context.Context, store Store, admit func(*Manifest) (*Manifest, error), change func(context.Context, Manifest) ([]Backup, error),
-) (err error) {
+// editManifest changes the list of backups under a lease, and removes the files that the new list does not need.
+func editManifest(ctx context.Context, store Store, wanted edit) (err error) {
 	host, _ := os.Hostname() // only for messages and for recognizing this host's own leases
-	e := &editor{store: store, lease: Lease{ID: rand.Text(), Host: host}}
+	e := &editor{edit: wanted, store: store, lease: Lease{ID: rand.Text(), Host: host}}
 	if lockable, ok := store.(locker); ok {
 		unlock, refused := lockable.Lock()
 		if refused != nil {
@@ -63,34 +77,74 @@ func editManifest(
 		return err
 	}
 	names := slices.Sorted(maps.Keys(listed))
-	if err := e.acquire(ctx, names, admit); err != nil {
+	if err := e.load(ctx, names); err != nil {
 		return err
 	}
+	files := &cleanup{store: store}
+	err = e.apply(ctx, names, files)
+	if failed := files.err(); failed != nil && e.cleanupFailed != nil {
+		e.cleanupFailed(failed)
+	}
+	return err
+}
+
+// apply takes the lease, and makes the change. names are the files that existed before the manifest was read.
+func (e *editor) apply(ctx context.Context, names []string, files *cleanup) error {
 	before := e.manifest
+	leftovers := unused(names, before.Backups)
+	if e.locked && (before.Lease == nil || before.Lease.Host == e.lease.Host) {
+		// No other command can commit the files that a killed one left, and on a full disk the lease needs their space.
+		files.remove(ctx, leftovers...)
+		leftovers = nil
+	}
+	if err := e.renew(ctx); err != nil {
+		return err
+	}
+	hasFenced := e.manifest.Lease != nil && e.manifest.Lease.ID == e.lease.ID
 	var after []Backup
-	err = e.renewing(ctx, func(ctx context.Context) (err error) {
-		if err = removeUnused(ctx, store, names, before.Backups); err == nil {
-			after, err = change(ctx, before)
+	err := e.renewing(ctx, func(ctx context.Context) (err error) {
+		if hasFenced {
+			files.remove(ctx, leftovers...)
+			leftovers = nil
 		}
+		after, err = e.change(ctx, before)
 		return err
 	})
 	if err == nil {
-		err = e.commit(ctx, after)
+		err = e.commitAndRemove(ctx, after, files)
 	}
 	if err != nil {
-		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+		release, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
-		_ = e.write(cleanup, before.Backups, nil) // if this fails, the lease expires
+		_ = e.write(release, before.Backups, nil) // if this fails, the lease expires
 		return err
 	}
-	names = nil
-	for _, file := range filesOf(before.Backups) {
-		names = append(names, file.Name)
-	}
-	return removeUnused(ctx, store, names, after)
+	files.remove(ctx, leftovers...)
+	return nil
 }
 
-func (e *editor) acquire(ctx context.Context, names []string, admit func(*Manifest) (*Manifest, error)) error {
+// commitAndRemove commits a list, and then removes the files of the backups that have left it. While the manifest does
+// not fit, it removes them first, one at a time. Each attempt checks that no other command has taken the lease.
+func (e *editor) commitAndRemove(ctx context.Context, backups []Backup, files *cleanup) error {
+	var names []string
+	for _, file := range filesOf(e.manifest.Backups) {
+		names = append(names, file.Name)
+	}
+	dropped := unused(names, backups)
+	err := e.commit(ctx, backups)
+	for diskspace.IsNoSpace(err) && len(dropped) > 0 {
+		files.remove(ctx, dropped[0])
+		dropped = dropped[1:]
+		err = e.commit(ctx, backups)
+	}
+	if err == nil {
+		files.remove(ctx, dropped...)
+	}
+	return err
+}
+
+// load reads the manifest, and checks that the command may take the lease.
+func (e *editor) load(ctx context.Context, names []string) error {
 	found, stored, err := readManifest(ctx, e.store)
 	switch {
 	case errors.Is(err, ErrNone) && slices.ContainsFunc(names, isPart): // even a first backup writes the manifest before its files
@@ -98,7 +152,7 @@ func (e *editor) acquire(ctx context.Context, names []string, admit func(*Manife
 	case err != nil && !errors.Is(err, ErrNone):
 		return err
 	}
-	if found, err = admit(found); err != nil {
+	if found, err = e.admit(found); err != nil {
 		return err
 	}
 	if held := found.Lease; held != nil && time.Since(held.Renewed).Abs() < leaseDuration && !(e.locked && held.Host == e.lease.Host) {
@@ -106,19 +160,17 @@ func (e *editor) acquire(ctx context.Context, names []string, admit func(*Manife
 			ErrBusy, held.Host, e.store, held.Renewed.Add(leaseDuration).Format(time.RFC3339))
 	}
 	e.manifest, e.stored = *found, stored
-	if e.locked && (found.Lease == nil || found.Lease.Host == e.lease.Host) {
-		// No other command can commit the files that a killed one left, and on a full disk the lease needs their space.
-		if err := removeUnused(ctx, e.store, names, found.Backups); err != nil {
-			return err
-		}
-	}
-	return e.renew(ctx)
+	return nil
 }
 
 func (e *editor) renew(ctx context.Context) error {
 	lease := e.lease
 	lease.Renewed = time.Now().UTC()
-	return e.write(ctx, e.manifest.Backups, &lease)
+	err := e.write(ctx, e.manifest.Backups, &lease)
+	if e.shrinks && e.locked && diskspace.IsNoSpace(err) {
+		return nil
+	}
+	return err
 }
 
 // renewing renews the lease while work runs. It does not cancel a renewal in flight, whose outcome would be unknown.
@@ -167,28 +219,12 @@ func (e *editor) write(ctx context.Context, backups []Backup, lease *Lease) erro
 	next := e.manifest
 	next.Backups, next.Lease = backups, lease
 	data, err := next.encode()
-	if err != nil {
+	if err != nil || bytes.Equal(data, e.stored) {
 		return err
 	}
 	if err := e.store.Replace(ctx, ManifestFile, e.stored, data); err != nil {
 		return err
 	}
 	e.manifest, e.stored = next, data
-	return nil
-}
-
-// removeUnused removes those of the named files that this package has written and that none of the backups needs.
-func removeUnused(ctx context.Context, store Store, names []string, backups []Backup) error {
-	used := map[string]bool{}
-	for _, file := range filesOf(backups) {
-		used[file.Name] = true
-	}
-	for _, name := range names {
-		if !used[name] && isOurs(name) {
-			if err := store.Remove(ctx, name); err != nil {
-				return err
-			}
-		}
-	}
 	return nil
 }

@@ -156,7 +156,7 @@ func TestLease(t *testing.T) {
 		require.NoError(t, addBackup(ctx, store, 1, false))
 		var held []byte
 		keep := func(found *Manifest) (*Manifest, error) { return found, nil }
-		require.NoError(t, editManifest(ctx, store, keep, func(_ context.Context, m Manifest) ([]Backup, error) {
+		hold := func(_ context.Context, m Manifest) ([]Backup, error) {
 			time.Sleep(time.Hour)
 			synctest.Wait()
 			require.ErrorIs(t, addBackup(ctx, store, 2, false), ErrBusy)
@@ -164,7 +164,8 @@ func TestLease(t *testing.T) {
 			require.ErrorIs(t, err, ErrBusy)
 			held = store.files[ManifestFile]
 			return m.Backups, nil
-		}))
+		}
+		require.NoError(t, editManifest(ctx, store, edit{admit: keep, change: hold}))
 		require.NoError(t, addBackup(ctx, store, 2, false))
 
 		directory := NewDirectory(tempdir.New(t))

@@ -46,7 +46,7 @@ type Manifest struct {
 	// Backups are in the order in which they were made. An incremental backup needs its predecessors back to the last
 	// full one. Timestamps ascend, except that a full backup may follow a return of the cluster to earlier ones.
 	Backups []Backup `json:"backups"`
-	// Sum is the SHA-256 of this file with an empty Sum, no Lease and no Terms, which older releases do not read.
+	// Sum is the SHA-256 of this file with an empty Sum, and without the fields that older releases do not read.
 	Sum string `json:"sha256"`
 	// Lease is set while a command changes the store.
 	Lease *Lease `json:"lease,omitempty"`
@@ -63,6 +63,8 @@ type Backup struct {
 	Files       []File        `json:"files"`
 	// Terms identify the cluster's history up to the Timestamp; see anchor. Only the next incremental backup needs them.
 	Terms []string `json:"terms,omitempty"`
+	// IdempotencyKey is that of Options.
+	IdempotencyKey string `json:"idempotency_key,omitempty"`
 }
 
 // IsSuspect reports whether the backup was written by a release before 1.1.0. Such a backup can lack writes although
@@ -140,6 +142,7 @@ func (m *Manifest) sum() (string, error) {
 	bare.Sum, bare.Lease, bare.Backups = "", nil, slices.Clone(m.Backups)
 	for i := range bare.Backups {
 		bare.Backups[i].Terms = nil
+		bare.Backups[i].IdempotencyKey = ""
 	}
 	data, err := json.Marshal(&bare)
 	if err != nil {

@@ -2,8 +2,9 @@ package backup
 
 import (
 	"fmt"
-	"path/filepath"
 	"time"
+
+	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // WriteMetrics atomically replaces a file by metrics about a backup that has just succeeded, for node_exporter's textfile collector.
@@ -18,5 +19,5 @@ func WriteMetrics(path string, cluster [16]byte, done *Backup) error {
 	} {
 		text += fmt.Sprintf("# HELP %[1]s %[2]s\n# TYPE %[1]s gauge\n%[1]s{cluster=\"%[3]x\"} %[4]d\n", metric.name, metric.help, cluster, metric.value)
 	}
-	return NewDirectory(filepath.Dir(path)).write(filepath.Base(path), []byte(text), 0o644) // the collector runs as another user
+	return fsutil.WriteFile(path, path+temporary, []byte(text), 0o644) // the collector runs as another user
 }

@@ -26,6 +26,8 @@ type Pruned struct {
 	Kept    []Backup `json:"kept"`
 	// Damage has an ErrDamaged for each damaged file that Prune has found. Their backups are among Kept.
 	Damage []error `json:"-"`
+	// Cleanup is the error, if any, that has left unused files in the store. The next command tries again.
+	Cleanup error `json:"-"`
 }
 
 // Prune removes old full backups together with their incremental backups. A full backup counts as kept only if its checksums match, so
@@ -37,22 +39,26 @@ func Prune(ctx context.Context, store Store, options PruneOptions) (pruned *Prun
 		pruned = &Pruned{Removed: m.Backups[:first], Kept: m.Backups[first:], Damage: damage}
 		return pruned.Kept, err
 	}
+	var cleanupErr error
 	manifest, err := ReadManifest(ctx, store)
 	switch {
 	case err != nil:
 	case options.DryRun:
 		_, err = split(ctx, *manifest)
 	default:
-		err = editManifest(ctx, store, func(found *Manifest) (*Manifest, error) {
+		admit := func(found *Manifest) (*Manifest, error) {
 			if found == nil {
 				return nil, fmt.Errorf("%w in %s", ErrNone, store)
 			}
 			return found, nil
-		}, split)
+		}
+		failed := func(err error) { cleanupErr = err }
+		err = editManifest(ctx, store, edit{admit: admit, change: split, shrinks: true, cleanupFailed: failed})
 	}
 	if err != nil {
 		return nil, err
 	}
+	pruned.Cleanup = cleanupErr
 	return pruned, nil
 }
 

@@ -29,7 +29,7 @@ func history(t *testing.T, kinds string) memoryStore {
 		}
 	}
 	admit := func(found *Manifest) (*Manifest, error) { return found, nil }
-	require.NoError(t, editManifest(t.Context(), store, admit, func(_ context.Context, m Manifest) ([]Backup, error) {
+	setProgram := func(_ context.Context, m Manifest) ([]Backup, error) {
 		backups := slices.Clone(m.Backups)
 		for i, kind := range kinds {
 			backups[i].Program = "1.1.0"
@@ -38,7 +38,8 @@ func history(t *testing.T, kinds string) memoryStore {
 			}
 		}
 		return backups, nil
-	}))
+	}
+	require.NoError(t, editManifest(t.Context(), store, edit{admit: admit, change: setProgram}))
 	return store
 }
 

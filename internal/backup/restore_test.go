@@ -32,7 +32,7 @@ func addBackup(ctx context.Context, store Store, at txn.Timestamp, incremental b
 		}
 		return found, nil
 	}
-	return editManifest(ctx, store, admit, func(ctx context.Context, m Manifest) ([]Backup, error) {
+	add := func(ctx context.Context, m Manifest) ([]Backup, error) {
 		w := newWriter(store, at)
 		for _, p := range parts {
 			if err := errors.Join(w.write(ctx, p), w.flush(ctx)); err != nil {
@@ -42,7 +42,8 @@ func addBackup(ctx context.Context, store Store, at txn.Timestamp, incremental b
 		}
 		b := Backup{Timestamp: at, Time: time.UnixMilli(int64(at.Millis())), Incremental: incremental, Files: w.files}
 		return append(m.Backups, b), nil
-	})
+	}
+	return editManifest(ctx, store, edit{admit: admit, change: add})
 }
 
 // puts returns a record that gives the keys one value.

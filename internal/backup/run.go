@@ -26,6 +26,12 @@ type Options struct {
 	// then calls BrokenChain, if set, with an ErrDamaged or an ErrRolledBack.
 	Incremental bool
 	BrokenChain func(error)
+	// IdempotencyKey, if set, is the same for all attempts at one backup. If the store has an intact backup with this
+	// key, Run calls Repeated, if set, and returns that backup. So retries do not displace older backups in Prune.
+	IdempotencyKey string
+	Repeated       func()
+	// CleanupFailed, if set, is told of unused files that could not be removed. They do not prevent the backup.
+	CleanupFailed func(error)
 	// Rate limits the bytes of keys and values read per second, with an extra 1,000 per key. It is 0 for no limit, or
 	// at least RateMin.
 	Rate int64
@@ -61,7 +67,10 @@ func Run(ctx context.Context, c *clerk.Clerk, store Store, options Options) (don
 			return found, nil
 		}
 	}
-	err = editManifest(ctx, store, admit, func(ctx context.Context, m Manifest) ([]Backup, error) {
+	add := func(ctx context.Context, m Manifest) (_ []Backup, err error) {
+		if done, err = options.earlierAttempt(ctx, store, m.Backups); done != nil || err != nil {
+			return m.Backups, err
+		}
 		start, err := begin(ctx, c, &m)
 		if err != nil {
 			return nil, err
@@ -73,12 +82,50 @@ func Run(ctx context.Context, c *clerk.Clerk, store Store, options Options) (don
 		if done, err = save(ctx, c, store, base, start, options); err != nil {
 			return nil, err
 		}
+		done.IdempotencyKey = options.IdempotencyKey
 		return append(slices.Clip(m.Backups), *done), nil
-	})
+	}
+	err = editManifest(ctx, store, edit{admit: admit, change: add, cleanupFailed: options.CleanupFailed})
 	if err != nil {
 		return nil, err
 	}
 	return done, nil
+}
+
+// earlierAttempt returns the last backup with the idempotency key, or nil if there is none or it is damaged. An
+// incremental backup does not stand in for a full one.
+func (o *Options) earlierAttempt(ctx context.Context, store Store, backups []Backup) (*Backup, error) {
+	for i, b := range slices.Backward(backups) {
+		if o.IdempotencyKey == "" || b.IdempotencyKey != o.IdempotencyKey || (b.Incremental && !o.Incremental) {
+			continue
+		}
+		err := verifyLast(ctx, store, backups[:i+1])
+		if errors.Is(err, ErrDamaged) {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		if o.Repeated != nil {
+			o.Repeated()
+		}
+		return &b, nil
+	}
+	return nil, nil
+}
+
+// verifyLast reads the last of the backups, and checks that the other files of its chain exist.
+func verifyLast(ctx context.Context, store Store, backups []Backup) error {
+	chain, err := (&Manifest{Backups: backups}).Until(math.MaxUint64)
+	if err != nil {
+		return err
+	}
+	for _, file := range chain[len(chain)-1].Files {
+		if err := intact(ctx, store, file); err != nil {
+			return err
+		}
+	}
+	return CheckListed(ctx, store, chain)
 }
 
 // begin returns the anchor of a new timestamp. That also names the backup's files, and a cluster that has returned to an

@@ -1,19 +1,13 @@
 package backup
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
-	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // Store keeps the files of backups.
@@ -39,64 +33,6 @@ var ErrBusy = sentinel.New("backup: another command is changing this location")
 // temporary is the suffix of an incomplete file.
 const temporary = ".new"
 
-// Directory is a Store in the file system.
-type Directory struct{ path string }
-
-// NewDirectory returns the Store in a directory, which Write makes if it does not exist.
-func NewDirectory(path string) *Directory { return &Directory{path: path} }
-
-// String is part of Store.
-func (d *Directory) String() string { return d.path }
-
-// Lock creates the directory and locks it against other commands until unlock is called.
-func (d *Directory) Lock() (unlock func() error, err error) {
-	if err := fsutil.MkdirAll(d.path); err != nil {
-		return nil, fmt.Errorf("backup: %w", err)
-	}
-	lock, err := fsutil.LockDir(d.path)
-	if errors.Is(err, fsutil.ErrLocked) {
-		return nil, fmt.Errorf("%w: %s", ErrBusy, d.path)
-	} else if err != nil {
-		return nil, fmt.Errorf("backup: %w", err)
-	}
-	return lock.Close, nil
-}
-
-// Write is part of Store.
-func (d *Directory) Write(_ context.Context, name string, data []byte) error {
-	return d.write(name, data, 0o600)
-}
-
-func (d *Directory) write(name string, data []byte, mode fs.FileMode) error {
-	path := filepath.Join(d.path, name)
-	if err := fsutil.WriteFile(path, path+temporary, data, mode); err != nil {
-		return fmt.Errorf("backup: %w", err)
-	}
-	return nil
-}
-
-// Replace is part of Store. It is atomic among the holders of Lock.
-func (d *Directory) Replace(ctx context.Context, name string, old, data []byte) error {
-	found, err := d.Read(ctx, name, manifestMax)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if !bytes.Equal(found, old) {
-		return fmt.Errorf("%w: %s has changed in %s", ErrBusy, name, d)
-	}
-	return d.Write(ctx, name, data)
-}
-
-// Read is part of Store.
-func (d *Directory) Read(_ context.Context, name string, most int64) ([]byte, error) {
-	file, err := os.Open(filepath.Join(d.path, name))
-	if err != nil {
-		return nil, fmt.Errorf("backup: %w", err)
-	}
-	data, err := ReadLimited(file, name, most)
-	return data, errors.Join(err, file.Close())
-}
-
 // ReadLimited reads a whole file, and fails if it is longer than most.
 func ReadLimited(file io.Reader, name string, most int64) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(file, most+1))
@@ -108,32 +44,6 @@ func ReadLimited(file io.Reader, name string, most int64) ([]byte, error) {
 	default:
 		return data, nil
 	}
-}
-
-// List is part of Store.
-func (d *Directory) List(context.Context) (map[string]int64, error) {
-	entries, err := os.ReadDir(d.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("backup: %w", err)
-	}
-	sizes := map[string]int64{}
-	for _, entry := range entries {
-		if info, err := os.Stat(filepath.Join(d.path, entry.Name())); err == nil && info.Mode().IsRegular() {
-			sizes[entry.Name()] = info.Size()
-		}
-	}
-	return sizes, nil
-}
-
-// Remove is part of Store.
-func (d *Directory) Remove(_ context.Context, name string) error {
-	if err := os.Remove(filepath.Join(d.path, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("backup: %w", err)
-	}
-	return nil
 }
 
 // isOurs reports whether a file that no manifest lists is left over from an interrupted backup. The directory may hold

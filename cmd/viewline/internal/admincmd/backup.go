@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/viewline/viewline/internal/backup/bucket"
 	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 )
 
 // locationHelp is the help text for the LOCATION argument.
@@ -32,10 +34,41 @@ const urlPattern = `^\s*[A-Za-z0-9][A-Za-z0-9+.@_-]+:/|^(?i:s3):`
 // megabyte is the unit of --rate.
 const megabyte = 1e6
 
+// idempotencyKeyMax is the longest --idempotency-key, in bytes.
+const idempotencyKeyMax = 255
+
+// repeatReportAge is the age up to which a retry reports the backup of an earlier attempt, which may have been killed
+// before its own report. A key that never changes must not silence the alerts.
+const repeatReportAge = time.Hour
+
+// backupFlags are the flags of viewline backup.
+type backupFlags struct {
+	incremental    bool
+	rate           float64
+	metricsFile    string
+	idempotencyKey string
+	pruneWhenFull  bool
+	keep           retention
+	keepExplicit   bool // the command line has a flag of keep; its variables may be meant for prune
+}
+
+func (f *backupFlags) validate() error {
+	switch {
+	case f.rate != 0 && !(f.rate*megabyte >= backup.RateMin && f.rate <= math.MaxInt64/megabyte):
+		return cli.Usagef("invalid --rate %v: must be at least %v, or 0 for no limit", f.rate, backup.RateMin/megabyte)
+	case len(f.idempotencyKey) > idempotencyKeyMax || !utf8.ValidString(f.idempotencyKey):
+		return cli.Usagef("invalid --idempotency-key: must be UTF-8 text of at most %d bytes", idempotencyKeyMax)
+	case f.pruneWhenFull:
+		return f.keep.validate()
+	case f.keepExplicit:
+		return cli.Usagef("--keep-full and --keep-within need --prune-when-full, or the command backup prune")
+	default:
+		return nil
+	}
+}
+
 func (a *app) backupCommand() *cobra.Command {
-	var incremental bool
-	var rate float64
-	var metricsFile string
+	var f backupFlags
 	command := &cobra.Command{
 		Use: "backup LOCATION", Short: "Back up a running cluster at one timestamp",
 		Long: `Back up all keys as of one timestamp while the cluster keeps serving, however long the backup takes.
@@ -44,27 +77,41 @@ if a file of that backup is missing or truncated, or if the cluster may have los
 contains. An interrupted backup leaves the existing backups intact. A concurrent backup to the same
 location is refused.
 
+If a scheduler retries the command, give all attempts the same --idempotency-key, such as the date.
+Otherwise each attempt adds a backup, and prune --keep-full removes an older one for it.
+
 ` + locationHelp + `
 
 --timeout applies to connecting and to the shards' first response.`,
 		Example: `  viewline backup /mnt/backups
   viewline backup /mnt/backups --incremental
   viewline backup verify /mnt/backups`,
-		Args: cobra.ExactArgs(1),
+		Args: func(cmd *cobra.Command, arguments []string) error { // runs before the variables are read
+			f.keepExplicit = cmd.Flags().Changed("keep-full") || cmd.Flags().Changed("keep-within")
+			return cobra.ExactArgs(1)(cmd, arguments)
+		},
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			if rate != 0 && !(rate*megabyte >= backup.RateMin && rate <= math.MaxInt64/megabyte) {
-				return cli.Usagef("invalid --rate %v: must be at least %v, or 0 for no limit", rate, backup.RateMin/megabyte)
+			if err := f.validate(); err != nil {
+				return err
 			}
 			store, err := a.openLocation(arguments[0])
 			if err != nil {
 				return err
 			}
-			return a.backup(cmd.Context(), store, backup.Options{Incremental: incremental, Rate: int64(rate * megabyte)}, metricsFile)
+			return a.backup(cmd.Context(), store, f)
 		},
 	}
-	command.Flags().BoolVar(&incremental, "incremental", false, "save only the changes since the last backup in LOCATION (VIEWLINE_INCREMENTAL)")
-	command.Flags().Float64Var(&rate, "rate", 12, "read limit in MB/s, counting 1000 extra bytes per key; 0 means no limit (VIEWLINE_RATE)")
-	command.Flags().StringVar(&metricsFile, "metrics-file", "", "after a successful backup, write Prometheus metrics to this file (VIEWLINE_METRICS_FILE)")
+	command.Flags().BoolVar(&f.incremental, "incremental", false,
+		"save only the changes since the last backup in LOCATION (VIEWLINE_INCREMENTAL)")
+	command.Flags().Float64Var(&f.rate, "rate", 12,
+		"read limit in MB/s, counting 1000 extra bytes per key; 0 means no limit (VIEWLINE_RATE)")
+	command.Flags().StringVar(&f.metricsFile, "metrics-file", "",
+		"after a successful backup, write Prometheus metrics to this file (VIEWLINE_METRICS_FILE)")
+	command.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "",
+		"make no backup if LOCATION has an intact one with this key (VIEWLINE_IDEMPOTENCY_KEY)")
+	command.Flags().BoolVar(&f.pruneWhenFull, "prune-when-full", false,
+		"if the volume is full, prune by --keep-full and --keep-within, and try again (VIEWLINE_PRUNE_WHEN_FULL)")
+	f.keep.addFlags(command.Flags())
 	command.AddCommand(a.backupListCommand(), a.backupVerifyCommand(), a.backupPruneCommand())
 	return command
 }
@@ -73,9 +120,10 @@ location is refused.
 func (a *app) openLocation(argument string) (backup.Store, error) {
 	switch {
 	case strings.HasPrefix(argument, bucket.Scheme):
-		return bucket.Open(argument, bucket.Options{Insecure: a.Insecure, Retrying: func(err error, delay time.Duration) {
+		warn := func(err error, delay time.Duration) {
 			fmt.Fprintf(a.Err, "warning: retrying in %v: %q\n", delay.Round(time.Millisecond), err)
-		}})
+		}
+		return bucket.Open(argument, bucket.Options{Insecure: a.Insecure, Retrying: warn, Transport: a.ObjectStore})
 	case regexp.MustCompile(urlPattern).MatchString(argument):
 		return nil, cli.Usagef("%q is not a directory or %sBUCKET/PREFIX; to use a directory of that name, prefix it with ./", argument, bucket.Scheme)
 	case argument == "":
@@ -85,7 +133,7 @@ func (a *app) openLocation(argument string) (backup.Store, error) {
 	}
 }
 
-func (a *app) backup(ctx context.Context, store backup.Store, options backup.Options, metricsFile string) (err error) {
+func (a *app) backup(ctx context.Context, store backup.Store, f backupFlags) (err error) {
 	defer func() { err = cli.Interrupted(ctx, err, "the existing backups are intact") }()
 	c, err := a.Dial(ctx)
 	if err != nil {
@@ -95,7 +143,60 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	if err := a.CheckShardsServe(ctx, c, clerk.Range{}); err != nil {
 		return err
 	}
+	result, repeated, err := a.save(ctx, c, store, f)
+	if diskspace.IsNoSpace(err) && f.pruneWhenFull && a.makeRoom(ctx, store, f.keep) {
+		result, repeated, err = a.save(ctx, c, store, f)
+	}
+	if diskspace.IsNoSpace(err) {
+		return cli.WithHint(err, spaceHint(ctx, store))
+	}
+	if err != nil {
+		return err
+	}
+	if repeated {
+		fmt.Fprintf(a.Err, "warning: making no new backup, because one has the idempotency key %q\n", f.idempotencyKey)
+	}
+	if !repeated || time.Since(result.Time) < repeatReportAge {
+		if err := a.publishMetrics(ctx, c, result, f.metricsFile); err != nil {
+			return err
+		}
+	}
+	if a.Output == "json" {
+		return a.WriteJSON(result)
+	}
+	_, err = fmt.Fprintf(a.Out, "saved the state as of %s, timestamp %d: %d keys, %s\n",
+		formatTime(result.Time), result.Timestamp, result.Objects, cli.FormatBytes(result.Bytes))
+	return err
+}
+
+// makeRoom prunes a full location, and reports whether that has removed a backup. Without it, one failed prune would
+// stop a job forever that prunes only after a successful backup.
+func (a *app) makeRoom(ctx context.Context, store backup.Store, keep retention) bool {
+	pruned, err := a.prune(ctx, store, keep)
+	if err == nil {
+		fmt.Fprintf(a.Err, "warning: the volume is full; pruned %d backups\n", len(pruned.Removed))
+		err = problemsOf(pruned)
+	}
+	if err != nil {
+		fmt.Fprintf(a.Err, "warning: pruning the full volume: %v\n", err)
+	}
+	return pruned != nil && len(pruned.Removed) > 0
+}
+
+// save makes a backup, or returns that of an earlier attempt.
+func (a *app) save(
+	ctx context.Context, c *clerk.Clerk, store backup.Store, f backupFlags,
+) (result *backup.Backup, repeated bool, err error) {
 	progress := a.Progress()
+	defer progress.Clear()
+	options := backup.Options{
+		Incremental: f.incremental, Rate: int64(f.rate * megabyte), IdempotencyKey: f.idempotencyKey,
+		Repeated: func() { repeated = true },
+	}
+	options.CleanupFailed = func(err error) {
+		progress.Clear()
+		fmt.Fprintf(a.Err, "warning: %v\n", err)
+	}
 	options.Program = buildinfo.Current().String()
 	options.BrokenChain = func(err error) {
 		why := "the last one cannot be restored"
@@ -111,11 +212,11 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 		}
 		progress.Show("%d keys, %s; %s", p.Objects, cli.FormatBytes(p.Bytes), where)
 	}
-	result, err := backup.Run(ctx, c, store, options)
-	progress.Clear()
-	if err != nil {
-		return err
-	}
+	result, err = backup.Run(ctx, c, store, options)
+	return result, repeated, err
+}
+
+func (a *app) publishMetrics(ctx context.Context, c *clerk.Clerk, result *backup.Backup, metricsFile string) error {
 	if err := a.reportBackup(ctx); err != nil {
 		fmt.Fprintf(a.Err, "warning: the backup succeeded, but the cluster's metrics may not show it: %v\n", err)
 	}
@@ -124,11 +225,7 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 			return fmt.Errorf("the backup succeeded, but --metrics-file could not be written: %w", err)
 		}
 	}
-	if a.Output == "json" {
-		return a.WriteJSON(result)
-	}
-	_, err = fmt.Fprintf(a.Out, "saved the state as of %s, timestamp %d: %d keys, %s\n", formatTime(result.Time), result.Timestamp, result.Objects, cli.FormatBytes(result.Bytes))
-	return err
+	return nil
 }
 
 // reportTimeout is the longest time by which a hung node delays the end of a backup.
@@ -267,76 +364,4 @@ a newer release. No cluster is needed.
 			return err
 		},
 	}
-}
-
-func (a *app) backupPruneCommand() *cobra.Command {
-	var options backup.PruneOptions
-	var within time.Duration
-	command := &cobra.Command{
-		Use: "prune LOCATION", Short: "Remove old backups",
-		Long: `Remove old full backups and their incremental backups. A backup is kept if --keep-full or
---keep-within requires it, and the newest intact full backup is always kept. A full backup counts as
-kept only after its checksums are verified. If one is damaged, prune still removes what it safely
-can, reports the damaged files, and exits with code 8. No cluster is needed.
-
-Backups by releases before 1.1.0 can lack writes, so the newest intact full backup by a later
-release is always kept too.
-
-` + locationHelp,
-		Example: `  viewline backup prune /mnt/backups --keep-full 4
-  viewline backup prune /mnt/backups --keep-within 720h --dry-run`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, arguments []string) error {
-			if options.KeepFull < 0 || within < 0 || options.KeepFull == 0 && within == 0 {
-				return cli.Usagef("a retention policy is required: --keep-full of at least 1, a positive --keep-within, or both")
-			}
-			store, err := a.openLocation(arguments[0])
-			if err != nil {
-				return err
-			}
-			if within > 0 {
-				options.KeepSince = time.Now().Add(-within)
-			}
-			verified, progress := int64(0), a.Progress()
-			options.Progress = func(file backup.File) {
-				verified += file.Bytes
-				progress.Show("%s verified", cli.FormatBytes(verified))
-			}
-			pruned, err := backup.Prune(cmd.Context(), store, options)
-			progress.Clear()
-			if err != nil {
-				return cli.Interrupted(cmd.Context(), err, "every listed backup is complete; rerun the command")
-			}
-			backup.ReportSuspect(pruned.Kept, a.suspectWarning("the location keeps", reliableAdvice))
-			if err := a.writePruned(pruned, options.DryRun); err != nil || len(pruned.Damage) == 0 {
-				return err
-			}
-			return cli.WithHint(errors.Join(pruned.Damage...), "a damaged full backup does not count as kept; make a new one: viewline backup LOCATION")
-		},
-	}
-	command.Flags().IntVar(&options.KeepFull, "keep-full", 0, "keep this many full backups, and all later backups (VIEWLINE_KEEP_FULL)")
-	command.Flags().DurationVar(&within, "keep-within", 0, "keep the backups needed to restore any time within this duration (VIEWLINE_KEEP_WITHIN)")
-	command.Flags().BoolVar(&options.DryRun, "dry-run", false, "show what would be removed without removing it (VIEWLINE_DRY_RUN)")
-	return command
-}
-
-func (a *app) writePruned(pruned *backup.Pruned, dryRun bool) error {
-	if a.Output == "json" {
-		return a.WriteJSON(pruned)
-	}
-	verb, bytes := "removed", int64(0)
-	if dryRun {
-		verb = "would remove"
-	}
-	for _, b := range pruned.Removed {
-		bytes += b.Bytes
-	}
-	if len(pruned.Removed) > 0 {
-		if err := a.writeBackups(pruned.Removed); err != nil {
-			return err
-		}
-	}
-	_, err := fmt.Fprintf(a.Out, "%s %d backups, %s; %d remain, the oldest from %s\n",
-		verb, len(pruned.Removed), cli.FormatBytes(bytes), len(pruned.Kept), formatTime(pruned.Kept[0].Time))
-	return err
 }

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -43,6 +44,8 @@ type Streams struct {
 	Log *logqueue.Queue
 	// Network carries the connections to a cluster, for tests. nil is TCP.
 	Network server.Network
+	// ObjectStore answers the requests to buckets, for tests. nil is the network.
+	ObjectStore http.RoundTripper
 }
 
 // ProgramName returns the name to use in suggested commands, given os.Args[0]. It keeps a relative path such as

@@ -182,7 +182,9 @@ func (j *exportJob) write(ctx context.Context, scratch string, output io.Writer)
 	defer j.progress.Clear()
 	writer := j.newWriter(output)
 	options := backup.Options{Progress: func(p backup.Progress) { j.progress.Show("read %d keys, %s", p.Objects, cli.FormatBytes(p.Bytes)) }}
-	j.report.Timestamp, err = backup.Export(ctx, c, j.within, backup.NewDirectory(scratch), options, func(object clerk.Object) error {
+	files := backup.NewDirectory(scratch)
+	defer files.Close()
+	j.report.Timestamp, err = backup.Export(ctx, c, j.within, files, options, func(object clerk.Object) error {
 		j.report.Keys++
 		j.report.Bytes += int64(len(object.OID) + len(object.Value))
 		if j.report.Keys%exportProgressKeys == 0 {
