@@ -7,7 +7,7 @@
 #   names    The latest release's commands, flags, exit codes, JSON fields, HTTP routes, metrics, Protobuf field numbers
 #            and Python signatures still exist.
 #   chart    Each value of the latest release's Helm chart has the same effect on the manifests. It needs helm, or
-#            micromamba to install it.
+#            micromamba to install it. The backup Job that the Go tests run is the one that the chart renders.
 #   wire     Clients of the release and of this tree work with a cluster that has nodes of both, whichever is primary.
 #            Bounded adds sell exactly their stock while the primaries change.
 #   rolling  A rolling upgrade and a rollback, under load from clients of both. No transaction fails or is lost, the history is strictly
@@ -129,6 +129,12 @@ chart() { # chart RELEASE
   fi
   python3 -B scripts/interfaces.py chart "$work/$1" .
   echo "the values of the chart of $1 keep their effect"
+  local job=cmd/viewline/testdata/backup-job
+  local render=(helm template db contrib/helm/viewline -f "$job/values.yaml" --show-only templates/backup.yaml)
+  if ! "${render[@]}" | diff -wB "$job/current.yaml" -; then
+    echo "the tests run an outdated Job; update it with: ${render[*]} >$job/current.yaml"
+    exit 1
+  fi
 }
 
 set_up() { # set_up RELEASE BINARY BACKEND [LOG [FLAG...]]: initializes a cluster in $directory; $everybody has its nodes' addresses

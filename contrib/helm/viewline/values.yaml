@@ -79,23 +79,25 @@ backup:
   schedule: ""
   # s3://BUCKET/PREFIX, or a directory in the claim, such as /backups/first. Each cluster needs its own.
   location: ""
-  # An existing PersistentVolumeClaim to mount at /backups. It needs room for keepFull + 1 backups. If its storage
-  # ignores fsGroup, as NFS may, let user 65532 write to it.
+  # An existing PersistentVolumeClaim to mount at /backups. It needs room for keepFull + 1 backups, and for any
+  # damaged ones. If its storage ignores fsGroup, as NFS may, let user 65532 write to it.
   claim: ""
   # An existing Secret whose key "token" is the token of a user with the grant read:. The default is NAME-backup.
   tokenSecret: ""
   # For S3: an existing Secret with variables such as AWS_ACCESS_KEY_ID, or a service account for credentials=role.
   envSecret: ""
   serviceAccountName: ""
+  # For S3 with a private CA: an existing Secret with its certificate under the key "ca.crt".
+  caSecret: ""
   # More annotations for the pods of jobs, such as one that disables a sidecar.
   podAnnotations: {}
-  # How many backups to keep. 0 keeps all.
+  # How many backups to keep. Each Job makes one, however often it is retried. 0 keeps all.
   keepFull: 7
   # An alert fires if no backup has succeeded for this long.
   maxAge: 26h
   # A job fails after this long, so that it does not block the next one.
   deadlineSeconds: 82800
-  # More flags for viewline backup, such as --rate=50.
+  # More flags for viewline backup, such as --rate=50. --insecure also applies to pruning and restoring.
   extraArgs: []
   resources:
     requests: {cpu: 100m, memory: 128Mi}
@@ -103,7 +105,7 @@ backup:
 
 restore:
   # While this is set, a new release has only a Job, which restores this location into the first node's volume. It uses
-  # claim, envSecret, serviceAccountName and podAnnotations of backup. The new cluster has sync durability.
+  # claim, envSecret, caSecret, serviceAccountName and podAnnotations of backup. The new cluster has sync durability.
   location: ""
   # More flags for viewline restore, such as --at=2027-01-31T12:00:00Z.
   extraArgs: []

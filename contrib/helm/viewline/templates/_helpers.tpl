@@ -167,6 +167,10 @@ claim would disappear with its pod.
     - name: backups
       persistentVolumeClaim: {claimName: {{ quote . }} }
     {{- end }}
+    {{- with $backup.caSecret }}
+    - name: s3-ca
+      secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
+    {{- end }}
     - {name: tmp, emptyDir: {}}
 {{- end }}
 
@@ -182,5 +186,23 @@ volumeMounts:
   {{- if (.Values.backup).claim }}
   - {name: backups, mountPath: /backups}
   {{- end }}
+  {{- if (.Values.backup).caSecret }}
+  - {name: s3-ca, mountPath: /run/secrets/s3, readOnly: true}
+  {{- end }}
   - {name: tmp, mountPath: /tmp}
+{{- end }}
+
+{{/* The variables with which every step reaches the location, as JSON. No flag but --insecure affects that. */}}
+{{- define "viewline.locationEnv" -}}
+{{- $env := list -}}
+{{- range (.Values.backup).extraArgs -}}
+{{- if regexMatch "^--insecure(=|$)" . -}}
+{{- $value := trimPrefix "--insecure" . | trimPrefix "=" | default "true" -}}
+{{- $env = list (dict "name" "VIEWLINE_INSECURE" "value" $value) -}}
+{{- end -}}
+{{- end -}}
+{{- if (.Values.backup).caSecret -}}
+{{- $env = append $env (dict "name" "AWS_CA_BUNDLE" "value" "/run/secrets/s3/ca.crt") -}}
+{{- end -}}
+{{- toJson $env -}}
 {{- end }}

@@ -51,5 +51,6 @@ spec:
             {{- range .Values.restore.extraArgs }}
             - {{ quote . }}
             {{- end }}
+          env: {{ include "viewline.locationEnv" . }}
           resources: {{ toJson .Values.resources }}
 {{- end }}
