@@ -177,6 +177,8 @@ func (m *chainModel) begin() {
 		b := s.txn(0, 0)
 		if m.random.IntN(3) > 0 {
 			b.readAhead(s.key)
+		} else if m.random.IntN(3) == 0 {
+			b.scan(txn.Prefix(s.key))
 		}
 		switch m.random.IntN(5) {
 		case 0, 1:
@@ -186,7 +188,7 @@ func (m *chainModel) begin() {
 		case 3:
 			b.put(s.key, "p")
 		}
-		parts[i] = commit.Part{Shard: s.options.Shard, Reads: b.Reads, Writes: b.Writes}
+		parts[i] = commit.Part{Shard: s.options.Shard, Reads: b.Reads, Ranges: b.Ranges, Writes: b.Writes}
 	}
 	machine, err := commit.New(commit.Options{CopiesMax: 2, AttemptSpan: chainAttemptSpan}, id, parts, 1)
 	require.NoError(m.t, err)
@@ -316,6 +318,11 @@ func (m *chainModel) run() []string {
 		for _, attempt := range s.installed {
 			part := m.parts[attempt.ID][i]
 			m.expect(len(part.Reads) == 0 || part.Reads[0].Print == value.fingerprint, "%v read a value that %s never had", attempt, s.key)
+			var scanned uint64
+			if value.present {
+				scanned = txn.KeyFingerprint(s.key, value.fingerprint)
+			}
+			m.expect(len(part.Ranges) == 0 || part.Ranges[0].Print == scanned, "%v has a stale scan", attempt)
 			for _, write := range part.Writes {
 				value = applyWrite(value, &Version{TS: attempt.TS, Kind: write.Kind, Value: write.Value})
 			}

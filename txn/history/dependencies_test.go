@@ -291,3 +291,26 @@ func TestMalformedDependencies(t *testing.T) {
 	verdict, _ := s.primary.Admit(withDependencies(s.link(3).Transaction, []txn.Attempt{b}), false)
 	require.Equal(t, txn.Invariant, verdict.Reason, "only the primary sets dependencies")
 }
+
+// A clerk sends its next request right after an AbortTxn, before that is applied.
+func TestNoKindOfReadConflictsWithAnAbortingWriter(t *testing.T) {
+	for name, read := range map[string]func(*txnBuilder) *txnBuilder{
+		"get":         func(b *txnBuilder) *txnBuilder { return b.readProposed("x") },
+		"scan":        func(b *txnBuilder) *txnBuilder { return b.scan(txn.Prefix("x")) },
+		"condition":   func(b *txnBuilder) *txnBuilder { return b.condition("x", "1") },
+		"bounded add": func(b *txnBuilder) *txnBuilder { return b.bounded(1) },
+	} {
+		s := newShard(t)
+		s.applyAdmitted(s.mustAdmit(s.txn(1, 10).put("x", "1")))
+		writer := s.txn(2, 20, 1, 2).put("x", "text")
+		s.applyAdmitted(s.mustAdmit(writer))
+		verdict, _ := s.admit(read(s.txn(3, 30)))
+		require.Equal(t, txn.ConflictWithPrepared, verdict.Reason, name)
+
+		s.primary.AddPendingAbort(writer.Attempt)
+		_, awaited := s.primary.ScanNewest(Scan{})
+		require.Empty(t, awaited)
+		verdict, admitted := s.admit(read(s.txn(4, 40)))
+		require.True(t, admitted, "%s: %s", name, describe(verdict))
+	}
+}

@@ -155,6 +155,12 @@ func (p *Primary) mayCommit(pending *pendingTxn) bool {
 	return len(p.doomed) == 0 || !p.doomed[pending.txn.Attempt]
 }
 
+// mayGoEitherWay reports whether a transaction is known neither to commit nor to abort. Only such a writer delays or
+// rejects a reader. Otherwise a clerk's next request could conflict with the attempt that it has just aborted.
+func (p *Primary) mayGoEitherWay(pending *pendingTxn) bool {
+	return !p.inProposedState(pending) && p.mayCommit(pending)
+}
+
 // LastWrite returns the highest timestamp at which a key is written, by an applied or an undecided transaction. It
 // may ignore writes at or below the version horizon.
 func (p *Primary) LastWrite(oid string) txn.Timestamp {

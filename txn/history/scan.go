@@ -113,11 +113,11 @@ func (s *State) eachKeyIn(r txn.Range, reverse bool, fn func(keyView) bool) {
 }
 
 // writersIn returns the prepared and in-flight transactions that write into a range at or below at, in timestamp order.
-// If undecided is set, it returns only those that may still abort.
+// If undecided is set, it returns only those that may still both commit and abort.
 func (p *Primary) writersIn(within txn.Range, at txn.Timestamp, undecided bool) []txn.Attempt {
 	var writers []txn.Attempt
 	p.eachWriterIn(within, at, func(pending *pendingTxn, _ int) {
-		if !undecided || !p.inProposedState(pending) {
+		if !undecided || p.mayGoEitherWay(pending) {
 			writers = append(writers, pending.txn.Attempt)
 		}
 	})

@@ -224,7 +224,7 @@ func (v *validator) writerAt(access *keyAccess, ts txn.Timestamp) txn.Attempt {
 func (v *validator) checkRange(read *txn.RangeEntry) {
 	p, ts := v.primary, v.txn.TS
 	p.eachWriterIn(read.Range, ts, func(pending *pendingTxn, first int) {
-		if pending.txn.ID != v.txn.ID && !p.inProposedState(pending) { // 3c, rule: ConflictWithPrepared
+		if pending.txn.ID != v.txn.ID && p.mayGoEitherWay(pending) { // 3c, rule: ConflictWithPrepared
 			v.found.add(txn.ConflictWithPrepared, pending.txn.Writes[first].OID, pending.txn.Attempt)
 		}
 	})
@@ -270,7 +270,7 @@ func (v *validator) checkEarlierWriter(access *keyAccess, oid string) (conflict 
 func (v *validator) earlierWriter(access *keyAccess) (found *pendingTxn) {
 	for _, writers := range access.writers() { // rule: InFlight
 		eachBetween(writers, 0, v.txn.TS, func(pending *pendingTxn) bool {
-			if pending.txn.ID != v.txn.ID && !v.primary.inProposedState(pending) && v.primary.mayCommit(pending) {
+			if pending.txn.ID != v.txn.ID && v.primary.mayGoEitherWay(pending) {
 				found = pending
 			}
 			return found == nil
