@@ -33,7 +33,6 @@ func (p *prepareCall) admit() {
 		s.recordShareless()
 	}
 	p.term = s.servingTerm()
-	p.enqueue()
 	p.act(p.decide())
 }
 

@@ -101,7 +101,10 @@ func (p *prepareCall) parse(
 	return err
 }
 
+// begin enqueues the commit before any wait. The requests that end its reservation may overtake it during a wait, and
+// a reservation that began after them would block the keys until it expires.
 func (p *prepareCall) begin() {
+	p.enqueue()
 	if t := p.server.timestamps; t.isIssued(p.txn.TS) {
 		p.proceed()
 	} else {
@@ -119,7 +122,6 @@ func (p *prepareCall) proceed() {
 	// A timestamp fetched before a wait would be too old. A multi-shard transaction does not wait, and its rejection
 	// must have the timestamp, or the clerk could not abort it at the other shards.
 	if p.onePhase {
-		p.enqueue()
 		if blocker := p.queueBlocker(); blocker.Found() {
 			p.act(p.decideBlocked(blocker))
 			return

@@ -422,9 +422,6 @@ func (p *prepareCall) queueBlocker() waitqueue.Blocker {
 // transaction is as old as its first attempt, which all its shards have seen. One without a claim cannot wait before it
 // reads, so it counts as timeouts.ReservationMin older.
 func (p *prepareCall) enqueue() {
-	if p.enqueued { // before a wait
-		return
-	}
 	s := p.server
 	if !p.identify() {
 		p.owner.Priority.Start = max(p.txn.TS, s.primary.MaxObserved().Before(uint64(timeouts.PriorityWindow.Milliseconds())))

@@ -332,6 +332,31 @@ func TestReservationEnds(t *testing.T) {
 	}
 }
 
+// Another shard rejects the transaction, and its call ends, while this one still waits for the coordinator.
+func TestOvertakenPrepareLeavesNoReservation(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		runs := newRuns(t, c, 2)
+		confirmed := make(chan struct{})
+		c.mu.Lock()
+		c.refresh = confirmed
+		unconfirmed := c.allocate()
+		c.mu.Unlock()
+		ended := runs[0].s.transaction(unconfirmed, []txn.ShardID{1, 2}, "1", runs[0].oid)
+		ended.Ranges = []txn.RangeEntry{{Range: txn.Prefix("empty/")}}
+		request := prepareRequest(ended)
+		request.GetPrepareTxn().Claim = runs[0].claim
+		prepare := runs[0].send(request)
+		abort := runs[0].send(abortRequest(ended.Attempt))
+		runs[0].reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE).await(t)
+		require.False(t, prepare.done())
+		close(confirmed)
+		pass(20 * time.Millisecond)
+		require.True(t, prepare.done() && abort.done())
+		runs[1].mustRead(t)
+		runs[1].mustCommit(t, "b")
+	})
+}
+
 // A transaction with an absurd priority is ordered by the timestamp of its first attempt.
 func TestImplausiblePriorityIsIgnored(t *testing.T) {
 	for _, wrong := range []func(now txn.Timestamp) txn.Timestamp{
