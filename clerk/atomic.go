@@ -22,7 +22,8 @@ import (
 //
 // If an operation cannot be applied, such as an Add to a non-number or one that overflows 64 bits, the transaction has
 // no effect, and Commit and Update return an *UnfitError. Concurrent operations that succeed only in some orders
-// conflict like reads.
+// conflict like reads. An invalid operation can go unnoticed if a later Put or Delete replaces it, or if it is one of
+// several Adds whose sum fits.
 func (t *Txn) Add(oid string, n int64) error { return t.number(oid, txn.Add, n) }
 
 // AddWithin adds n to a key's value and returns the sum, if that is between lower and upper inclusive. Otherwise it
@@ -157,6 +158,7 @@ func unfitError(write txn.WriteEntry, below Value) error {
 	unbounded.Bounds = nil
 	result, _, fits := unbounded.Apply(below.Bytes, below.Present)
 	if !fits {
+		write.Value = slices.Clip(write.Value)
 		return &UnfitError{OID: write.OID, Change: write, Found: below.Bytes}
 	}
 	sum, _ := txn.Number(result)
@@ -169,6 +171,11 @@ func applyWrites(below Value, first txn.WriteEntry, more []txn.WriteEntry) (txn.
 	if below.Present {
 		start.Kind, start.Value = txn.Put, below.Bytes
 	}
+	return mergeAll(start, first, more)
+}
+
+// mergeAll returns the put or delete that is equivalent to a put or delete and the writes that follow it.
+func mergeAll(start, first txn.WriteEntry, more []txn.WriteEntry) (txn.WriteEntry, error) {
 	result, _, err := mergeWrites(start, first)
 	for i := 0; i < len(more) && err == nil; i++ {
 		result, _, err = mergeWrites(result, more[i])

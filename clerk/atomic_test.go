@@ -175,7 +175,8 @@ func TestWritesOfOneKeyAreMerged(t *testing.T) {
 				if random.IntN(4) == 0 {
 					for object, err := range tx.Scan(t.Context(), Range{}, ScanOptions{}) {
 						require.NoError(t, err)
-						require.Equal(t, Object{OID: "x", Value: model.value}, object, steps)
+						require.Equal(t, Object{OID: "x", Value: model.value, Expires: object.Expires}, object, steps)
+						require.Equal(t, model.expires, object.Expires.Millis(), steps)
 						require.True(t, present, steps)
 					}
 				}

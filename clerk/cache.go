@@ -3,7 +3,6 @@ package clerk
 import (
 	"bytes"
 	"container/list"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -79,7 +78,6 @@ func (c *cache) recordStale(reads *keyed[readValue], verdict txn.Verdict) {
 
 // put inserts or replaces an entry. The cache takes ownership of the value.
 func (c *cache) put(read readValue) {
-	read.value = slices.Clip(read.value) // so that an append copies it
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	size := read.cachedBytes()

@@ -72,7 +72,8 @@ var (
 	ErrAborted = sentinel.New("clerk: transaction aborted")
 	// ErrOutcomeUnknown matches every *UnknownError.
 	ErrOutcomeUnknown = sentinel.New("clerk: outcome unknown")
-	// ErrCondition matches every *ConditionError. It is also an ErrAborted.
+	// ErrCondition matches every *ConditionError, which is also an ErrAborted. Two calls of Expect that contradict each
+	// other give an ErrCondition that is neither.
 	ErrCondition = sentinel.New("clerk: condition failed")
 	// ErrUnfit matches every *UnfitError. It is also an ErrAborted.
 	ErrUnfit = sentinel.New("clerk: atomic operation cannot be applied")

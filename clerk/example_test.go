@@ -52,6 +52,35 @@ func Example() {
 	}
 }
 
+// The error of a cancelled call also matches the cause of its context, which may come from another call.
+func ExampleClerk_Update_errors() {
+	ctx, c, end := exampleCluster()
+	defer end()
+	errNoFunds := errors.New("no funds")
+	report := func(ctx context.Context, pay func(*clerk.Txn) error) string {
+		switch err := c.Update(ctx, pay); {
+		case err == nil:
+			return "paid"
+		case errors.Is(err, clerk.ErrOutcomeUnknown):
+			return "perhaps paid" // ask Outcome
+		case ctx.Err() == nil && errors.Is(err, errNoFunds):
+			return "declined"
+		default:
+			return "not paid"
+		}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	fmt.Println(report(ctx, func(*clerk.Txn) error { return errNoFunds }))
+	cancel(errNoFunds) // as an errgroup does
+	fmt.Println(report(ctx, func(tx *clerk.Txn) error {
+		_, err := tx.AddWithin(ctx, "bob", 10, 0, 100)
+		return err
+	}))
+	// Output:
+	// declined
+	// not paid
+}
+
 // Update retries its function until the transaction commits, so the function must not have side effects. An error of
 // the function aborts the transaction.
 func ExampleClerk_Update() {

@@ -10,6 +10,11 @@ const (
 
 	RuleResolvedWriteKeepsExpiry = ruleResolvedWriteKeepsExpiry
 
+	RuleReadsEndWithContext    = ruleReadsEndWithContext
+	RuleStaleRunEnds           = ruleStaleRunEnds
+	RuleStaleRunIsRetried      = ruleStaleRunIsRetried
+	RuleCheckToleratesRenewals = ruleCheckToleratesRenewals
+
 	RuleTurnEnds                     = ruleTurnEnds
 	RuleTurnAllowsVariation          = ruleTurnAllowsVariation
 	RuleTurnAllowsPause              = ruleTurnAllowsPause

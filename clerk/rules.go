@@ -19,6 +19,14 @@ const (
 	ruleFoldCreatesIfAbsent
 	// ruleResolvedWriteKeepsExpiry: the write that replaces several atomic operations keeps the key's expiry.
 	ruleResolvedWriteKeepsExpiry
+	// ruleReadsEndWithContext: a read fails once its context or that of Update has ended, even if it needs no request.
+	ruleReadsEndWithContext
+	// ruleStaleRunEnds: a run that keeps repeating reads gets an error once one of its reads is stale.
+	ruleStaleRunEnds
+	// ruleStaleRunIsRetried: such a run is retried even if its reads have become valid again.
+	ruleStaleRunIsRetried
+	// ruleCheckToleratesRenewals: a renewal that the commit would tolerate does not end a run.
+	ruleCheckToleratesRenewals
 
 	// When a turn ends.
 

@@ -38,10 +38,14 @@ type ScanOptions struct {
 // Object is a key with its value and metadata.
 type Object struct {
 	OID string
-	// Value must not be modified. It is nil only if KeysOnly or ChangedSince omitted it.
+	// Value must not be modified, but append is safe. It is nil only if KeysOnly or ChangedSince omitted it.
 	Value []byte
 	// Version is the timestamp of the latest write, and Expires the timestamp at which the key expires, or 0. Both are
 	// 0 with KeysOnly.
+	//
+	// If a transaction scans a key that it has written, Version is 0, and Expires is what the key will have after the
+	// commit. A TTL from PutFor or SetIfAbsentFor starts only at the commit. Expires counts it from the scan instead,
+	// and so is early by the time between the two.
 	Version, Expires txn.Timestamp
 }
 

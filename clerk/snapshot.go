@@ -70,6 +70,9 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 		return nil, err
 	}
 	defer t.leave()
+	if err := t.guardRead(ctx); err != nil {
+		return nil, err
+	}
 	defer t.watch().start(stageTimestamp).end()
 	began := t.clerk.env.Now()
 	timestamp, err := t.clerk.timestamp(ctx)

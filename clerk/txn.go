@@ -17,6 +17,10 @@ import (
 
 // Txn is a read-write transaction. Its reads are guaranteed to be mutually consistent only if it commits.
 //
+// Every read fails with ErrUnavailable once its context or that of Update has ended, even if it needs no request. If a
+// transaction keeps repeating reads, the clerk checks periodically whether they are still valid. Once they are not,
+// every read and Commit return an *AbortedError, and Update retries the function.
+//
 // A Txn must be used by one goroutine at a time. A concurrent call returns ErrConcurrentUse, and so does Commit
 // afterwards, because the transaction lacks the rejected call.
 type Txn struct {
@@ -39,13 +43,15 @@ type Txn struct {
 	snapshotted bool                // Snapshot was called
 	snapshots   []func()            // report each snapshot's reads to Hooks.Viewed
 	tolerant    tolerantReads
-	keys        int // distinct keys in reads, scans, writes and conditions
-	bytes       int // size of the keys, values and range bounds to send
+	checks      checkSchedule
+	staleKey    string // set when a check finds a stale read; see guard.go
+	keys        int    // distinct keys in reads, scans, writes and conditions
+	bytes       int    // size of the keys, values and range bounds to send
 	done        bool
 	admitted    bool // the call has sent a request; see Txn.admit
 	// boundsChecks are the sequences of writes, each of one key, whose bounds the clerk checks against the stored value.
 	boundsChecks [][]txn.WriteEntry
-	// limitErr is the first limit error of a read or write. Commit returns it.
+	// limitErr is the first error of a read or write that prevents the commit. Commit returns it.
 	limitErr error
 	// commitCalled is set by Commit; committed and result are its return values.
 	commitCalled bool
@@ -74,16 +80,17 @@ type readValue struct {
 // Value is the result of reading one key.
 type Value struct {
 	Present bool
-	// Bytes must not be modified. It is nil only if the key is absent; an empty value is not nil.
+	// Bytes must not be modified, but append is safe. It is nil only if the key is absent; an empty value is not nil.
 	Bytes []byte
 }
 
-// valueOf converts a value from a shard. The wire format does not distinguish an empty value from none.
+// valueOf converts a value from a shard. The wire format does not distinguish an empty value from none. The
+// result has no spare capacity, so that an append cannot overwrite another value.
 func valueOf(present bool, bytes []byte) Value {
 	if present && bytes == nil {
 		bytes = []byte{}
 	}
-	return Value{Present: present, Bytes: bytes}
+	return Value{Present: present, Bytes: slices.Clip(bytes)}
 }
 
 // Begin starts a transaction that the caller must end with Commit or Abort. Most programs should use Update, which also
@@ -185,6 +192,9 @@ func (t *Txn) getMulti(ctx context.Context, oids []string, intent readIntent) ([
 		return nil, err
 	}
 	defer t.leave()
+	if err := t.guardRead(ctx); err != nil {
+		return nil, err
+	}
 	t.noteTolerance(ctx, oids...)
 	missing := make([]string, 0, len(oids))
 	for _, oid := range oids {

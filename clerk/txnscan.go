@@ -17,6 +17,7 @@ type rangeRead struct {
 	covers    Range
 	found     []scannedKey
 	namesOnly bool
+	reverse   bool   // the order of found
 	reads     []Read // only for Hooks.Committed
 }
 
@@ -40,7 +41,8 @@ func (r *rangeRead) entries(current *route.Map, add func(txn.ShardID, txn.RangeE
 }
 
 // Scan iterates over a range in key order, like Snapshot.Scan, and includes the writes that the transaction made before
-// the loop. The loop may write and delete keys, but does not see those changes.
+// the loop. The loop may write and delete keys, but does not see those changes. Object describes the Version and
+// Expires of a key that the transaction has written.
 //
 // The transaction conflicts with concurrent writes, inserts and deletes in the scanned part of the range, which ends at
 // the last key returned, or at the end of the range if the scan was exhausted. With KeysOnly, only inserts and deletes
@@ -75,7 +77,8 @@ type txnScan struct {
 	writes      []txn.WriteEntry // the transaction's remaining writes, in scan order
 	laterWrites map[string][]txn.WriteEntry
 	read        *rangeRead
-	tolerant    bool // of renewals; see refresh.go
+	tolerant    bool          // of renewals; see refresh.go
+	now         txn.Timestamp // 0 until expiryOf needs it
 }
 
 func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) (*txnScan, error) {
@@ -85,6 +88,9 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	defer t.leave()
 	if err := options.check(within); err != nil {
 		return nil, t.poison(err)
+	}
+	if err := t.guardRead(ctx); err != nil {
+		return nil, err
 	}
 	if len(t.scans) == txn.RangesMax {
 		return nil, t.poison(&txn.LimitError{Name: "scans of a transaction", Limit: txn.RangesMax, Actual: txn.RangesMax + 1})
@@ -99,7 +105,8 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		}
 	}
 	t.bytes += size
-	s := &txnScan{txn: t, within: within, laterWrites: maps.Clone(t.laterWrites), read: &rangeRead{namesOnly: options.KeysOnly}}
+	s := &txnScan{txn: t, within: within, laterWrites: maps.Clone(t.laterWrites)}
+	s.read = &rangeRead{namesOnly: options.KeysOnly, reverse: options.Reverse}
 	s.tolerant = t.noteTolerance(ctx)
 	for _, write := range t.writes.all {
 		if !within.Contains(write.OID) {
@@ -130,6 +137,9 @@ func (s *txnScan) next(ctx context.Context) (*Object, error) {
 		return nil, err
 	}
 	defer s.txn.leave()
+	if err := s.txn.checkAlive(ctx); err != nil {
+		return nil, err
+	}
 	for {
 		if s.ahead == nil && !s.shards.ended {
 			var err error
@@ -137,7 +147,8 @@ func (s *txnScan) next(ctx context.Context) (*Object, error) {
 				return nil, err
 			}
 		}
-		found, own, below := s.ahead, len(s.writes) > 0, Value{}
+		found, own := s.ahead, len(s.writes) > 0
+		stored := txn.WriteEntry{Kind: txn.Delete}
 		switch {
 		case found == nil && !own:
 			s.cover(s.within)
@@ -150,27 +161,45 @@ func (s *txnScan) next(ctx context.Context) (*Object, error) {
 			if !own || found.OID != s.writes[0].OID {
 				return &found.Object, nil
 			}
-			below = Value{Present: true, Bytes: found.Value}
+			stored = txn.WriteEntry{Kind: txn.Put, Value: found.Value, Until: found.Expires}
 		}
-		if object, err := s.applyOwnWrite(below); object != nil || err != nil {
+		if object, err := s.applyOwnWrite(ctx, stored); object != nil || err != nil {
 			return object, err
 		}
 	}
 }
 
-// applyOwnWrite applies the transaction's next write to the stored value. It returns nil for a delete.
-func (s *txnScan) applyOwnWrite(below Value) (*Object, error) {
+// applyOwnWrite applies the transaction's next write to the stored value, which is given as a put or a delete. It
+// returns nil if the key is then absent.
+func (s *txnScan) applyOwnWrite(ctx context.Context, stored txn.WriteEntry) (*Object, error) {
 	write := s.writes[0]
 	s.writes = s.writes[1:]
 	s.coverTo(write.OID)
 	if s.read.namesOnly && write.Kind != txn.Delete { // the key exists after any atomic operation
 		return &Object{OID: write.OID}, nil
 	}
-	write, err := applyWrites(below, write, s.laterWrites[write.OID])
+	stored.OID = write.OID
+	write, err := mergeAll(stored, write, s.laterWrites[write.OID])
 	if err != nil || write.Kind == txn.Delete {
 		return nil, err
 	}
-	return &Object{OID: write.OID, Value: valueOf(true, write.Value).Bytes}, nil
+	expires, err := s.expiryOf(ctx, write)
+	if err != nil {
+		return nil, err
+	}
+	return &Object{OID: write.OID, Value: valueOf(true, write.Value).Bytes, Expires: expires}, nil
+}
+
+// expiryOf returns when one of the transaction's puts expires. A TTL counts from the commit timestamp, which is not
+// known yet, so the result is a lower bound then.
+func (s *txnScan) expiryOf(ctx context.Context, put txn.WriteEntry) (_ txn.Timestamp, err error) {
+	if put.Lasts == 0 {
+		return put.Until, nil
+	}
+	if s.now == 0 {
+		s.now, err = s.txn.clerk.timestamp(ctx)
+	}
+	return put.Expires(s.now), err
 }
 
 // recordRead adds a scanned key to the transaction's reads.

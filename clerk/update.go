@@ -35,7 +35,10 @@ const selfConflictRuns = 2
 // first validates the function's reads, and retries the function if they were inconsistent. A panic is handled in the
 // same way. Errors such as ErrUnavailable or the error of ctx are returned without this validation.
 //
-// Otherwise the error is one of:
+// If ctx has ended, the error also matches its cause, which may be the error of another call's function. So test for
+// ErrOutcomeUnknown first, and check ctx.Err before you trust a match of your own error.
+//
+// The errors of Update itself are:
 //   - ErrAborted: the transaction certainly did not commit. If ctx ended, the error wraps the context's error. If
 //     it ended before the reads were validated, the function's own error appears only in the text.
 //   - ErrCondition, ErrUnfit or ErrBounds: a condition or an atomic operation failed. The transaction had no effect.
@@ -76,6 +79,7 @@ func (c *Clerk) Update(ctx context.Context, update func(*Txn) error) error {
 // In BENCHMARKS.md, "Contention" measures the first two, and "Across regions" the last.
 type updateCall struct {
 	clerk        *Clerk
+	ctx          context.Context // also ends the reads that the function makes with other contexts
 	reservations reservations
 	trace        *updateTrace  // nil unless slow calls are logged
 	watch        *stopwatch    // nil without a trace or Hooks.Timed
@@ -95,7 +99,7 @@ type updateCall struct {
 }
 
 func (c *Clerk) newUpdateCall(ctx context.Context) *updateCall {
-	u := &updateCall{clerk: c, trace: c.newTrace(ctx), backoff: c.options.BackoffMin}
+	u := &updateCall{clerk: c, ctx: ctx, trace: c.newTrace(ctx), backoff: c.options.BackoffMin}
 	u.backoffMax = c.options.BackoffMax
 	if first := callopt.BackoffOf(ctx); first > 0 {
 		u.backoff, u.backoffMax = first, callopt.BackoffGrowth*first
@@ -299,7 +303,9 @@ func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
 	t.keepForRetry(nil) // the result of this commit supersedes an earlier rejection
 	t.reservations().recordEarlyEnd()
 	defer t.guessWrites()
-	return check.Commit(ctx)
+	timestamp, err := check.Commit(ctx)
+	// A key that was inserted and deleted again passes, but the function has already seen the conflict.
+	return timestamp, cmp.Or(err, t.staleError()) // rule: StaleRunIsRetried
 }
 
 // unvalidatedError returns the error of Update when the function failed and its reads could not be validated. It wraps

@@ -273,8 +273,8 @@ func (s *watchedShard) addChanges(response *pb.WatchResponse, keysOnly bool) {
 	first := len(s.events)
 	for _, change := range response.GetChanges() {
 		event := Event{
-			OID: string(change.GetOid()), Value: Value{Present: change.GetPresent(), Bytes: change.GetValue()}, Expired: change.GetExpired(),
-			Timestamp: txn.Timestamp(change.GetTimestamp()),
+			OID: string(change.GetOid()), Expired: change.GetExpired(), Timestamp: txn.Timestamp(change.GetTimestamp()),
+			Value: Value{Present: change.GetPresent(), Bytes: slices.Clip(change.GetValue())},
 		}
 		if event.Present && event.Bytes == nil && !keysOnly {
 			event.Bytes = []byte{}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/internal/text/keytext"
@@ -62,7 +63,7 @@ func (t *rowStore) setKey(row reflect.Value, rowKey string) error {
 // unmarshal calls the codec with a copy of the bytes, because the row may keep them.
 func (t *rowStore) unmarshal(rowKey string, data []byte) (reflect.Value, error) {
 	row := reflect.New(t.rowType)
-	if err := t.codec.Unmarshal(bytes.Clone(data), row.Interface()); err != nil {
+	if err := t.codec.Unmarshal(slices.Clip(bytes.Clone(data)), row.Interface()); err != nil {
 		return reflect.Value{}, fmt.Errorf("%w: decode %s: %w", ErrMismatch, t.describe(rowKey), err)
 	}
 	return row.Elem(), nil

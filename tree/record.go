@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -110,7 +111,8 @@ func decodeRecord(key string, data []byte) (record, error) {
 }
 
 func (r record) node(path string) Node {
-	return Node{Path: path, Value: bytes.Clone(r.value), Version: Version{ID: r.id, Revision: r.revision}, Session: r.session}
+	value := slices.Clip(bytes.Clone(r.value)) // so that two appends do not overwrite each other
+	return Node{Path: path, Value: value, Version: Version{ID: r.id, Revision: r.revision}, Session: r.session}
 }
 
 // put writes one of the node's keys. All keys of a session expire at the same timestamp.
