@@ -224,6 +224,7 @@ func TestSlowerLinkIsNoOverload(t *testing.T) {
 func TestBurstAfterAnOverloadLosesNoCall(t *testing.T) {
 	onBothBackends(t, narrowLink, func(t *testing.T, _ *world, c *clerk.Clerk) {
 		const timeout = time.Second
+		burst(t, c, 100, false, 0) // a gate without samples may admit the whole overload
 		got, _ := burst(t, c, 800, false, timeout)
 		require.Positive(t, got[1])
 		for range 2 {
