@@ -122,6 +122,7 @@ long-targets: ## the shortest form of each long test target: resumable; needs ro
 
 $(GOLANGCI):
 	GOBIN=$(@D) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
+	ln -sf $@ $(TOOLS)/golangci-lint # a stable path for editors
 
 fmt: $(GOLANGCI) ## format the Go and Python code; CHECK=1 only prints the differences
 	scripts/fmt.sh $(GOLANGCI) $(if $(CHECK),--diff)
