@@ -29,7 +29,7 @@ func (c *call) cancel() error {
 	ctx, cancel := c.withTimeout()
 	defer cancel()
 	earlier, at, err := c.once(callopt.MarkRenewal(ctx), slot, record{Request: cancelledRequest}, doNothing)
-	if err == nil && earlier != nil && earlier.Request != cancelledRequest && earlier.Error == nil {
+	if err == nil && earlier.isCommit() {
 		err = errorf(codeKeyReused, "a request with this %s has committed; repeat yours to get its result",
 			idempotencyHeader)
 	}

@@ -132,6 +132,12 @@ type copyError struct{ error }
 // Unwrap returns the error.
 func (e copyError) Unwrap() error { return e.error }
 
+// uncommittedError is an error of a request whose idempotency key is known to have no record of a commit.
+type uncommittedError struct{ error }
+
+// Unwrap returns the error.
+func (e uncommittedError) Unwrap() error { return e.error }
+
 // refusef returns the error for a request that another gateway may accept, because that is newer, has other settings,
 // or gets the request with other headers.
 func refusef(format string, arguments ...any) error {
@@ -170,8 +176,14 @@ func classify(err error) (result apiError, status int) {
 }
 
 // mayCommit reports whether a request that has failed may have committed, or may still commit. With an idempotency key,
-// that covers all its copies.
+// that covers all its copies, and every earlier request with the key.
 func (c *call) mayCommit(err error, failure code) bool {
+	unchecked := c.r.Header[idempotencyHeader] != nil && !errors.As(err, new(uncommittedError))
+	return unchecked || c.copyMayCommit(err, failure)
+}
+
+// copyMayCommit is mayCommit without the different requests that have the same idempotency key.
+func (c *call) copyMayCommit(err error, failure code) bool {
 	switch method, path := c.r.Method, c.r.URL.Path; {
 	case path == cancelPath: // whatever was wrong with it, the key is not cancelled
 		return true

@@ -224,7 +224,7 @@ func (c *call) serve() error {
 	}
 	defer c.clerks.release(entry)
 	c.entry, c.clerk = entry, entry.clerk
-	return route.handle(c)
+	return c.checkRecord(route.handle(c))
 }
 
 func (c *call) findRoute() (*route, error) {

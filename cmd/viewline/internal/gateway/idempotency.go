@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -18,6 +19,8 @@ const (
 	idempotencyHeader      = "Idempotency-Key"
 	idempotencyTTLHeader   = "Idempotency-TTL"
 	idempotencyKeyBytesMax = 255
+	// recordLookupTimeout limits how long checkRecord delays an error.
+	recordLookupTimeout = time.Second
 )
 
 // record is the stored result of a request with an idempotency key; see docs/internals/FORMATS.md. The version of its
@@ -28,6 +31,21 @@ type record struct {
 	// Error is the rejection of a request that did not commit.
 	Error *apiError `json:"error,omitempty"`
 }
+
+// parseRecord decodes the value of a record's key. It returns nil if that is empty or a placeholder.
+func parseRecord(stored []byte) *record {
+	if len(bytes.TrimLeft(stored, " ")) == 0 {
+		return nil
+	}
+	var parsed record
+	if json.Unmarshal(stored, &parsed) != nil {
+		return &record{} // it belongs to no request, but may have replaced a commit's
+	}
+	return &parsed
+}
+
+// isCommit reports whether a record, which may be nil, is that of a request that has committed.
+func (r *record) isCommit() bool { return r != nil && r.Request != cancelledRequest && r.Error == nil }
 
 // rejects reports whether the code is a rejection that may depend on the data. A rejection must be recorded before it is
 // returned: otherwise the data could change, and a delayed copy of the request could commit.
@@ -49,8 +67,8 @@ func (c *call) recordSlot() (recordSlot, error) {
 		return recordSlot{}, refusef("send one %s of 1 to %d bytes", idempotencyHeader, idempotencyKeyBytesMax)
 	}
 	if keys[0] == "" || len(keys[0]) > idempotencyKeyBytesMax {
-		return recordSlot{}, errorf(codeInvalid, "send one %s of 1 to %d bytes",
-			idempotencyHeader, idempotencyKeyBytesMax)
+		return recordSlot{}, uncommittedError{errorf(codeInvalid, "send one %s of 1 to %d bytes",
+			idempotencyHeader, idempotencyKeyBytesMax)}
 	}
 	ttl, err := c.durationHeader(idempotencyTTLHeader)
 	return recordSlot{c.recordPrefix() + keys[0], max(ttl, c.options.IdempotencyTTL)}, err
@@ -106,8 +124,50 @@ func (c *call) reject(ctx context.Context, slot recordSlot, own record, failure 
 	case earlier != nil:
 		return c.replay(ctx, slot.key, own, earlier, at)
 	default:
-		return 0, failure
+		return 0, uncommittedError{failure}
 	}
+}
+
+// checkRecord returns the result of a request. If that is a definite failure that does not come from the record of
+// its idempotency key, it first reads the record: the request may be a changed retry of one that has committed.
+func (c *call) checkRecord(failure error) error {
+	if failure == nil || c.r.Header[idempotencyHeader] == nil || errors.As(failure, new(uncommittedError)) {
+		return failure
+	}
+	if described, _ := classify(failure); c.copyMayCommit(failure, described.Code) {
+		return failure
+	}
+	switch earlier, err := c.lookUpRecord(); {
+	case err != nil:
+		return failure
+	case !earlier.isCommit():
+		return uncommittedError{failure}
+	case isConflict(failure): // the client would run its transaction again
+		return keyCommittedError()
+	default:
+		return fmt.Errorf("%w; an earlier request with this %s has committed", failure, idempotencyHeader)
+	}
+}
+
+// lookUpRecord returns the record of the request's idempotency key, or nil. Like a cancellation, it does not queue
+// behind new transactions, which may be waiting for the request's turn.
+func (c *call) lookUpRecord() (*record, error) {
+	slot, err := c.recordSlot()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(c.r.Context(), min(recordLookupTimeout, c.options.Timeout))
+	defer cancel()
+	stored, err := c.clerk.GetLatest(callopt.MarkRenewal(ctx), slot.key)
+	if errors.Is(err, clerk.ErrNotFound) {
+		return nil, nil
+	}
+	return parseRecord(stored), err
+}
+
+func keyCommittedError() error {
+	return copyError{errorf(codeKeyReused, "a different request with this %s has committed; "+
+		"if this is its retry, send the same bytes to get its result", idempotencyHeader)}
 }
 
 func doNothing(context.Context, *clerk.Txn) error { return nil }
@@ -116,14 +176,16 @@ func doNothing(context.Context, *clerk.Txn) error { return nil }
 func (c *call) replay(ctx context.Context, key string, own record, earlier *record, at timestamp) (timestamp, error) {
 	switch {
 	case earlier.Request == cancelledRequest:
-		return 0, errorf(codeKeyReused, "this %s was cancelled; use a new one", idempotencyHeader)
+		return 0, uncommittedError{errorf(codeKeyReused, "this %s was cancelled; use a new one", idempotencyHeader)}
+	case earlier.Request != own.Request && earlier.isCommit():
+		return 0, keyCommittedError()
 	case earlier.Request != own.Request:
-		return 0, errorf(codeKeyReused, "this %s was used for a different request; "+
-			"use a new one for each request, and the same bytes for each retry", idempotencyHeader)
+		return 0, uncommittedError{errorf(codeKeyReused, "this %s was used for a different request; "+
+			"use a new one for each request, and the same bytes for each retry", idempotencyHeader)}
 	}
 	c.header.Set("Idempotent-Replayed", "true")
 	if earlier.Error != nil {
-		return 0, earlier.Error
+		return 0, uncommittedError{earlier.Error}
 	}
 	err := c.clerk.ViewAt(ctx, txn.Timestamp(at), func(s *clerk.Snapshot) error {
 		objects, err := s.Objects(ctx, key)
@@ -142,7 +204,7 @@ func (c *call) once(ctx context.Context, slot recordSlot, own record, run step) 
 	if err != nil {
 		return nil, 0, err
 	}
-	var stored []byte
+	var stored *record
 	runOnce := func(ctx context.Context, tx *clerk.Txn) (err error) {
 		stored, err = readRecord(ctx, tx, slot.key)
 		if errors.Is(err, clerk.ErrDenied) && !errors.Is(err, clerk.ErrUnauthenticated) {
@@ -162,23 +224,19 @@ func (c *call) once(ctx context.Context, slot recordSlot, own record, run step) 
 	if full && c.allocateRecord(ctx, slot.key, len(encoded)) == nil {
 		at, err = c.update(ctx, runOnce)
 	}
-	if err != nil || stored == nil {
+	if err != nil {
 		return nil, at, err
 	}
-	var earlier record
-	if json.Unmarshal(stored, &earlier) != nil {
-		earlier = record{} // it belongs to no request
-	}
-	return &earlier, at, nil
+	return stored, at, nil
 }
 
 // readRecord returns the record at a key, or nil if there is none or only a placeholder.
-func readRecord(ctx context.Context, tx *clerk.Txn, key string) ([]byte, error) {
+func readRecord(ctx context.Context, tx *clerk.Txn, key string) (*record, error) {
 	values, err := tx.GetMulti(ctx, key)
-	if err != nil || len(bytes.TrimLeft(values[0].Bytes, " ")) == 0 {
+	if err != nil {
 		return nil, err
 	}
-	return values[0].Bytes, nil
+	return parseRecord(values[0].Bytes), nil
 }
 
 // allocateRecord makes room for a record on a full shard, with a placeholder of spaces that lasts as long as a request.
