@@ -34,7 +34,7 @@ func (w *Workload) Check() error {
 		}
 		w.counts["events of the "+string(segment.feed)] += compared
 	}
-	return unexpected
+	return errors.Join(unexpected, w.checkRejections(s, records))
 }
 
 // checkOrder checks that the order of the timestamps is total, and respects real time.
@@ -106,6 +106,7 @@ func Coverage() []string {
 	return []string{
 		"get", "scan", "expect", "put", "put with a TTL", "delete", "delete a range", "set if absent", "append", "add",
 		"min", "max", "add within bounds", "add within bounds, rejected", "bounded add", "late writes",
+		"use a quota", "write an expiring key again", "failed bounds", "failed conditions",
 		"unknown outcomes that committed", "calls cancelled with a cause",
 		"get a row", "get a row by index", "list rows", "put a row", "put a row, rejected", "insert a row",
 		"delete a row", "index builds",

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +18,8 @@ import (
 const (
 	ballastPrefix = "m/"
 	ballastBytes  = 8 << 10
+	// quotaWindowMax lets several windows of a quota end in one phase.
+	quotaWindowMax = 300 * time.Millisecond
 )
 
 // plainKeys returns the keys that transactions write directly. The second letter says whether a key holds a number or
@@ -24,6 +27,8 @@ const (
 func plainKeys() []string { return []string{"an", "bt", "cne", "dte", "hn", "it", "jne", "kte"} }
 
 func mayExpire(key string) bool { return strings.HasSuffix(key, "e") }
+
+func isQuotaKey(key string) bool { return strings.HasSuffix(key, "ne") }
 
 func expiringKeys() []string {
 	return slices.DeleteFunc(plainKeys(), func(key string) bool { return !mayExpire(key) })
@@ -115,15 +120,18 @@ func (r *run) expect(ctx context.Context) error {
 		c, present := s.beforeWrites(key)
 		return describeValue(present, c.value)
 	})
+	r.expected[key] = append(r.expected[key], describeValue(value != nil, string(value)))
 	return r.tx.Expect(key, value)
 }
 
-// claim reports whether the run may write a key. One that expires is written only once, because atomic operations of
-// different kinds round its expiry to the millisecond.
-func (r *run) claim(key string) bool {
-	again := r.wrote[key]
+// noteWrite records that the run writes a key, and reports whether that is the first time.
+func (r *run) noteWrite(key string) (first bool) {
+	first = !r.wrote[key]
 	r.wrote[key] = true
-	return !again || !mayExpire(key)
+	if !first && mayExpire(key) {
+		r.addWrite("write an expiring key again", key, func(*state) {})
+	}
+	return first
 }
 
 // ttlFor returns a random TTL for a key that may expire, and otherwise 0.
@@ -137,13 +145,13 @@ func (r *run) ttlFor(key string) time.Duration {
 // write puts or deletes a key.
 func (r *run) write(context.Context) error {
 	key, value := r.key(), strconv.Itoa(r.w.below(2000)-1000)
+	first := r.noteWrite(key)
 	switch choice := r.w.below(6); {
-	case !r.claim(key):
-		return nil
 	case choice == 0:
 		r.addWrite("delete", key, func(s *state) { s.remove(key) })
 		return r.tx.Delete(key)
 	case choice == 1 && !r.plain:
+		r.startsIfAbsent[key] = r.startsIfAbsent[key] || first
 		return r.setIfAbsent(key, value, r.ttlFor(key))
 	default:
 		return r.put(key, value, r.ttlFor(key))
@@ -156,9 +164,11 @@ func (r *run) change(ctx context.Context) error {
 		return r.write(ctx)
 	}
 	key, n := r.key(), int64(r.w.below(2000)-1000)
+	if key[1] == 't' && mayExpire(key) && r.startsIfAbsent[key] {
+		return nil // the clerk would send a put, which keeps the expiry only to the millisecond
+	}
+	r.noteWrite(key)
 	switch choice := r.w.below(6); {
-	case !r.claim(key):
-		return nil
 	case key[1] == 't':
 		text := strconv.FormatInt(n, 10)
 		r.addWrite("append", key+" "+text, func(s *state) { s.set(key, s.keys[key].value+text, s.keys[key].expires) })
@@ -170,26 +180,46 @@ func (r *run) change(ctx context.Context) error {
 		r.addArithmetic("min", key, n, func(old int64) int64 { return min(old, n) })
 		return r.tx.Min(key, n)
 	case choice < 4:
-		return r.addBounded(key, n)
+		return r.addBounded(key, n, txn.Bounds{Lower: -1000, Upper: 1000})
 	default:
 		r.addArithmetic("add", key, n, func(old int64) int64 { return old + n })
 		return r.tx.Add(key, n)
 	}
 }
 
-// addBounded adds a step that the model rejects if the sum is out of bounds, because the run must not commit then.
-func (r *run) addBounded(key string, n int64) error {
-	const bound = 1000
-	r.add("bounded add", []any{key, n}, nil, func(s *state) any {
+// useQuota takes a request from a quota with a window, or returns one, as docs/guide/TRANSACTIONS.md shows.
+func (r *run) useQuota(ctx context.Context) error {
+	key := r.key()
+	if r.plain || !isQuotaKey(key) {
+		return r.change(ctx)
+	}
+	r.noteWrite(key)
+	if r.w.below(6) == 0 {
+		return r.addBounded(key, -1, txn.Bounds{Upper: math.MaxInt64})
+	}
+	r.addWrite("use a quota", key, func(*state) {})
+	window := r.w.between(time.Millisecond, quotaWindowMax).Truncate(time.Millisecond)
+	limit := pick[int64](r.w, 1, 3, 10, 1000)
+	return errors.Join(r.setIfAbsent(key, "0", window), r.addBounded(key, 1, txn.Bounds{Upper: limit}))
+}
+
+func (r *run) addBounded(key string, n int64, bounds txn.Bounds) error {
+	r.addBoundedStep(key, n, bounds)
+	return r.tx.AddBounded(key, n, bounds.Lower, bounds.Upper)
+}
+
+// addBoundedStep adds a step that the model rejects if the sum is out of bounds, because the run must not commit then.
+func (r *run) addBoundedStep(key string, n int64, bounds txn.Bounds) {
+	r.add("bounded add", []any{key, n, bounds}, nil, func(s *state) any {
 		c := s.keys[key]
 		sum := c.number() + n
-		if sum < -bound || sum > bound {
+		if sum < bounds.Lower || sum > bounds.Upper {
+			s.outOfBounds = append(s.outOfBounds, clerk.BoundsError{OID: key, Sum: sum, Bounds: bounds})
 			return clerk.ErrBounds
 		}
 		s.set(key, strconv.FormatInt(sum, 10), c.expires)
 		return nil
 	})
-	return r.tx.AddBounded(key, n, -bound, bound)
 }
 
 func (r *run) put(key, value string, ttl time.Duration) error {
@@ -201,7 +231,7 @@ func (r *run) put(key, value string, ttl time.Duration) error {
 	return r.tx.PutFor(key, []byte(value), ttl)
 }
 
-func (r *run) setIfAbsent(key, value string, ttl time.Duration) error {
+func (r *run) addSetIfAbsentStep(key, value string, ttl time.Duration) {
 	r.addWrite("set if absent", []any{key, value, ttl}, func(s *state) {
 		c, present := s.keys[key]
 		if !present {
@@ -209,6 +239,10 @@ func (r *run) setIfAbsent(key, value string, ttl time.Duration) error {
 		}
 		s.set(key, c.value, c.expires)
 	})
+}
+
+func (r *run) setIfAbsent(key, value string, ttl time.Duration) error {
+	r.addSetIfAbsentStep(key, value, ttl)
 	if ttl == 0 {
 		return r.tx.SetIfAbsent(key, []byte(value))
 	}
@@ -249,9 +283,7 @@ func (r *run) readAndWrite(ctx context.Context) error {
 
 func (r *run) addWithin(ctx context.Context, key string) error {
 	const bound = 1000
-	if !r.claim(key) {
-		return nil
-	}
+	r.noteWrite(key)
 	n := int64(r.w.below(2*bound) - bound)
 	sum, err := r.tx.AddWithin(ctx, key, n, -bound, bound)
 	return r.addResult("add within bounds", []any{key, n}, sum, err, func(s *state) any {

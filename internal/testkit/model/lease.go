@@ -74,5 +74,6 @@ func (r *run) guard(context.Context) error {
 		return nil
 	}
 	r.add("guard", leaseName, term.owner, func(s *state) any { return s.holder() })
+	r.expected[leaseName] = append(r.expected[leaseName], term.owner)
 	return term.Guard(r.tx)
 }

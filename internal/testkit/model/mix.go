@@ -18,9 +18,11 @@ const (
 type mix struct {
 	calls []call
 	keys  []string
-	// The first callers are full, the next ones blind, and the others idle. A blind caller has a single write in each
+	// The first callers are full, the next ones blind, and the others idle. A blind caller writes a single key in each
 	// transaction, so that it does not wait for its turn as the readers of a key do.
 	fullCallers, blindCallers int
+	// quotas makes the blind callers use the key as a quota.
+	quotas bool
 	// pauseMax limits the pause between two transactions, and thinkTimeMax that after a call.
 	pauseMax, thinkTimeMax time.Duration
 }
@@ -39,6 +41,7 @@ func calls() []call {
 		{do: (*run).write},
 		{do: (*run).change, common: true},
 		{do: (*run).readAndWrite},
+		{do: (*run).useQuota},
 		{do: (*run).readRows, readOnly: true, library: true},
 		{do: (*run).writeRow, library: true},
 		{do: (*run).readNodes, common: true, readOnly: true, library: true},
@@ -55,6 +58,7 @@ func (w *Workload) chooseMix(isBurst bool) *mix {
 		m.keys = []string{pick(w, pick(w, m.keys...), pick(w, expiringKeys()...))}
 		m.fullCallers, m.blindCallers = pick(w, 1, 2, 4), pick(w, 2, 4, 6)
 		m.pauseMax, m.thinkTimeMax = burstPauseMax, pick(w, 60*time.Millisecond, 150*time.Millisecond)
+		m.quotas = isQuotaKey(m.keys[0]) && w.below(2) == 0
 	}
 	m.calls = calls()[:1] // a snapshot needs a call that only reads
 	for _, c := range calls() {
@@ -74,6 +78,9 @@ func (w *Workload) beginPhase(ctx context.Context, c *client) {
 	w.mix.Store(w.chooseMix(w.below(3) > 0))
 	w.Tolerate("a put", w.update(ctx, c, func(r *run) error {
 		key := r.key()
+		if r.mix.quotas {
+			return r.put(key, "0", quotaWindowMax)
+		}
 		if mayExpire(key) {
 			return r.put(key, "0", 2*phaseMax)
 		}

@@ -52,6 +52,9 @@ type state struct {
 	replaced map[string]*cell
 	// sessionEnds has the latest expiry of every session.
 	sessionEnds map[string]txn.Timestamp
+	// versions has the past of every key, and outOfBounds the errors of the bounded adds that were replayed.
+	versions    map[string][]version
+	outOfBounds []clerk.BoundsError
 
 	events       map[eventID]event
 	watchedNodes map[string]node // the children of the root, as of the last events
@@ -68,6 +71,7 @@ func newState() *state {
 	return &state{
 		keys: map[string]cell{}, rows: map[int]row{}, nodes: map[string]node{"/": {version: tree.Version{ID: "root"}}},
 		replaced: map[string]*cell{}, sessionEnds: map[string]txn.Timestamp{}, events: map[eventID]event{},
+		versions: map[string][]version{},
 	}
 }
 
@@ -94,6 +98,7 @@ func (s *state) beforeWrites(key string) (c cell, present bool) {
 func (s *state) set(key, value string, expires txn.Timestamp) {
 	s.remember(key)
 	s.keys[key] = cell{value, expires}
+	s.addVersion(key)
 	s.emit(keyFeed, key, describeValue(true, value))
 	if id, ok := strings.CutPrefix(key, sessionKey("")); ok {
 		s.sessionEnds[id] = expires
@@ -116,6 +121,7 @@ func (s *state) remember(key string) {
 
 func (s *state) drop(key string) {
 	delete(s.keys, key)
+	s.addVersion(key)
 	s.dropEphemeralNodes(key)
 }
 

@@ -97,9 +97,13 @@ type run struct {
 	mix    *mix
 	client *client
 	reader clerk.Reader
-	nodes  *tree.Reader    // nil without Options.Libraries
-	tx     *clerk.Txn      // nil in a snapshot
-	wrote  map[string]bool // the plain keys
+	nodes  *tree.Reader // nil without Options.Libraries
+	tx     *clerk.Txn   // nil in a snapshot
+	// wrote has the plain keys that the run has written, and startsIfAbsent those whose first write is a SetIfAbsent.
+	wrote, startsIfAbsent map[string]bool
+	// keySteps are the steps that use no library. expected has the values of each key's conditions, as text.
+	keySteps []step
+	expected map[string][]string
 	// plain restricts the writes to puts and deletes, which all log formats have.
 	plain bool
 	blind bool // see mix.blindCallers
@@ -113,7 +117,7 @@ func (r *run) perform(ctx context.Context, count int) error {
 		if r.tx == nil && !next.readOnly {
 			continue
 		}
-		if err := next.do(r, ctx); err != nil {
+		if err := r.call(ctx, next); err != nil {
 			return err
 		}
 		if thinkTime > 0 {
@@ -124,12 +128,28 @@ func (r *run) perform(ctx context.Context, count int) error {
 	return nil
 }
 
+// call makes one call, and adds its steps to keySteps unless it uses a library.
+func (r *run) call(ctx context.Context, c call) error {
+	first := len(r.steps)
+	err := c.do(r, ctx)
+	if !c.library {
+		r.keySteps = append(r.keySteps, r.steps[first:]...)
+	}
+	return err
+}
+
 // update starts the run over as the function of a transaction.
 func (r *run) update(ctx context.Context, tx *clerk.Txn) error {
 	r.record = record{kind: update, start: time.Now()}
 	r.reader, r.tx, r.wrote, r.plain = tx, tx, map[string]bool{}, !r.w.options.Libraries && r.w.below(3) == 0
+	r.startsIfAbsent = map[string]bool{}
+	r.keySteps = nil
+	r.expected = map[string][]string{}
+	if r.blind && r.mix.quotas {
+		return r.call(ctx, call{do: (*run).useQuota})
+	}
 	if r.blind {
-		return r.change(ctx)
+		return r.call(ctx, call{do: (*run).change})
 	}
 	if r.w.options.Libraries {
 		r.nodes = &r.client.tree.In(tx).Reader
@@ -164,6 +184,7 @@ func (w *Workload) transact(ctx context.Context, c *client, caller int) {
 	defer cancel()
 	ctx, stop := w.cancelSometimes(ctx)
 	defer stop()
+	start := time.Now()
 	var err error
 	switch choice := w.below(10); {
 	case choice == 0 && !r.blind:
@@ -188,6 +209,7 @@ func (w *Workload) transact(ctx context.Context, c *client, caller int) {
 		w.lastError.Store(&err)
 	}
 	w.Tolerate("a transaction", err)
+	w.noteRejection(r, start, err)
 	w.finish(&r.record, err)
 }
 

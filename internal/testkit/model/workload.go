@@ -62,6 +62,8 @@ type Workload struct {
 	renewals map[string][]renewal     // by session
 	newest   map[string]txn.Timestamp // of the acknowledged writes, by key
 	term     *heldTerm                // the latest one
+
+	rejections []*rejection
 }
 
 // client is a clerk with its handles of the libraries.
