@@ -112,8 +112,10 @@ class Client(Reader):
     def within(self, seconds: float) -> "Client":
         """Return a client on which each call has this hard deadline instead of timeout, including its function's time.
 
-        A function is not interrupted, but nothing is read or committed after the deadline. The two clients share their
-        connections, so closing one closes both.
+        A function is not interrupted, but no read or commit is sent after the deadline. A commit that is in flight
+        raises OutcomeUnknownError and may take effect later, so a deadline cannot replace a lock's condition.
+
+        The two clients share their connections, so closing one closes both.
         """
         if not 0 < seconds < math.inf:
             raise ValueError("seconds must be positive and finite")
