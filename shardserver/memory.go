@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
+	"github.com/viewline/viewline/internal/lineage/era"
 	"github.com/viewline/viewline/internal/rows"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -84,7 +85,10 @@ func (c *call) failTooOld(ts txn.Timestamp) {
 	s.counters.snapshotsTooOld++
 	name, horizon := "age of a snapshot in milliseconds", s.state.OldestReadable()
 	now, keeps := max(s.options.Router.Bound(), horizon).Millis(), s.options.VersionHorizonLag
-	if s.isHistoryShortened() {
+	if era.IsReset(s.state.TermView()) && horizon == s.state.Floor() {
+		name += fmt.Sprintf(" (shard %d was forced, and may have lost writes)", s.options.Shard)
+		keeps = time.Duration(now-horizon.Millis()) * time.Millisecond
+	} else if s.isHistoryShortened() {
 		cause := "to stay within its `memory` limit"
 		if s.term != nil && s.term.shortenedForDisk {
 			cause = "because a disk is nearly full"

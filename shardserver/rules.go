@@ -50,6 +50,9 @@ const (
 	ruleLockOutlastsCommit
 	// ruleLockAwaitsDecision: a lock request responds only when the prepared writers of its keys are decided.
 	ruleLockAwaitsDecision
+	// ruleResetBeforeServing: a forced shard raises its version horizon before it serves, for the replicas of older
+	// releases.
+	ruleResetBeforeServing
 
 	ruleCount
 )

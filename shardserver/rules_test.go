@@ -43,6 +43,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"a late block of timestamps is ignored", ruleHigherBlockStays, takeFromALateBlock},
 		{"a lock lasts as long as its commit", ruleLockOutlastsCommit, unlockDuringACommit},
 		{"a lock waits for prepared writers", ruleLockAwaitsDecision, unlockBeforeTheDecision},
+		{"a forced shard first raises its horizon", ruleResetBeforeServing, failOverToAnOlderRelease},
 	}
 	require.Len(t, scenarios, int(ruleCount))
 	for _, scenario := range scenarios {

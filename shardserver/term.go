@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/lineage/era"
 	"github.com/viewline/viewline/internal/logging/lograte"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -141,7 +142,8 @@ func (s *Server) proposeTerm(v *view, floor txn.Timestamp) {
 	if s.view != v {
 		return
 	}
-	next := history.BeginTerm{Number: s.state.Term() + 1, View: uint64(v.number), Floor: floor, Format: v.format, Reassign: v.reassign}
+	next := history.BeginTerm{Number: s.state.Term() + 1, Floor: floor, Format: v.format, Reassign: v.reassign}
+	next.View = era.TermView(uint64(v.number), s.state.TermView(), s.isResetting())
 	if next.Number == 1 && s.options.Format >= formatPrimaryValidates { // a BeginTerm of format 1 has no format
 		next.Format = s.options.Format
 		next.EnableMoves = s.options.MovesEnabled && next.Format > history.FormatMoves
@@ -153,11 +155,11 @@ func (s *Server) proposeTerm(v *view, floor txn.Timestamp) {
 		switch {
 		case err != nil:
 			s.retryTerm(v, err)
-		case s.view != v || !tookEffect || !s.primary.StartServing(next.Number):
+		case s.view != v || !tookEffect:
 			s.retryTerm(v, errNoEffect)
 		default:
 			first := timestampSample{at: s.loop.Now(), newest: floor}
-			s.startServing(v, &term{number: next.Number, view: v.number, samples: []timestampSample{first}})
+			s.resetThenServe(v, &term{number: next.Number, view: v.number, samples: []timestampSample{first}})
 		}
 	})
 }

@@ -40,7 +40,8 @@ func (s *Server) advance(term *term) {
 		interval /= spilledAdvances
 	}
 	again := func() { s.after(interval, func() { s.advance(term) }) }
-	if !s.shortenHistory(term, &target) && !s.shouldAdvance(term, target) {
+	resets := s.continueReset(&target)
+	if !s.shortenHistory(term, &target) && !resets && !s.shouldAdvance(term, target) {
 		again()
 		return
 	}

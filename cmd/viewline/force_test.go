@@ -92,7 +92,7 @@ func TestForceCommand(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(got.out), &output))
 	require.True(t, output.Changed)
 	require.EqualValues(t, 5, output.Plan.Op)
-	require.EqualValues(t, 3, output.Plan.View)
+	require.EqualValues(t, 1_000_000_003, output.Plan.View)
 	require.Equal(t, []uint32{2, 3, 1}, []uint32{output.Plan.Replicas[0].Replica, output.Plan.Replicas[1].Replica, output.Plan.Replicas[2].Replica})
 	require.Equal(t, 2, forced())
 

@@ -58,7 +58,7 @@ func (s *State) Export(request Export) (Import, error) {
 	e := exporter{state: s, request: request, page: Import{Move: request.Move, From: from, To: from, Horizon: s.OldestReadable()}}
 	e.page.To.UpTo = upTo
 	if from != (CopyPosition{}) {
-		if from.UpTo < s.versions.horizon { // rule: ExportRetained
+		if from.UpTo < s.historyStart() { // rule: ExportRetained
 			return Import{}, ErrSnapshotTooOld
 		}
 		e.addChanges()

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/internal/lineage"
+	"github.com/viewline/viewline/internal/lineage/era"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -21,6 +22,15 @@ func (s *State) TermsAt(ts txn.Timestamp) (ids []uint64, resolved bool) {
 		return nil, false
 	}
 	return s.lineage.At(ts), true
+}
+
+// historyStart returns the lowest position from which a reader or a copy may continue. Below the floor of a reset term
+// it may have seen lost writes, and a prepared transaction can keep the version horizon from rising that far.
+func (s *State) historyStart() txn.Timestamp {
+	if era.IsReset(s.termView) { // rule: ResetTerm
+		return max(s.versions.horizon, s.floor)
+	}
+	return s.versions.horizon
 }
 
 // termStart is what beginSpan needs of the state before a BeginTerm.

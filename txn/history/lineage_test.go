@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/lineage/era"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -88,6 +89,34 @@ func lineageRules() []ruleTest {
 			return m.target.value("x") + m.target.termsAt(20) + m.target.termsAt(21)
 		},
 		with: "lost[0 12][22]", without: "lost[12][22]",
+	}}
+}
+
+// force begins the first term after a force.
+func (s *shard) force(floor txn.Timestamp) {
+	view := era.TermView(era.ForcedView(s.TermView()), s.TermView(), false)
+	s.apply(BeginTerm{Number: s.Term() + 1, View: view, Floor: floor, ID: 99})
+	s.primary.StartServing(s.Term())
+}
+
+func resetRules() []ruleTest {
+	return []ruleTest{{
+		rule: ruleResetTerm, name: "a stale read before the version horizon has risen",
+		run: func(s *shard) string {
+			source := identifiedMove(s).source
+			source.force(20)
+			return fmt.Sprint(source.ReadableAt(19), source.ReadableAt(20))
+		},
+		with: "false true", without: "true true",
+	}, {
+		rule: ruleResetTerm, name: "a copy that began before the force",
+		run: func(s *shard) string {
+			m := identifiedMove(s)
+			require.NoError(s.t, m.copyPage())
+			m.source.force(20)
+			return fmt.Sprint(m.copyPage())
+		},
+		with: ErrSnapshotTooOld.Error(), without: "<nil>",
 	}}
 }
 

@@ -108,9 +108,9 @@ func (s *State) Share() uint64 { return s.share }
 // SlotCount returns the number of slots that the shard serves.
 func (s *State) SlotCount() int { return len(s.slots) }
 
-// OldestReadable returns the timestamp below which reads are refused: the version horizon, or that of a shard whose
-// keys this one has imported.
-func (s *State) OldestReadable() txn.Timestamp { return max(s.versions.horizon, s.importHorizon) }
+// OldestReadable returns the timestamp below which reads are refused: the version horizon, that of a shard whose
+// keys this one has imported, or the floor of the first term after a force.
+func (s *State) OldestReadable() txn.Timestamp { return max(s.historyStart(), s.importHorizon) }
 
 // isHidden reports whether a key belongs to a move and is not served by this shard.
 func (s *State) isHidden(oid string) bool {

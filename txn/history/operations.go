@@ -17,8 +17,9 @@ type Operation interface{ operation() }
 // protects the reads whose timestamps earlier primaries kept only in memory.
 type BeginTerm struct {
 	Number uint64
-	View   uint64
-	Floor  txn.Timestamp
+	// View is the primary's view or, after a force, the first number of its era (docs/internals/LINEAGE.md).
+	View  uint64
+	Floor txn.Timestamp
 	// Format becomes the log format if it is newer than the current one.
 	Format uint32
 	// EnableMoves enables moves along with a Format above FormatMoves.

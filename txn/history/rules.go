@@ -279,6 +279,8 @@ const (
 	RuleTakeResolvesAboveCopy
 	// RuleCopyOfOneHistory: the terms of a copy are unknown if the source has lost writes between two pages.
 	RuleCopyOfOneHistory
+	// ruleResetTerm: the first term after a force refuses the reads and copies below its floor.
+	ruleResetTerm
 
 	ruleCount
 )

@@ -111,7 +111,8 @@ type Plan struct {
 	// Discarded is the index of a witness that starts with an empty log, because its log begins after all surviving
 	// states; -1: none.
 	Discarded int
-	// View is a view that no replica has been in; the chosen replicas start with a view change to it. Op is the last
+	// View is a view that no replica has been in; the chosen replicas start with a view change to it. It is a billion
+	// above the earlier ones, which tells every later primary that the group was forced. Op is the last
 	// operation that the group will have, Known the last one that is known to have existed.
 	View  core.ViewNumber
 	Op    core.OpNumber

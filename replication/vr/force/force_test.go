@@ -97,7 +97,7 @@ func TestPlan(t *testing.T) {
 		require.Equal(t, test.chosen, plan.Chosen, test.name)
 		require.Equal(t, test.chosen > 0, plan.Needed, test.name)
 		require.Equal(t, test.op, plan.Op, test.name)
-		require.Equal(t, largest+1, plan.View, test.name)
+		require.Equal(t, largest+1_000_000_001, plan.View, test.name)
 	}
 }
 
@@ -257,15 +257,15 @@ func TestMarks(t *testing.T) {
 		require.True(t, marked)
 		return mark
 	}
-	require.Equal(t, Mark{Starts: true, HardState: core.HardState{View: 10, LastNormalView: 2, Commit: 6, Membership: second.Encode()}}, mark(0))
-	require.Equal(t, Mark{Starts: true, HardState: core.HardState{View: 10, LastNormalView: 2, Commit: 5, Membership: second.Encode()}}, mark(2))
+	require.Equal(t, Mark{Starts: true, HardState: core.HardState{View: 1_000_000_010, LastNormalView: 2, Commit: 6, Membership: second.Encode()}}, mark(0))
+	require.Equal(t, Mark{Starts: true, HardState: core.HardState{View: 1_000_000_010, LastNormalView: 2, Commit: 5, Membership: second.Encode()}}, mark(2))
 	_, marked := plan.Mark(1)
 	require.False(t, marked, "it has no later commit, and learns of the epoch normally")
 	_, marked = plan.Mark(3)
 	require.False(t, marked)
 
 	plan = NewPlan(first, []DiskState{disk(1, 9, 6, 2), UnreadableDisk(2, 0), disk(3, 3, 8, 1), cut}, 0)
-	require.Equal(t, core.HardState{View: 10, LastNormalView: 2, Commit: 6}, mark(0).HardState)
+	require.Equal(t, core.HardState{View: 1_000_000_010, LastNormalView: 2, Commit: 6}, mark(0).HardState)
 	_, marked = plan.Mark(1)
 	require.False(t, marked)
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/viewline/viewline/internal/lineage/era"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -16,7 +17,8 @@ func NewPlan(first core.Membership, found []DiskState, _ omit.Set) Plan {
 	for i := range found {
 		r := &found[i]
 		p.Standings = append(p.Standings, r.relationTo(&p.Members))
-		p.View = max(p.View, r.HardState.View+1)
+		highest := max(r.HardState.View, r.LastView) // a fetched checkpoint may be of a later view than the promise
+		p.View = max(p.View, core.ViewNumber(era.ForcedView(uint64(highest))))
 		p.Known = max(p.Known, r.HardState.Commit)
 		if p.Standings[i].counts() {
 			p.Known = max(p.Known, r.Known)
