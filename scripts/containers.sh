@@ -3,7 +3,7 @@
 #
 # Runs the manual's procedures on real engines: compose, kubernetes and systemd, by default with vr and raft. It needs
 # root on Debian or Ubuntu, and micromamba. bin/containers records the cases that have passed with this source and these
-# flags, so a second run continues the first.
+# flags, so a second run continues the first. The ENGINE backup-job runs only the chart's backup Job on Kubernetes.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 previous=38d56346 # the release from which the tests upgrade
@@ -13,14 +13,17 @@ platform=linux/$(go env GOHOSTARCH)
 
 cases=()
 while [[ $# != 0 && $1 != -* ]]; do
-  [[ $1 =~ ^(compose|kubernetes|systemd)/(vr|raft)$ ]] || { sed -n '2,6s/^# \?//p' "$0" >&2 && exit 2; }
+  [[ $1 =~ ^(compose|kubernetes|systemd|backup-job)/(vr|raft)$ ]] || { sed -n '2,6s/^# \?//p' "$0" >&2 && exit 2; }
   cases+=("$1")
   shift
 done
-if [ ${#cases[@]} = 0 ]; then cases=({systemd,compose,kubernetes}/{vr,raft}); fi
+if [ ${#cases[@]} = 0 ]; then cases=({systemd,compose,kubernetes,backup-job}/{vr,raft}); fi
 
-if [ "$UID" != 0 ] || ! type dockerd containerd /usr/lib/cni/bridge iptables-legacy ip busybox curl jq openssl \
-  mmdebstrap systemd-nspawn micromamba >/dev/null; then
+selects() { [[ ${cases[*]} =~ $1 ]]; }
+programs=(containerd /usr/lib/cni/bridge iptables-legacy ip busybox curl jq openssl micromamba)
+if selects compose; then programs+=(dockerd); fi
+if selects systemd; then programs+=(mmdebstrap systemd-nspawn); fi
+if [ "$UID" != 0 ] || ! type "${programs[@]}" >/dev/null; then
   echo "run this as root, with micromamba and these packages: docker.io containerd containernetworking-plugins" \
     "iptables iproute2 busybox-static curl jq openssl mmdebstrap systemd-container" >&2
   exit 2
@@ -53,17 +56,22 @@ tools=$cache/tools-$(echo "${packages[*]}" | digest)
 current=$PWD/bin/containers/$({ git rev-parse HEAD && git diff HEAD; } | digest)
 mkdir -p "$cache"
 once "$tools" install_tools
-once "$cache/debian" install_debian
-once "$cache/$previous" build_previous
+if selects systemd; then once "$cache/debian" install_debian; fi
+if selects 'systemd|compose|kubernetes'; then once "$cache/$previous" build_previous; fi
 once "$current" build_current
 
 cd internal/testkit/deployment
 failed=()
 for case in "${cases[@]}"; do
   engine=${case%/*} passed=$current/${case/\//-}-$(echo "$*" | digest).passed SECONDS=0
+  tests=^Test${engine^}
+  if [ "$engine" = backup-job ]; then
+    engine=kubernetes
+    tests=^TestBackupJob
+  fi
   if [ ! -e "$passed" ]; then
     PATH=$tools/bin:$PATH DEBIAN_ROOT=$cache/debian ./lab.sh "$engine" "$current/test" -test.v -test.timeout 1h \
-      -test.run "^Test${engine^}" -backend "${case#*/}" -previous "$cache/$previous" -current "$current" "$@" ||
+      -test.run "$tests" -backend "${case#*/}" -previous "$cache/$previous" -current "$current" "$@" ||
       { failed+=("$case") && continue; }
     echo "$case has passed in $SECONDS s" >"$passed"
   fi

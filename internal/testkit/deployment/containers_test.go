@@ -14,6 +14,9 @@ import (
 	"github.com/viewline/viewline/internal/base/buildinfo"
 )
 
+const kubernetesDiagnosis = `kubectl get pods,jobs,pvc -o wide; kubectl get events | tail -n 30
+	kubectl logs -l app.kubernetes.io/name=viewline --all-containers --prefix --ignore-errors --tail 40`
+
 // containers is an operator who follows CONTAINERS.md.
 type containers struct {
 	*operator
@@ -24,7 +27,7 @@ type containers struct {
 }
 
 func TestCompose(t *testing.T) {
-	c := newContainers(t, compose)
+	c := newContainers(t, compose, *previous)
 	c.directory += "/contrib/compose"
 	c.diagnosis = "docker compose ps --all; docker compose logs --tail 40"
 	c.run("printf 'VIEWLINE_BACKEND=%s\nVIEWLINE_SHARDS=%d\nVIEWLINE_MEMORY_LIMIT=1g' >.env",
@@ -34,9 +37,8 @@ func TestCompose(t *testing.T) {
 }
 
 func TestKubernetes(t *testing.T) {
-	c := newContainers(t, kubernetes)
-	c.diagnosis = `kubectl get pods,jobs,pvc -o wide; kubectl get events | tail -n 30
-		kubectl logs -l app.kubernetes.io/name=viewline --all-containers --prefix --ignore-errors --tail 40`
+	c := newContainers(t, kubernetes, *previous)
+	c.diagnosis = kubernetesDiagnosis
 	c.run(`printf '%%s\n' 'backend: %s' 'shards: %d' 'antiAffinity: false' 'resources: {requests: {cpu: 200m}}' >settings.yaml
 		jq -n '{apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: {name: "backups"},
 			spec: {accessModes: ["ReadWriteOnce"], resources: {requests: {storage: "1Gi"}}}}' | kubectl create -f -`,
@@ -65,10 +67,10 @@ func TestKubernetes(t *testing.T) {
 	)
 }
 
-func newContainers(t *testing.T, engine string) *containers {
+func newContainers(t *testing.T, engine, release string) *containers {
 	c := &containers{operator: newOperator(t, engine, "CONTAINERS.md"), hasToken: true, location: "first"}
 	c.root, c.functions = c.directory, c.section("Define the shell functions")
-	c.checkOut(*previous)
+	c.checkOut(release)
 	return c
 }
 
