@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 )
 
 // Options describe a cluster inside one process. Only Directory is required.
@@ -83,6 +84,7 @@ func (o *Options) setDefaults() {
 type Cluster struct {
 	options Options
 	layout  *Layout
+	pin     *dirpin.Dir // of Options.Directory
 	faults  faults
 	// identity is the directory of the first user's certificate, or empty without TLS. dial has its credentials and the dialer.
 	identity string
@@ -135,10 +137,13 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 	}
 	c := &Cluster{options: options, layout: layout, groups: layout.Groups(), faults: newFaults(), nodes: map[string]*localNode{}}
 	if set.TLS != nil {
-		c.identity = set.TLS.User
+		c.identity = dirpin.Abs(set.TLS.User)
 		if c.dial, err = provision.DialWith(c.identity); err != nil {
 			return nil, err
 		}
+	}
+	if c.pin, err = dirpin.Open(layout.Directory); err != nil {
+		return nil, fmt.Errorf("cluster: %w", err)
 	}
 	c.dial = append(c.dial, server.DialThrough(options.Network, "")...)
 	for _, group := range layout.Groups() {
@@ -257,7 +262,7 @@ func (c *Cluster) Shards() []uint32 {
 
 // NodeDirectory returns the directory with a node's configuration and data.
 func (c *Cluster) NodeDirectory(group, replica uint32) string {
-	return filepath.Join(c.layout.Directory, NodeName(group, replica))
+	return filepath.Join(c.pin.Current(), NodeName(group, replica))
 }
 
 func (c *Cluster) nodeFile(group, replica uint32) string {
@@ -340,6 +345,7 @@ func (c *Cluster) Transfer(ctx context.Context, group, to uint32) (primary uint3
 // Close stops every node and waits until all goroutines have ended. The directories remain. Closing twice is
 // harmless.
 func (c *Cluster) Close() error {
+	defer c.pin.Close()
 	c.mu.Lock()
 	nodes := c.nodes
 	c.nodes = map[string]*localNode{}

@@ -69,9 +69,9 @@ func (c *Cluster) addNode(ctx context.Context, options JoinOptions) (replica uin
 			return 0, err
 		}
 	}
-	options.Groups, options.Parent, options.Dial = c.Groups(), c.layout.Directory, c.dial
+	options.Groups, options.Parent, options.Dial = c.Groups(), c.pin.Current(), c.dial
 	if c.identity != "" {
-		options.Authority = filepath.Join(c.layout.Directory, "authority")
+		options.Authority = filepath.Join(c.pin.Current(), "authority")
 	}
 	joined, err := Join(ctx, options)
 	if err != nil {

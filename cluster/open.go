@@ -56,7 +56,7 @@ type listeningStore interface {
 
 // Open creates a store in a directory, or reopens it, and returns when it is serving. It runs the same store as `viewline
 // start`, and each can open the other's directory. An acknowledged write is on disk, so the program may exit without calling
-// Close.
+// Close. The store stays in its directory, even if that is renamed or the path leads elsewhere later.
 //
 // ctx limits only the call of Open. The directory must be missing, empty, or contain a store; Open leaves any other directory
 // unchanged, including one created by `viewline init`. The error is an ErrInUse if the store is open elsewhere. Open also fails

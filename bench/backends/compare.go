@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 )
 
 // voidMax is the number of consecutive void runs that ends a comparison.
@@ -36,6 +37,8 @@ func Compare(ctx context.Context, o Options) (records []Record, err error) {
 		return nil, err
 	}
 	o = o.WithDefaults()
+	o.Directory = dirpin.Abs(o.Directory)
+	o.Profiles = dirpin.Abs(o.Profiles)
 	var stored results
 	c := &comparison{options: o, policies: map[policyKey]Policy{}}
 	job := runner.Job[candidate, Record]{

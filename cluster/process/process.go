@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/sys/proc"
 )
 
@@ -60,9 +61,12 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	if filepath.Base(options.Binary) != options.Binary { // otherwise it is in $PATH
+		options.Binary = dirpin.Abs(options.Binary)
+	}
 	c := &Cluster{options: options, groups: options.Layout.Groups()}
 	if set.TLS != nil {
-		c.identity = set.TLS.User
+		c.identity = dirpin.Abs(set.TLS.User)
 		dial, err := provision.DialWith(c.identity)
 		if err != nil {
 			return nil, err
@@ -88,6 +92,9 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 }
 
 func newChild(options Options, p *config.Process) *child {
+	for i, file := range p.Files { // a restart must not depend on the working directory
+		p.Files[i] = dirpin.Abs(file)
+	}
 	arguments := []string{"shardserver"}
 	switch {
 	case len(p.Files) > 1:

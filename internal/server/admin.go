@@ -171,7 +171,8 @@ func (n *RunningNode) metricsReplicas() []metrics.Replica {
 		}
 		replicas = append(replicas, metrics.Replica{
 			Group: replica.Group, Replica: replica.Replica, Replicator: replica.Replicator,
-			Describe: replica.Handler.Describe, Data: r.config.Data, Disk: replica.Disk, Condition: replica.CurrentCondition(),
+			Describe: replica.Handler.Describe, Data: r.data.Probable(), Disk: replica.Disk,
+			Condition: replica.CurrentCondition(),
 		})
 	}
 	return replicas

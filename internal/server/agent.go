@@ -241,14 +241,15 @@ func (n *RunningNode) joining() string {
 }
 
 // changeRecord writes and installs a changed record.
-func (a *agent) changeRecord(change func(*provision.Record) *provision.Record) error {
+func (a *agent) changeRecord(change func(*provision.Record) *provision.Record) (err error) {
+	defer a.node.storePin().ExplainResult(&err)
 	a.writeMu.Lock()
 	defer a.writeMu.Unlock()
 	if err := a.store.checkDirectory(); err != nil {
 		return err
 	}
 	next := change(a.currentRecord())
-	err := next.Write(a.store.options.Directory)
+	err = next.Write(a.store.options.Directory)
 	if err == nil {
 		a.record.Store(next)
 	}
@@ -257,6 +258,9 @@ func (a *agent) changeRecord(change func(*provision.Record) *provision.Record) e
 
 // checkDirectory returns an error while the node's directory is missing. A write would create another in its place.
 func (s *Store) checkDirectory() error {
+	if err := s.node.followRemount(); err != nil {
+		return err
+	}
 	if directory := s.options.Directory; !provision.HasRecord(directory) {
 		return missingError(directory)
 	}
@@ -268,7 +272,8 @@ func (a *agent) directory(task roster.Assignment) string {
 }
 
 // Create implements reconcile.Host.
-func (a *agent) Create(ctx context.Context, task roster.Assignment) error {
+func (a *agent) Create(ctx context.Context, task roster.Assignment) (err error) {
+	defer a.node.storePin().ExplainResult(&err)
 	if err := a.store.checkDirectory(); err != nil {
 		return err
 	}
@@ -279,9 +284,10 @@ func (a *agent) Create(ctx context.Context, task roster.Assignment) error {
 		})}
 	}
 	options := provision.AssignedOptions{
-		Assignment: task, Directory: a.directory(task), Address: a.store.Address, Dial: a.node.dial, Identity: a.store.tls.directory,
+		Assignment: task, Directory: a.directory(task), Address: a.store.Address, Dial: a.node.dial,
 		Coordinator: groupOf(config.CoordinatorGroup), Source: groupOf(task.Group), Shard: groupOf(uint32(current.Owner(0))),
 	}
+	options.Identity, _ = a.store.directory.unpinned(a.store.tls.directory) // node.toml stores it
 	if task.Founds() {
 		options.Source = options.Shard
 	}
@@ -295,7 +301,8 @@ func (a *agent) Record(task roster.Assignment) error {
 }
 
 // Open implements reconcile.Host.
-func (a *agent) Open(task roster.Assignment) error {
+func (a *agent) Open(task roster.Assignment) (err error) {
+	defer a.node.storePin().ExplainResult(&err)
 	cfg, err := config.UpdateNodeConfig(filepath.Join(a.directory(task), config.NodeFile), a.store.options.Settings)
 	if err != nil {
 		return err
@@ -309,7 +316,8 @@ func (a *agent) Open(task roster.Assignment) error {
 }
 
 // Delete implements reconcile.Host.
-func (a *agent) Delete(task roster.Assignment) error {
+func (a *agent) Delete(task roster.Assignment) (err error) {
+	defer a.node.storePin().ExplainResult(&err)
 	if r := a.node.localOf(task.Group); r != nil {
 		if err := a.node.removeReplica(r); err != nil {
 			r.options.Logger.Warn("closing a retired replica", "error", err)

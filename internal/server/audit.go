@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/internal/logging/logqueue"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 )
 
 // auditBytesMax is the size at which the audit file is rotated. One older file is kept, with the suffix .1.
@@ -20,6 +21,8 @@ type auditFile struct {
 	maxBytes int64
 	logger   *slog.Logger // receives write errors
 	queue    logqueue.Queue
+	// pin, if set, is retained for path, because a blocked queue outlasts the store.
+	pin *dirpin.Dir
 
 	file *os.File // nil if reopening after a rotation failed
 	size int64
@@ -28,7 +31,7 @@ type auditFile struct {
 }
 
 func openAudit(path string, limit int64, logger *slog.Logger) (*auditFile, error) {
-	a := &auditFile{path: path, maxBytes: limit, logger: logger}
+	a := &auditFile{path: dirpin.Abs(path), maxBytes: limit, logger: logger}
 	if err := a.open(); err != nil {
 		return nil, err
 	}
@@ -97,6 +100,9 @@ func (a *auditFile) Close() error {
 }
 
 func (a *auditFile) closeFile() error {
+	if a.pin != nil {
+		defer a.pin.Release()
+	}
 	if a.file == nil {
 		return nil
 	}

@@ -116,7 +116,7 @@ func TestBlockedAuditFileStopsOnlyAdministration(t *testing.T) {
 		require.NoError(f, f.stop(1))
 		close(blocked)
 		require.True(f, audit.queue.Wait())
-		text, err := os.ReadFile(audit.path)
+		text, err := os.ReadFile(filepath.Join(f.directory(1), defaultAuditFile))
 		require.NoError(f, err)
 		require.Equal(f, len(tokens), strings.Count(string(text), `"audit":"add-join-token"`))
 	})

@@ -12,7 +12,6 @@ import (
 
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -84,7 +83,7 @@ func (b *backupTracker) recordSuccess() {
 // trackBackups loads the times that a replica of the coordinator has saved, and starts to keep them current.
 func (r *localReplica) trackBackups() {
 	var saved backupTimes
-	path := filepath.Join(r.config.Data, backupTimesFile)
+	path := filepath.Join(r.data.Probable(), backupTimesFile)
 	text, err := config.ReadText(path)
 	if err == nil {
 		_, err = fmt.Sscanf(text, backupTimesFormat, &saved.expectedSince, &saved.lastSuccess)
@@ -93,12 +92,12 @@ func (r *localReplica) trackBackups() {
 		r.options.Logger.Warn("cannot read the time of the last backup", "file", path, "error", err)
 	}
 	r.node.backups.merge(saved)
-	r.tasks.start(func(ctx context.Context) { r.keepBackupTimes(ctx, path, saved) })
+	r.tasks.start(func(ctx context.Context) { r.keepBackupTimes(ctx, saved) })
 }
 
 // keepBackupTimes runs until ctx ends, and then saves once more. It polls often at first, because the other members may
 // be starting too.
-func (r *localReplica) keepBackupTimes(ctx context.Context, path string, saved backupTimes) {
+func (r *localReplica) keepBackupTimes(ctx context.Context, saved backupTimes) {
 	tracker := &r.node.backups
 	for delay := time.Duration(0); ctx.Err() == nil; delay = min(2*delay+time.Second, backupPollIntervalMax) {
 		select {
@@ -115,11 +114,11 @@ func (r *localReplica) keepBackupTimes(ctx context.Context, path string, saved b
 			}
 		}
 		times := tracker.current()
-		if times == saved || datadir.IsAbsent(r.config.Data) {
+		if times == saved || r.data.IsAbsent() {
 			continue
 		}
 		text := fmt.Appendf(nil, backupTimesFormat, times.expectedSince, times.lastSuccess)
-		if err := datadir.WriteFile(path, text); err != nil {
+		if err := r.data.WriteFile(backupTimesFile, text); err != nil {
 			r.options.Logger.Warn("cannot save the time of the last backup; retrying", "error", err)
 			continue
 		}

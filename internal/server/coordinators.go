@@ -29,7 +29,7 @@ const (
 // none until node.toml is edited, or would trust a former member that was offline and has not learned of its removal. The
 // addresses are only hints: a wrong one costs one connection attempt.
 type coordinatorCache struct {
-	path       string
+	data       *datadir.Place
 	configured []string
 	// epoch and saved are the content of the file, or zero if there is none.
 	epoch  uint64
@@ -37,17 +37,18 @@ type coordinatorCache struct {
 	logger *slog.Logger
 }
 
-func loadCoordinatorCache(data string, configured []config.Member, logger *slog.Logger) *coordinatorCache {
-	m := &coordinatorCache{path: filepath.Join(data, coordinatorsFile), logger: logger}
+func loadCoordinatorCache(data *datadir.Place, configured []config.Member, logger *slog.Logger) *coordinatorCache {
+	m := &coordinatorCache{data: data, logger: logger}
+	path := filepath.Join(data.Probable(), coordinatorsFile)
 	for _, member := range configured {
 		m.configured = append(m.configured, member.Address)
 	}
-	text, err := config.ReadText(m.path)
+	text, err := config.ReadText(path)
 	if err == nil {
 		m.epoch, m.saved, err = parseCoordinators(text)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		logger.Warn("ignoring the saved coordinator addresses; using those in node.toml", "file", m.path, "error", err)
+		logger.Warn("ignoring the saved coordinator addresses; using those in node.toml", "file", path, "error", err)
 	}
 	return m
 }
@@ -116,7 +117,7 @@ func (c *coordinatorCache) save(epoch uint64, addresses []string) {
 	if epoch <= c.epoch {
 		return
 	}
-	if err := datadir.WriteFile(c.path, []byte(encodeCoordinators(epoch, addresses))); err != nil {
+	if err := c.data.WriteFile(coordinatorsFile, []byte(encodeCoordinators(epoch, addresses))); err != nil {
 		c.logger.Warn("cannot save the new coordinator addresses", "epoch", epoch, "coordinators", addresses, "error", err)
 		return // the next call retries
 	}

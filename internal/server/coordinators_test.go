@@ -10,13 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 )
 
 func TestCoordinatorCacheSurvivesRestart(t *testing.T) {
 	data := tempdir.New(t)
 	configured := []config.Member{{Replica: 1, Address: "one:1"}, {Replica: 2, Address: "two:1"}}
-	recall := func() *coordinatorCache { return loadCoordinatorCache(data, configured, slog.New(slog.DiscardHandler)) }
+	recall := func() *coordinatorCache { return loadCacheIn(data, configured, slog.New(slog.DiscardHandler)) }
 	m := recall()
 	require.Equal(t, []string{"one:1", "two:1"}, m.addresses())
 	m.save(0, []string{"one:1", "two:1"})
@@ -52,14 +53,14 @@ func TestCoordinatorCacheAcceptsManualEdits(t *testing.T) {
 	} {
 		data := tempdir.New(t)
 		require.NoError(t, os.WriteFile(filepath.Join(data, coordinatorsFile), []byte(text), 0o600))
-		m := loadCoordinatorCache(data, nil, slog.New(slog.DiscardHandler))
+		m := loadCacheIn(data, nil, slog.New(slog.DiscardHandler))
 		require.Equal(t, []string{"five:1"}, m.addresses(), name)
 		require.EqualValues(t, 4, m.epoch, name)
 	}
 	data := tempdir.New(t)
 	require.NoError(t, os.WriteFile(filepath.Join(data, coordinatorsFile), []byte("five:1\n"), 0o600))
 	var log strings.Builder
-	require.Empty(t, loadCoordinatorCache(data, nil, slog.New(slog.NewTextHandler(&log, nil))).addresses())
+	require.Empty(t, loadCacheIn(data, nil, slog.New(slog.NewTextHandler(&log, nil))).addresses())
 	require.Contains(t, log.String(), "HOST:PORT on each line")
 }
 
@@ -69,14 +70,14 @@ func TestCoordinatorCacheRetriesFailedWrite(t *testing.T) {
 	data := filepath.Join(tempdir.New(t), "file")
 	require.NoError(t, os.WriteFile(data, nil, 0o600))
 	var log strings.Builder
-	m := loadCoordinatorCache(data, []config.Member{{Replica: 1, Address: "one:1"}}, slog.New(slog.NewTextHandler(&log, nil)))
+	m := loadCacheIn(data, []config.Member{{Replica: 1, Address: "one:1"}}, slog.New(slog.NewTextHandler(&log, nil)))
 	m.save(1, []string{"two:1"})
 	require.Contains(t, log.String(), "cannot save")
 	require.NoError(t, os.Remove(data))
 	m.save(1, []string{"two:1"})
 	require.NoError(t, os.Mkdir(data, 0o700), "a missing directory is not created")
 	m.save(1, []string{"two:1"})
-	require.Equal(t, []string{"two:1"}, loadCoordinatorCache(data, nil, nil).saved)
+	require.Equal(t, []string{"two:1"}, loadCacheIn(data, nil, nil).saved)
 }
 
 // FuzzCoordinators: any bytes are either valid or refused, and valid ones are the same after encoding and decoding.
@@ -105,4 +106,8 @@ func TestLatestCoordinators(t *testing.T) {
 	epoch, addresses := latestCoordinators([]*coordinatorCache{first, joined, changed})
 	require.EqualValues(t, 3, epoch)
 	require.Equal(t, []string{"b:1", "c:1", "a:1", "d:1"}, addresses)
+}
+
+func loadCacheIn(data string, configured []config.Member, logger *slog.Logger) *coordinatorCache {
+	return loadCoordinatorCache(datadir.NewPlace(data, data), configured, logger)
 }

@@ -52,7 +52,7 @@ func (r *localReplica) openDiskAccount() *diskAccount {
 
 // claim implements rowfiles.Disk.Claim.
 func (a *diskAccount) claim(claim rows.Claim) rows.Room {
-	free, total, known := diskspace.Of(a.replica.config.Data, a.replica.disk)
+	free, total, known := diskspace.Of(a.replica.data.Probable(), a.replica.disk)
 	if !known {
 		free = math.MaxInt64
 	}

@@ -175,6 +175,7 @@ func (s *Store) Network() Network { return s.embedded }
 // Listen returns the address at which other processes reach an embedded store. If the store has none, it opens a free
 // loopback port and moves the store to it. Calls must not overlap with each other, or with the end of Run.
 func (s *Store) Listen(ctx context.Context) (address string, err error) {
+	defer s.directory.pin.ExplainResult(&err)
 	if !s.embedded.deferred {
 		return s.Address, nil
 	}

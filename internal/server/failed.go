@@ -69,7 +69,7 @@ func (r *localReplica) closeFailed() {
 
 // classOf classifies the error for which a replica is closed.
 func (r *localReplica) classOf(cause error) failureClass {
-	facts := failureFacts{absent: datadir.IsAbsent(r.config.Data), mayRepair: r.mayRepair()}
+	facts := failureFacts{absent: r.data.IsAbsent(), mayRepair: r.mayRepair()}
 	if !r.options.RefuseDamage { // it forbids every repair
 		facts.strikes = r.strikes
 	}
@@ -79,6 +79,7 @@ func (r *localReplica) classOf(cause error) failureClass {
 // standIn returns a failedReplica that reports why the replica is not open. It closes what is open of it, unless a
 // repair needs that.
 func (r *localReplica) standIn(cause error) *rpc.Replica {
+	cause = r.data.Pin().Explain(cause)
 	failed := &failedReplica{status: replication.Status{
 		Group: replication.GroupID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica),
 		Protocol: "stopped",
@@ -215,7 +216,7 @@ func (a *agent) deleteSuperseded(replicas []plan.Replica) {
 		a.Go(func(context.Context) {
 			defer a.deleting.Store(false)
 			err := os.RemoveAll(path)
-			a.reconciler.Fail(err)
+			a.reconciler.Fail(a.node.storePin().Explain(err))
 			if err == nil {
 				a.node.options.Logger.Info("deleted a replica that has been rebuilt", "directory", path)
 			}

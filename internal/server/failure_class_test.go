@@ -88,7 +88,7 @@ func TestReplicasWaitForAMissingDirectory(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			for _, i := range all {
-				require.NoError(f, os.Rename(f.directory(i), f.directory(i)+".away"))
+				f.detach(i)
 				_ = f.nodes[i].node.localOf(1).hosted.Load().Replicator.Checkpoint(f.ctx) // it needs a new file
 			}
 			time.Sleep(4 * strikesMax * time.Second)
@@ -115,7 +115,7 @@ func TestMissingDirectoryIsNotCreatedAgain(t *testing.T) {
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		all, c := f.foundWithData()
 		require.NoError(f, c.EnableMoves(f.ctx, manage.ChangeOptions{}))
-		require.NoError(f, os.Rename(f.directory(1), f.directory(1)+".away"))
+		f.detach(1)
 		_, err := c.AddShards(f.ctx, 1, manage.ChangeOptions{})
 		require.NoError(f, err)
 		time.Sleep(10 * time.Second)
@@ -242,6 +242,7 @@ func TestDailyPassRepairsUnreadableTables(t *testing.T) {
 // A start reads only the size of a table, so it would never find a bad sector in one.
 func TestSecondStrikeRequestsAVerification(t *testing.T) {
 	r := &localReplica{config: &config.NodeConfig{Data: t.TempDir()}}
+	r.data = datadir.NewPlace(r.config.Data, r.config.Data)
 	r.options.Logger = slog.New(slog.DiscardHandler)
 	for _, r.closedBy = range []error{syscall.EIO, syscall.EMFILE, syscall.EIO} {
 		require.NoFileExists(t, filepath.Join(r.config.Data, filelink.VerifyName))

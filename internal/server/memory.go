@@ -77,7 +77,7 @@ func (r *localReplica) memoryMax(share int64) int64 {
 	if r.config.Memory == config.MemoryAuto {
 		limit = share
 	}
-	if limit > 0 && datadir.IsRestoring(r.config.Data) {
+	if limit > 0 && datadir.IsRestoring(r.data.Probable()) {
 		return max(limit, limit+limit/16+8<<20) // without overflow
 	}
 	return limit

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
@@ -22,7 +23,8 @@ import (
 
 func TestOnlyMemoryAutoUsesTheShare(t *testing.T) {
 	for memory, want := range map[config.Size]int64{config.MemoryAuto: 7, 5 << 30: 5 << 30, 0: 0} {
-		require.Equal(t, want, (&localReplica{config: &config.NodeConfig{Memory: memory}}).memoryMax(7))
+		r := &localReplica{config: &config.NodeConfig{Memory: memory}, data: datadir.NewPlace("", "")}
+		require.Equal(t, want, r.memoryMax(7))
 	}
 }
 
@@ -176,7 +178,7 @@ func nodeWithShards(shards int, options NodeOptions) *RunningNode {
 	n := &RunningNode{options: options, caches: new(pebblerows.Caches)}
 	for shard := range uint32(shards) {
 		cfg := &config.NodeConfig{Group: 1 + shard, Replica: 1}
-		n.replicas = append(n.replicas, &localReplica{node: n, config: cfg})
+		n.replicas = append(n.replicas, &localReplica{node: n, config: cfg, data: datadir.NewPlace("", cfg.Data)})
 	}
 	return n
 }

@@ -317,6 +317,9 @@ func (n *RunningNode) openRPC() (err error) {
 		if n.audit, err = openAudit(n.process.Audit, auditBytesMax, n.options.Logger); err != nil {
 			return err
 		}
+		if pin := n.storePin(); pin.Retain() {
+			n.audit.pin = pin
+		}
 		options.Audit, options.AuditQueue = n.audit.queue.Logger(slog.NewJSONHandler(n.audit, nil)), &n.audit.queue
 	}
 	switch {
@@ -405,18 +408,19 @@ func (n *RunningNode) openCertificates() error {
 
 // restored reports whether the node was created for a restore that has finished.
 func (n *RunningNode) restored() bool {
-	return slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return datadir.IsRestored(r.config.Data) })
+	return slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return datadir.IsRestored(r.data.Probable()) })
 }
 
 // endRestoreFunc returns the function that marks the node's restore as finished, or nil if the node is not waiting for one.
 func (n *RunningNode) endRestoreFunc() (end func() error) {
-	if !slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return datadir.IsRestoring(r.config.Data) }) {
+	isRestoring := func(r *localReplica) bool { return datadir.IsRestoring(r.data.Probable()) }
+	if !slices.ContainsFunc(n.replicas, isRestoring) {
 		return nil
 	}
 	return func() error {
 		defer n.shareMemory() // without the margin
 		return n.forAll(func(r *localReplica) error {
-			if err := datadir.MarkRestored(r.config.Data); err != nil {
+			if err := r.data.Use(datadir.MarkRestored); err != nil {
 				return fmt.Errorf("cluster: %w", err)
 			}
 			return nil

@@ -89,7 +89,7 @@ func TestWipedDirectoryIsRefused(t *testing.T) {
 	require.NoError(t, err)
 
 	// Only the log is missing: the first start has removed the permission to create one.
-	require.NoError(t, provision.CreateStorage(cfg))
+	require.NoError(t, provision.CreateStorage(cfg, cfg.Data))
 	require.NoError(t, os.Remove(filepath.Join(cfg.Data, "replica.db")))
 	_, err = StartNode(cfg, NodeOptions{})
 	require.ErrorIs(t, err, storage.ErrNotFormatted)

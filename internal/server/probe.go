@@ -123,7 +123,7 @@ func (s nodeService) Probe(_ context.Context, request *pb.ProbeRequest) (*pb.Pro
 	}
 	if request.GetJoiner() != "" {
 		if response.Refusal, err = n.admit(request.GetJoiner()); err != nil {
-			return nil, status.Error(codes.Unavailable, err.Error())
+			return nil, status.Error(codes.Unavailable, n.storePin().Display(err.Error()))
 		}
 	}
 	return response, nil

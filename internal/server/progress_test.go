@@ -175,8 +175,7 @@ func (p *faultPair) inject(kind faultKind, i int) {
 	case fullDisk:
 		heal = p.leaveFree(i, 1<<20+p.random.Uint64N(15<<20))
 	case missingDisk: // open files keep working
-		away := p.directory(i) + ".away"
-		require.NoError(p, os.Rename(p.directory(i), away))
+		away := p.detach(i)
 		heal = func() { require.NoError(p, os.Rename(away, p.directory(i)), "the node has created a new directory") }
 	case brokenLink, oneWayLink:
 		fault.Disables, fault.Peer, heal = false, 1+(i+p.random.IntN(2))%progress.Nodes, p.network.Heal

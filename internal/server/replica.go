@@ -22,6 +22,7 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -40,10 +41,13 @@ type localReplica struct {
 	config    *config.NodeConfig
 	options   NodeOptions // with the replica's own logger and timeouts
 	addresses addressBook // of the members of the replica's group
-	directory *datadir.Directory
-	storage   backend.Storage
-	disk      *diskwatch.Monitor
-	backlog   diskwatch.Backlog
+	// data is the way to the replica's files; see place. pathInStore is their absolute path, if they are in a Store.
+	data        *datadir.Place
+	pathInStore string
+	directory   *datadir.Directory
+	storage     backend.Storage
+	disk        *diskwatch.Monitor
+	backlog     diskwatch.Backlog
 	// storageErr is why the storage could not be opened at the start of a node that tolerates that.
 	storageErr error
 	probe      *trace.Probe
@@ -79,10 +83,12 @@ type replicaServer interface {
 }
 
 func newLocalReplica(node *RunningNode, cfg *config.NodeConfig) *localReplica {
-	r := &localReplica{node: node, config: cfg, options: node.options}
+	r := &localReplica{node: node, options: node.options}
+	r.place(cfg)
 	r.options.Tuning.VersionHorizonLag = cmp.Or(r.options.Tuning.VersionHorizonLag, cfg.History)
 	applyTimeouts(cfg.Timeouts, &r.options.Tuning)
 	r.options.Logger = node.options.Logger.With("node", config.NodeName(cfg.Group, cfg.Replica))
+	r.options.Logger = dirpin.Logger(r.options.Logger, r.data.Pin)
 	r.addresses.configured = addressesOf(cfg.Members)
 	r.disk = &diskwatch.Monitor{Timings: &node.diskTimings, Meter: r.diskMeter(), Faults: r.options.diskFaults}
 	if r.options.withoutDiskTimings {
@@ -103,11 +109,11 @@ func (r *localReplica) close() error {
 		err = errors.Join(err, end())
 	}
 	r.closers, r.tableFailure = nil, nil
-	return err
+	return r.data.Pin().Explain(err)
 }
 
 // openStorage locks the data directory and opens the replica's storage.
-func (r *localReplica) openStorage() error {
+func (r *localReplica) openStorage() (err error) {
 	identity, err := config.Identity(r.config)
 	if err != nil {
 		return err
@@ -116,18 +122,20 @@ func (r *localReplica) openStorage() error {
 	if err != nil {
 		return err
 	}
-	if r.directory, err = datadir.Open(r.config.Data, identity); err != nil {
+	if r.directory, err = r.data.Open(identity); err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	r.onClose(r.directory.Close)
-	if err := provision.CreateStorage(r.config); err != nil {
+	pin := r.directory.Pin()
+	defer pin.ExplainResult(&err)
+	if err := provision.CreateStorage(r.config, pin.Path()); err != nil {
 		return err
 	}
-	if err := awaitLeases(r.node.opening, r.config.Data, r.config.Timeouts.ViewChange, r.options.Logger); err != nil {
+	if err := awaitLeases(r.node.opening, pin.Path(), r.config.Timeouts.ViewChange, r.options.Logger); err != nil {
 		return err
 	}
 	r.storage, err = impl.OpenStorage(backend.StorageOptions{
-		Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log, Journal: r.journal(),
+		Directory: pin.Lend(), Durability: r.config.Durability, Log: r.config.Log, Journal: r.journal(),
 		DiskSpace: r.disk,
 	})
 	if err != nil {
@@ -156,7 +164,8 @@ func (r *localReplica) journal() *backend.Journal {
 }
 
 // open creates the replica's server, and starts the replica on its storage.
-func (r *localReplica) open() (*rpc.Replica, error) {
+func (r *localReplica) open() (_ *rpc.Replica, err error) {
+	defer r.directory.Pin().ExplainResult(&err)
 	identity, err := config.Identity(r.config)
 	if err != nil {
 		return nil, err
@@ -403,5 +412,5 @@ func (r *localReplica) unwatchedDisk() *diskspace.Gauge {
 	if r.config.Group != config.CoordinatorGroup && r.config.Durability != "memory" {
 		return nil
 	}
-	return &diskspace.Gauge{Directory: r.config.Data, Meter: r.options.diskSpace}
+	return &diskspace.Gauge{Directory: r.data.Probable(), Pin: r.data.Pin(), Meter: r.options.diskSpace}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/shardserver"
@@ -55,12 +56,12 @@ func (n *RunningNode) openRouter() error {
 	var caches []*coordinatorCache
 	for _, r := range n.replicas {
 		if r.config.Group != config.CoordinatorGroup && (n.needsUsers() || !config.IsWitness(r.config)) {
-			caches = append(caches, loadCoordinatorCache(r.config.Data, r.config.Coordinators, r.options.Logger))
+			caches = append(caches, loadCoordinatorCache(r.data, r.config.Coordinators, r.options.Logger))
 		}
 	}
 	var own *coordinatorCache // of a node whose replicas come and go
 	if s := n.store; s != nil {
-		own = loadCoordinatorCache(s.options.Directory, nil, n.options.Logger)
+		own = loadCoordinatorCache(datadir.NewPlace(n.storePin().Name(), s.options.Directory), nil, n.options.Logger)
 		own.configured = append(slices.Clone(s.options.Join), s.Address)
 		if s.record != nil {
 			caches = append(caches, own)

@@ -133,7 +133,10 @@ func (r *localReplica) awaitFailure(ctx context.Context) error {
 // reopen makes one attempt to open a closed replica. The probe spares a failing disk the much larger work of that, and
 // tells its errors from those of a file.
 func (r *localReplica) reopen() {
-	err := r.probeDisk()
+	err := r.node.followRemount()
+	if err == nil {
+		err = r.data.Use(r.probeDisk)
+	}
 	if err != nil {
 		r.strikes = 0
 	} else {
@@ -173,8 +176,8 @@ func (r *localReplica) openAgain() error {
 }
 
 // probeDisk writes, syncs and reads a small file. It never creates the directory.
-func (r *localReplica) probeDisk() error {
-	path := filepath.Join(r.config.Data, probeFile)
+func (r *localReplica) probeDisk(directory string) error {
+	path := filepath.Join(directory, probeFile)
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)

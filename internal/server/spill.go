@@ -59,9 +59,9 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 	}
 	caches, _ := r.node.caches.(*pebblerows.Caches)
 	engine, err := pebblerows.New(pebblerows.Options{
-		Directory: filepath.Join(r.config.Data, rowsDirectory), Caches: caches, DiskSpace: r.disk,
+		Directory: filepath.Join(r.directory.Pin().Path(), rowsDirectory), Caches: caches, DiskSpace: r.disk,
 		Damaged: report, Unverified: func(err error) { r.tableUnverified(err, report) },
-		Descriptors: r.node.descriptors,
+		Descriptors: r.node.descriptors, Pin: r.directory.Pin(),
 		NoLinks: func(err error) {
 			r.options.Logger.Warn("the file system has no hard links, so the data on disk are stored twice, "+
 				"and each start copies them", "error", err)
@@ -142,7 +142,7 @@ func (r *localReplica) requestVerification(failure error) {
 }
 
 func (r *localReplica) verifyAtNextStart() {
-	if err := filelink.RequestVerification(r.config.Data); err != nil {
+	if err := r.data.Use(filelink.RequestVerification); err != nil {
 		r.options.Logger.Warn("cannot request a verification", "error", err)
 	}
 }

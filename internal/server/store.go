@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 	"sync"
@@ -89,11 +88,11 @@ type Store struct {
 	record *provision.Record
 	opened bool
 
-	lock     io.Closer
-	listener net.Listener
-	loopback bool
-	embedded *embeddedNetwork // nil unless StoreOptions.Embedded is set
-	node     *RunningNode
+	directory storeDirectory
+	listener  net.Listener
+	loopback  bool
+	embedded  *embeddedNetwork // nil unless StoreOptions.Embedded is set
+	node      *RunningNode
 }
 
 // OpenStore creates or reopens the store in a directory, and returns when it is serving. ctx limits only this call; the
@@ -108,10 +107,7 @@ func OpenStore(ctx context.Context, options StoreOptions) (*Store, error) {
 	if err := options.validate(); err != nil {
 		return nil, err
 	}
-	lock := func() (err error) {
-		s.lock, err = provision.LockStore(ctx, options.Directory, len(options.Join) > 0)
-		return err
-	}
+	lock := func() error { return s.lockDirectory(ctx) }
 	// Lock an existing directory first, so that a second process reports the directory as in use, not the address.
 	// Create a new directory only after listening has succeeded.
 	steps := []func() error{lock, func() error { return s.listen(&options) }}
@@ -120,22 +116,19 @@ func OpenStore(ctx context.Context, options StoreOptions) (*Store, error) {
 	}
 	for _, step := range append(steps, func() error { return s.open(ctx, &options) }) {
 		if err := step(); err != nil {
-			return nil, errors.Join(err, s.release())
+			return nil, s.directory.close(errors.Join(err, s.release()))
 		}
 	}
 	return s, nil
 }
 
-// release frees the resources of a failed OpenStore.
+// release closes the node or the listener of a failed OpenStore.
 func (s *Store) release() (err error) {
 	if s.node != nil {
 		err = s.node.Close()
 	} else if s.listener != nil {
 		_ = s.listener.Close() // a node that failed to start may have closed it already
 		s.options.Node.logQueue.Wait()
-	}
-	if s.lock != nil {
-		err = errors.Join(err, s.lock.Close())
 	}
 	return err
 }
@@ -217,5 +210,5 @@ func (s *Store) Memory() int64 { return s.node.limitedMemory() }
 
 // Run serves until ctx ends, as RunReplicas does, and then unlocks the directory. It must be called once.
 func (s *Store) Run(ctx context.Context, drain time.Duration) error {
-	return errors.Join(s.node.run(ctx, drain), s.lock.Close())
+	return s.directory.close(s.node.run(ctx, drain))
 }

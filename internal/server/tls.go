@@ -174,7 +174,7 @@ func (s *Store) commitTLS(ctx context.Context, record *provision.Record) error {
 		s.tls.ca.Store(ca)
 	}
 	if admin := provision.AdminIdentity(directory); s.tls.tokens && datadir.Exists(admin, certs.CertificateFile) {
-		s.AdminIdentity = admin
+		s.AdminIdentity = s.directory.pin.Display(admin)
 	}
 	if !s.TLS || record.TLS {
 		return nil

@@ -354,6 +354,9 @@ func TestANodeRenewsItsCertificateAndTakesANewCA(t *testing.T) {
 		f.put(1)
 		store := f.nodes[1].Store
 		require.NoError(f, f.stop(1))
+		store.options.Directory = f.directory(1) // the renewal runs without the node, but needs its directory
+		require.NoError(f, store.lockDirectory(f.ctx))
+		store.tls.directory = provision.NodeIdentity(store.options.Directory)
 		expires := func() time.Time {
 			identity, err := certs.Read(store.tls.directory)
 			require.NoError(f, err)
@@ -370,6 +373,7 @@ func TestANodeRenewsItsCertificateAndTakesANewCA(t *testing.T) {
 		store.keepCertified(renewing)
 		require.Greater(f, expires().Sub(first), 240*24*time.Hour)
 
+		require.NoError(f, store.directory.close(nil))
 		require.NoError(f, os.Rename(f.directory(1), f.directory(2)))
 		renewing, cancel = context.WithTimeout(context.Background(), renewalInterval)
 		defer cancel()

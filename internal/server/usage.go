@@ -9,7 +9,7 @@ func (n *RunningNode) diskSpace() (free, total uint64, known bool) {
 		return diskspace.Of(n.store.options.Directory, n.options.diskSpace)
 	}
 	for _, r := range n.local() {
-		if left, size, ok := diskspace.Of(r.config.Data, r.options.diskSpace); ok && (!known || left < free) {
+		if left, size, ok := diskspace.Of(r.data.Probable(), r.options.diskSpace); ok && (!known || left < free) {
 			free, total, known = left, size, true
 		}
 	}

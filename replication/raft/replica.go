@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health/diskwatch"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 )
@@ -69,11 +70,14 @@ type Replica struct {
 // Open restores a replica from its storage and starts it. If it fails, nothing keeps running, and the caller still
 // has to close the storage. Errors are ErrOptions, ErrOwner, ErrDamaged, ErrLogLost, those of the disk, and those
 // of the state machine's Restore.
-func Open(options Options) (*Replica, error) {
+func Open(options Options) (_ *Replica, err error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
 	}
 	options = options.withDefaults()
+	pin := options.Storage.pin
+	defer pin.ExplainResult(&err)
+	options.Logger = dirpin.Logger(options.Logger, func() *dirpin.Dir { return pin })
 	if err := options.Storage.claim(options); err != nil {
 		return nil, err
 	}
@@ -224,6 +228,7 @@ func (r *Replica) signalReadAck() { env.Notify(r.readAcked) }
 // fail stops and immediately disconnects a replica that cannot continue safely. It does not block, and may be called
 // from any goroutine of the library.
 func (r *Replica) fail(cause error) {
+	cause = r.options.Storage.pin.Explain(cause)
 	r.mu.Lock()
 	first := r.failure == nil
 	if first {
@@ -309,7 +314,7 @@ func (r *Replica) Close() error {
 		<-r.stopped
 		var err error
 		if r.failed() == nil && !r.lostLog.recovering() {
-			err = r.options.Storage.saveClean()
+			err = r.options.Storage.pin.Explain(r.options.Storage.saveClean())
 		}
 		r.closeErr = errors.Join(err, r.options.Storage.Close())
 		close(r.events)

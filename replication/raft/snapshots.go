@@ -390,7 +390,7 @@ func (r *Replica) writeSnapshots() {
 		select {
 		case <-r.snapshotDue:
 			waiters := r.checkpointWaiters.take()
-			err := r.writeSnapshot()
+			err := r.options.Storage.pin.Explain(r.writeSnapshot())
 			for _, done := range waiters {
 				done <- err
 			}

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/boltfile"
@@ -33,7 +34,8 @@ func otherBackendNames() []string { return []string{"replica.db", "OWNER"} }
 
 // Storage stores one replica's term, vote, log and snapshots. It belongs to one Replica at a time.
 type Storage struct {
-	directory string // empty: in memory only
+	directory string      // empty: in memory only
+	pin       *dirpin.Dir // of directory, or nil
 	marker    marker
 	bolt      *raftboltdb.BoltStore // nil without a directory
 	wal       *walStore             // nil if the log is in bolt or in memory
@@ -150,16 +152,27 @@ func create(directory string, m marker) error {
 }
 
 // OpenStorage opens a storage that Create or CreateWAL initialized. Errors are ErrNoStorage, ErrLocked, ErrDamaged,
-// and ErrOptions if the storage has another durability.
+// and ErrOptions if the storage has another durability. The storage stays in that directory until it is closed, even if
+// the path leads elsewhere later.
 func OpenStorage(directory string, durability Durability) (*Storage, error) {
-	storage, err := openStorage(directory, durability, storageTuning{})
-	return storage, withRecoveryHint(err)
+	pin, err := dirpin.Open(directory)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, noStorageError(directory)
+	} else if err != nil {
+		return nil, fmt.Errorf("raft: %w", err)
+	}
+	storage, err := openStorage(pin.Path(), durability, storageTuning{pin: pin})
+	if err != nil {
+		pin.Close()
+	}
+	return storage, withRecoveryHint(pin.Explain(err))
 }
 
-// storageTuning has the parameters that only tests change.
+// storageTuning has the parameters that only tests change, or omit.
 type storageTuning struct {
 	unsynced bool // see openBolt
 	segments wal.Tuning
+	pin      *dirpin.Dir
 }
 
 func openStorage(directory string, durability Durability, tuning storageTuning) (*Storage, error) {
@@ -176,6 +189,7 @@ func openStorage(directory string, durability Durability, tuning storageTuning) 
 		return nil, err
 	}
 	s := &Storage{directory: directory, marker: m, disk: newDiskBackend(directory), unsynced: tuning.unsynced}
+	s.pin = tuning.pin
 	if s.bolt, err = openBolt(directory, tuning.unsynced); err != nil {
 		return nil, err
 	}
@@ -184,7 +198,7 @@ func openStorage(directory string, durability Durability, tuning storageTuning) 
 	}
 	s.stable = s.bolt
 	if durability == DurabilitySync {
-		s.logs, s.checksummed, s.space = s.bolt, true, &diskspace.Gauge{Directory: directory}
+		s.logs, s.checksummed, s.space = s.bolt, true, &diskspace.Gauge{Directory: directory, Pin: s.pin}
 		files := filestore.Limited{FS: filestore.Dir(directory), Admit: s.space.AdmitCheckpoint}
 		s.disk = newFileBackend(directory, files)
 		s.snapshots = &snapshotStore{backend: s.disk}
@@ -337,9 +351,10 @@ func (s *Storage) Crash() { s.crashed = true }
 
 // Close closes a storage that no replica uses. A replica closes its own.
 func (s *Storage) Close() error {
-	if s.bolt == nil {
+	if s.bolt == nil || s.pin.IsClosed() {
 		return nil
 	}
+	defer s.pin.Close()
 	s.disk.files.Close()
 	var err error
 	if s.wal != nil {
@@ -348,7 +363,7 @@ func (s *Storage) Close() error {
 	// If a recorded transaction were lost with the page cache, raft.db would look like an old copy.
 	durable := s.persistDatabase() == nil
 	if err = errors.Join(err, s.bolt.Close()); err != nil {
-		return fmt.Errorf("raft: close the storage: %w", err)
+		return fmt.Errorf("raft: close the storage: %w", s.pin.Explain(err))
 	}
 	if durable {
 		boltfile.RecordGeneration(filepath.Join(s.directory, databaseName))

@@ -46,6 +46,7 @@ func openWAL(s *Storage, tuning wal.Tuning) (*walStore, error) {
 	if err == nil {
 		options := wal.Options{
 			Directory: s.directory, Database: databaseName, Syncs: &s.syncs, Archive: w.database, Tuning: tuning,
+			Pin: s.pin,
 		}
 		w.log, err = wal.Open(w.database, stored, options)
 	}

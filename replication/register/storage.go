@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/boltfile"
@@ -86,16 +87,29 @@ func boltOptions() *bbolt.Options {
 type storage struct {
 	db     *bbolt.DB
 	path   string
+	pin    *dirpin.Dir
 	fsyncs atomic.Uint64
 }
 
 // openStorage opens and verifies a directory's database, and passes its content to restore. If there is no database,
 // it passes the zero State, which restore must reject.
 func openStorage(directory string, restore func(core.State) error) (*storage, error) {
-	s := &storage{path: filepath.Join(directory, databaseName)}
-	if _, err := os.Stat(s.path); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(directory, databaseName)); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: is the disk mounted? For a member of a new group, call Create first", restore(core.State{}))
 	}
+	pin, err := dirpin.Open(directory)
+	if err != nil {
+		return nil, err
+	}
+	s, err := openDatabase(pin, restore)
+	if err != nil {
+		pin.Close()
+	}
+	return s, pin.Explain(err)
+}
+
+func openDatabase(pin *dirpin.Dir, restore func(core.State) error) (*storage, error) {
+	s := &storage{path: filepath.Join(pin.Path(), databaseName), pin: pin}
 	err := checkDatabase(s.path)
 	if err == nil {
 		s.db, err = bbolt.Open(s.path, 0o600, boltOptions())
@@ -160,7 +174,8 @@ func loadState(tx *bbolt.Tx) (state core.State, err error) {
 }
 
 // write makes a batch durable, in one transaction.
-func (s *storage) write(batch []core.Write) error {
+func (s *storage) write(batch []core.Write) (err error) {
+	defer s.pin.ExplainResult(&err)
 	if len(batch) == 0 {
 		return nil
 	}
@@ -177,6 +192,7 @@ func (s *storage) write(batch []core.Write) error {
 }
 
 func (s *storage) close() error {
+	defer s.pin.Close()
 	boltfile.RecordGeneration(s.path)
-	return s.db.Close()
+	return s.pin.Explain(s.db.Close())
 }

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/viewline/viewline/internal/sys/dirpin"
 )
 
 // reloadInterval is how often a Source checks its files for changes, at most.
@@ -14,7 +16,8 @@ const reloadInterval = time.Second
 
 // Source is an identity directory whose files may be replaced at any time.
 type Source struct {
-	directory string
+	directory string // for messages
+	path      string // for reloads, which follow links but not the working directory
 	logger    *slog.Logger
 	inMemory  bool // there are no files to reload
 
@@ -34,7 +37,7 @@ func Open(directory string, logger *slog.Logger) (*Source, error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Source{directory: directory, logger: logger, checkedAt: time.Now()}
+	s := &Source{directory: directory, path: dirpin.Abs(directory), logger: logger, checkedAt: time.Now()}
 	read, err := readFiles(directory)
 	if err != nil {
 		return nil, err
@@ -88,7 +91,7 @@ func (s *Source) Identity() *Identity {
 }
 
 func (s *Source) reload() {
-	read, err := readFiles(s.directory)
+	read, err := readFiles(s.path)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.reloaded)

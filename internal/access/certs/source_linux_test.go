@@ -25,3 +25,18 @@ func TestAHungReloadKeepsTheIdentityAvailable(t *testing.T) {
 	require.NoError(t, os.WriteFile(path, nil, 0o600))
 	<-reloaded
 }
+
+func TestReloadFollowsALinkButNotTheWorkingDirectory(t *testing.T) {
+	authority := newAuthority(t, ours)
+	link := filepath.Join(t.TempDir(), "identity")
+	require.NoError(t, os.Symlink(issue(t, authority, Names{User: "ann"}), link))
+	t.Chdir(filepath.Dir(link))
+	source := open(t, "identity")
+	first := source.current
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.Remove(link))
+	require.NoError(t, os.Symlink(issue(t, authority, Names{User: "ann"}), link))
+	source.reloaded = make(chan struct{})
+	source.reload()
+	require.NotSame(t, first, source.current)
+}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/replication"
 )
@@ -24,6 +25,8 @@ type Options struct {
 	// Directory holds the working copies, and nothing else. Its parent is the directory of the checkpoints.
 	Directory string
 	Caches    *Caches
+	// Pin, if set, names that parent in errors.
+	Pin *dirpin.Dir
 	// Descriptors, if set, limit the open files.
 	Descriptors *Descriptors
 	// DiskSpace, if set, measures the free space in place of the file system.
@@ -65,6 +68,7 @@ func New(options Options) (*Engine, error) {
 	options.tableBytes = cmp.Or(options.tableBytes, tableBytesFor(total, known))
 	e := &Engine{options: options, stores: map[*store]bool{}}
 	e.space.Directory, e.space.Meter = filepath.Dir(options.Directory), options.DiskSpace
+	e.space.Pin = options.Pin
 	if err := e.sweep(); err != nil {
 		return nil, fmt.Errorf("rows: %w", err)
 	}
@@ -87,7 +91,8 @@ func (e *Engine) Open(id replication.FileID, files replication.FileReader) (rowf
 	return e.open(saved, files)
 }
 
-func (e *Engine) open(saved *index, files replication.FileReader) (rowfiles.Store, error) {
+func (e *Engine) open(saved *index, files replication.FileReader) (_ rowfiles.Store, err error) {
+	defer e.options.Pin.ExplainResult(&err)
 	directory, err := e.newDirectory()
 	if err != nil {
 		return nil, fmt.Errorf("rows: %w", err)

@@ -103,6 +103,7 @@ func (s *store) fail(cause error) {
 	if fsutil.IsIOError(cause) {
 		err = fmt.Errorf("rows: cannot access a data file in %s: %w", s.fs.directory, cause)
 	}
+	err = s.engine.options.Pin.Explain(err)
 	if s.ctx.Err() == nil && s.damage.CompareAndSwap(nil, &err) && s.engine.options.Damaged != nil {
 		s.engine.options.Damaged(err)
 	}

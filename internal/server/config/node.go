@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/text/groupname"
 )
 
@@ -111,10 +112,10 @@ func readNodeConfig(path string) (*NodeConfig, error) {
 		trimAddresses(members)
 	}
 	if !filepath.IsAbs(cfg.Data) {
-		cfg.Data = filepath.Join(filepath.Dir(path), cfg.Data)
+		cfg.Data = dirpin.Join(filepath.Dir(path), cfg.Data)
 	}
 	if cfg.Audit != "" && !filepath.IsAbs(cfg.Audit) {
-		cfg.Audit = filepath.Join(filepath.Dir(path), cfg.Audit)
+		cfg.Audit = dirpin.Join(filepath.Dir(path), cfg.Audit)
 	}
 	cfg.TLS.resolve(filepath.Dir(path))
 	return cfg, withPath(path, cfg.Validate())
@@ -301,7 +302,7 @@ func (t *TLS) resolve(directory string) {
 	}
 	NormalizeKeywords(&t.Mode)
 	if t.Directory != "" && !filepath.IsAbs(t.Directory) {
-		t.Directory = filepath.Join(directory, t.Directory)
+		t.Directory = dirpin.Join(directory, t.Directory)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
@@ -31,7 +32,8 @@ const (
 
 // Directory is a data directory that is locked by this process. Close unlocks it.
 type Directory struct {
-	path     string
+	pin      *dirpin.Dir
+	path     string // that of pin
 	mu       sync.Mutex
 	identity Identity // guarded by mu, like moves and closed
 	moves    bool
@@ -39,8 +41,11 @@ type Directory struct {
 	lock     *os.File
 }
 
-// Path returns the directory's path.
-func (d *Directory) Path() string { return d.path }
+// Path returns the path by which the directory was opened.
+func (d *Directory) Path() string { return d.pin.Name() }
+
+// Pin returns the directory itself, until Close.
+func (d *Directory) Pin() *dirpin.Dir { return d.pin }
 
 // Identity returns the replica that owns the directory, and the current format.
 func (d *Directory) Identity() Identity {
@@ -59,7 +64,8 @@ func (d *Directory) MovesEnabled() bool {
 // RaiseFormat durably raises the directory's format, after which older releases refuse the directory. It never lowers
 // the format, but FormatMoves enables a shard's moves in any case. Errors are ErrIdentity for an unknown format,
 // fs.ErrClosed, and file system errors.
-func (d *Directory) RaiseFormat(format uint32) error {
+func (d *Directory) RaiseFormat(format uint32) (err error) {
+	defer d.pin.ExplainResult(&err)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	next := d.identity
@@ -132,6 +138,7 @@ func (d *Directory) Close() error {
 		return nil
 	}
 	d.closed = true
+	defer d.pin.Close()
 	return d.lock.Close()
 }
 
@@ -167,12 +174,22 @@ func Create(path string, identity Identity) error {
 	if err := os.Chmod(path, 0o700); err != nil { // it may have existed before
 		return fmt.Errorf("node: restricting access to a data directory: %w", err)
 	}
-	return writeIdentity(path, identity)
+	if err := writeIdentity(path, identity); err != nil {
+		return err
+	}
+	if err := fsutil.SyncDir(filepath.Dir(path)); err != nil {
+		return fmt.Errorf("node: writing an identity: %w", err)
+	}
+	return nil
 }
 
 // Open locks a directory and checks that it belongs to the expected replica. An Incarnation of 0 in want matches any. Errors
 // are ErrNotInitialized, *IdentityError, ErrInUse, ErrIdentity, and file system errors.
-func Open(path string, want Identity) (*Directory, error) {
+func Open(path string, want Identity) (*Directory, error) { return NewPlace(path, path).Open(want) }
+
+// openPinned is Open for a pinned directory. The result owns pin.
+func openPinned(pin *dirpin.Dir, want Identity) (*Directory, error) {
+	path := pin.Path()
 	if _, err := ReadIdentity(path); err != nil {
 		return nil, err
 	}
@@ -184,7 +201,7 @@ func Open(path string, want Identity) (*Directory, error) {
 	if err == nil {
 		err = have.checkMatches(path, want, want.Incarnation != 0)
 	}
-	directory := &Directory{path: path, identity: have, lock: lock}
+	directory := &Directory{pin: pin, path: path, identity: have, lock: lock}
 	if err == nil {
 		directory.moves, err = readMovesEnabled(path, have)
 	}
@@ -272,12 +289,9 @@ func checkEmpty(path string) error {
 	return nil
 }
 
-// writeIdentity atomically replaces the identity file, and syncs the directory and its parent.
+// writeIdentity atomically replaces the identity file, and syncs the directory.
 func writeIdentity(path string, identity Identity) error {
 	err := fsutil.WriteFile(filepath.Join(path, identityFile), filepath.Join(path, temporaryFile), identity.encode(), 0o600)
-	if err == nil {
-		err = fsutil.SyncDir(filepath.Dir(path))
-	}
 	if err != nil {
 		return fmt.Errorf("node: writing an identity: %w", err)
 	}

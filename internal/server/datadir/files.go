@@ -17,9 +17,6 @@ func Exists(data, name string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// IsAbsent reports whether a data directory is missing as a whole, or is an empty mount point.
-func IsAbsent(data string) bool { return !Exists(data, identityFile) && !Exists(data, lockFile) }
-
 // CreateFile is WriteFile for a new node, whose directory may not exist yet.
 func CreateFile(path string, text []byte) error {
 	if err := fsutil.MkdirAll(filepath.Dir(path)); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/text/groupname"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/force"
@@ -87,6 +88,7 @@ type ForcedReplica struct {
 	// Forced lists the earlier occasions on which the directory was forced.
 	Forced []string `json:"forced,omitempty"`
 
+	pin     *dirpin.Dir
 	remains force.DiskState
 	index   int // its index in the input of the plan
 }
@@ -200,13 +202,16 @@ func (f *ForcePlan) examine(cfg *config.NodeConfig) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	f.locks = append(f.locks, lock)
-	if err := CreateStorage(cfg); err != nil { // a replica that never started counts as one with an empty log
-		return err
+	pin := lock.Pin()
+	// A replica that never started counts as one with an empty log.
+	if err := CreateStorage(cfg, pin.Path()); err != nil {
+		return pin.Explain(err)
 	}
 	r := ForcedReplica{Replica: cfg.Replica, Incarnation: identity.Incarnation, Directory: cfg.Data, Witness: config.IsWitness(cfg)}
+	r.pin = pin
 	// The first incarnation is 1 for a directory, but 0 in a membership.
 	r.remains = force.UnreadableDisk(cfg.Replica, identity.Incarnation-1)
-	if e, err := storage.Examine(cfg.Data); err != nil {
+	if e, err := storage.Examine(pin.Lend()); err != nil {
 		r.Error = err.Error()
 	} else {
 		found := e.Remains
@@ -329,7 +334,10 @@ func (f *ForcePlan) Execute(at time.Time) error {
 			if !marked || mark.Starts != starts {
 				continue
 			}
-			if err := storage.Force(f.Replicas[i].Directory, mark, at, note); err != nil {
+			if f.Replicas[i].pin.IsClosed() {
+				return fmt.Errorf("%w: the plan has been closed; make a new one", ErrForce)
+			}
+			if err := storage.Force(f.Replicas[i].pin.Lend(), mark, at, note); err != nil {
 				return fmt.Errorf("cluster: %w", err)
 			}
 		}

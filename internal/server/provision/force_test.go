@@ -114,7 +114,7 @@ func (g *storedGroup) start(clean bool, replicas ...uint32) {
 		require.NoError(g.t, err)
 		durability, err := vr.ParseDurability(cfg.Durability)
 		require.NoError(g.t, err)
-		require.NoError(g.t, CreateStorage(cfg))
+		require.NoError(g.t, CreateStorage(cfg, cfg.Data))
 		disk, err := storage.Open(cfg.Data, storage.Options{Durability: durability})
 		require.NoError(g.t, err)
 		id, err := cfg.ClusterID()

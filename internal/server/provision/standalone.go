@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
@@ -107,12 +108,10 @@ func (l StoreLayout) at(directory, address string) *config.Layout {
 	return layout
 }
 
-// LockStore creates a directory if necessary, locks it, and checks that it is empty, or has a standalone store or a Record.
-// If adopt is set, it may also have replicas that init has created.
-func LockStore(ctx context.Context, directory string, adopt bool) (io.Closer, error) {
-	if err := fsutil.MkdirAll(directory); err != nil {
-		return nil, fmt.Errorf("cluster: %w", err)
-	}
+// LockStore locks a directory, and checks that it is empty, or has a standalone store or a Record. If adopt is set, it
+// may also have replicas that init has created.
+func LockStore(ctx context.Context, pin *dirpin.Dir, adopt bool) (io.Closer, error) {
+	directory := pin.Path()
 	lock, err := fsutil.LockDir(directory)
 	for start := time.Now(); errors.Is(err, fsutil.ErrLocked); lock, err = fsutil.LockDir(directory) {
 		if time.Since(start) > lockTimeout || ctx.Err() != nil {
@@ -123,7 +122,7 @@ func LockStore(ctx context.Context, directory string, adopt bool) (io.Closer, er
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
-	if err := checkStore(directory, adopt); err != nil {
+	if err := checkStore(pin.Current(), adopt); err != nil { // its error has paths for the user to run
 		return nil, errors.Join(err, lock.Close())
 	}
 	return lock, nil

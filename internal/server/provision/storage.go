@@ -82,25 +82,26 @@ func readUnstarted(data string) (backend, log string, err error) {
 }
 
 // CreateStorage creates the storage of a replica that has never started, and otherwise changes no data. The caller
-// holds the directory's lock. Without unstartedFile nothing is created: a replica that has lost its log must not start
+// holds the lock of data. Without unstartedFile nothing is created: a replica that has lost its log must not start
 // with an empty one.
-func CreateStorage(cfg *config.NodeConfig) error {
+func CreateStorage(cfg *config.NodeConfig, data string) error {
 	impl, err := backend.Lookup(cfg.Backend)
 	if err != nil {
 		return err
 	}
-	if err := checkBackend(impl, cfg.Data); err != nil {
+	if err := checkBackend(impl, data); err != nil {
 		return err
 	}
-	intended, log, err := readUnstarted(cfg.Data)
+	intended, log, err := readUnstarted(data)
 	if err != nil || intended == "" {
 		return err
 	}
-	if err := impl.CreateStorage(backend.StorageOptions{Directory: cfg.Data, Durability: cfg.Durability, Log: log}); err != nil {
+	options := backend.StorageOptions{Directory: data, Durability: cfg.Durability, Log: log}
+	if err := impl.CreateStorage(options); err != nil {
 		return fmt.Errorf("cluster: creating the log: %w", err)
 	}
-	if err = os.Remove(filepath.Join(cfg.Data, unstartedFile)); err == nil {
-		err = fsutil.SyncDir(cfg.Data)
+	if err = os.Remove(filepath.Join(data, unstartedFile)); err == nil {
+		err = fsutil.SyncDir(data)
 	}
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)

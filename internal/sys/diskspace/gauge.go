@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 )
 
 const (
@@ -70,6 +71,8 @@ type Gauge struct {
 	// Directory is on the file system. Meter may be nil.
 	Directory string
 	Meter     Meter
+	// Pin, if set, names Directory in errors.
+	Pin *dirpin.Dir
 
 	mu          sync.Mutex // guards the fields below
 	at          time.Time
@@ -121,7 +124,7 @@ func (g *Gauge) admit(divisor, bytes uint64) error {
 		return nil
 	}
 	return fmt.Errorf("%w: the file system of %s has %d bytes free; %d are reserved",
-		ErrFull, g.Directory, g.free, reserved)
+		ErrFull, g.Pin.Display(g.Directory), g.free, reserved)
 }
 
 // ttl returns how long the measurement stays valid.

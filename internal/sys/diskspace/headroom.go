@@ -32,7 +32,8 @@ func (g *Gauge) Low() bool {
 // AdmitCompaction is AdmitCheckpoint for a write that can wait, and so must not bring the log near its limit.
 func (g *Gauge) AdmitCompaction(bytes int) error {
 	if free, total, known := g.current(); known && free < compactionReserves*Reserved(total)+uint64(bytes) {
-		return fmt.Errorf("%w: %w: the file system of %s has %d bytes free", syscall.ENOSPC, ErrFull, g.Directory, free)
+		return fmt.Errorf("%w: %w: the file system of %s has %d bytes free",
+			syscall.ENOSPC, ErrFull, g.Pin.Display(g.Directory), free)
 	}
 	return g.AdmitCheckpoint(bytes)
 }

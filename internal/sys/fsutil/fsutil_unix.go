@@ -46,3 +46,11 @@ func IsUnlinked(status os.FileInfo) bool {
 	stat, ok := status.Sys().(*syscall.Stat_t)
 	return ok && stat.Nlink == 0
 }
+
+// Inode returns the number of a file within its file system, or 0 if that is unknown.
+func Inode(status os.FileInfo) uint64 {
+	if stat, ok := status.Sys().(*syscall.Stat_t); ok {
+		return stat.Ino
+	}
+	return 0
+}

@@ -44,3 +44,6 @@ func SyncDir(string) error { return nil }
 
 // IsUnlinked reports whether an open file is known to have no name left. On Windows the status does not say.
 func IsUnlinked(os.FileInfo) bool { return false }
+
+// Inode returns 0: on Windows the status does not have the number of a file.
+func Inode(os.FileInfo) uint64 { return 0 }

@@ -112,6 +112,10 @@ func (b *Blocker) fileOf(n *notification) string {
 	default:
 		path = strings.TrimSuffix(n.link(fmt.Sprint("fd/", descriptor)), " (deleted)")
 	}
+	if pinned, found := strings.CutPrefix(path, "/proc/self/fd/"); found {
+		number, rest, _ := strings.Cut(pinned, "/")
+		path = filepath.Join(n.link("fd/"+number), rest)
+	}
 	if relative, err := filepath.Rel(b.Directory, path); err == nil && filepath.IsLocal(relative) {
 		return relative
 	}

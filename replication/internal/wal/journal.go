@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"path/filepath"
@@ -55,6 +56,8 @@ type journalLink struct {
 	journal *Journal
 	*journalFile
 	path string
+	// directory names the log in warnings.
+	directory string
 	// pinned means that the records from oldest on must not be overwritten, because the log's segment may lack them.
 	// Both are guarded by journalFile.mu.
 	pinned bool
@@ -140,7 +143,11 @@ func (l *journalLink) append(record journalRecord, entries int, syncs *atomic.Ui
 	}
 	<-write.done
 	if write.err != nil {
-		l.journal.warn(filepath.Dir(l.path), write.err)
+		cause := write.err
+		if failed, ok := errors.AsType[*fs.PathError](cause); ok { // it has the pinned path of the file's first log
+			cause = &fs.PathError{Op: failed.Op, Path: filepath.Base(l.path), Err: failed.Err}
+		}
+		l.journal.warn(l.directory, cause)
 	}
 	return write.err == nil // rule: JournalSynced (true)
 }

@@ -39,7 +39,7 @@ func (l *Log) linkJournal() uint64 {
 			j.link, err = l.options.Journal.link(l.options.Directory, l.options.Tuning)
 		}
 		if err != nil && j.failedAt.IsZero() {
-			l.options.Journal.warn(l.options.Directory, err)
+			l.options.Journal.warn(l.options.Pin.Display(l.options.Directory), l.options.Pin.Explain(err))
 		}
 		j.failedAt = time.Time{}
 		if err != nil {
@@ -49,6 +49,7 @@ func (l *Log) linkJournal() uint64 {
 	if j.link == nil {
 		return 0
 	}
+	j.link.directory = l.options.Pin.Display(l.options.Directory)
 	return j.link.id
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"sync/atomic"
 	"time"
+
+	"github.com/viewline/viewline/internal/sys/dirpin"
 )
 
 // Defaults and limits of a log.
@@ -55,6 +57,8 @@ func EmptyList() []byte { return encodeSegmentList(&segmentList{next: 1}) }
 // Options are the options of Open.
 type Options struct {
 	Directory string
+	// Pin, if set, names Directory in warnings. The owner explains the errors.
+	Pin *dirpin.Dir
 	// Database is the name of the owner's database, for errors.
 	Database string
 	// Syncs counts the fsyncs of segments, journal and directory.

@@ -26,12 +26,12 @@ func (d *Disk) HoldArchive(op core.OpNumber) {
 // It may be called concurrently with Write, and its errors do not affect the storage.
 func (d *Disk) ReadArchived(first core.OpNumber) ([]core.Entry, error) {
 	segments, ok := d.log.(*segmentLog)
-	if !ok {
+	if !ok || d.pin.IsClosed() {
 		return nil, nil
 	}
 	run, err := segments.log.ReadArchived(uint64(first))
 	if len(run) == 0 {
-		return nil, segmentError(err)
+		return nil, d.pin.Explain(segmentError(err))
 	}
 	return appendStored(nil, run[uint64(first)-run[0].Op:]), nil
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"path/filepath"
 
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"
@@ -102,6 +103,7 @@ type heldFiles struct {
 	meta      core.CheckpointMeta
 	files     *filestore.Checkpoint
 	directory string
+	pin       *dirpin.Dir // of directory, or nil
 }
 
 // fileError converts damage of a file to a *DamageError, and returns other errors unchanged.
@@ -161,10 +163,12 @@ func (s *servedFiles) Chunk(index uint64) (replication.Chunk, error) {
 	data := make([]byte, min(s.stream.Size()-offset, chunkBytesMax))
 	if _, err := s.stream.ReadAt(data, offset); err != nil {
 		err = unreadable(s.directory, s.meta.Op, fileError(s.directory, s.meta.Op, err))
-		return replication.Chunk{}, fmt.Errorf("storage: chunk %d: %w", index, err)
+		return replication.Chunk{}, fmt.Errorf("storage: chunk %d: %w", index, s.pin.Explain(err))
 	}
 	return replication.Chunk{Index: index, Checksum: chunkSum(uint32(index), data), Data: data}, nil
 }
 
 // Close releases the files.
-func (s *servedFiles) Close() error { return errors.Join(s.stream.Close(), s.files.Release()) }
+func (s *servedFiles) Close() error {
+	return s.pin.Explain(errors.Join(s.stream.Close(), s.files.Release()))
+}

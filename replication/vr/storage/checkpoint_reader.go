@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -86,7 +87,7 @@ func newestCheckpoint(directory string) (core.CheckpointMeta, error) {
 func (d *Disk) OpenCheckpoint() (core.CheckpointMeta, io.ReadCloser, error) {
 	reader, err := d.openState()
 	if err != nil {
-		return core.CheckpointMeta{}, nil, err
+		return core.CheckpointMeta{}, nil, d.pin.Explain(err)
 	}
 	return reader.meta, reader, nil
 }
@@ -119,6 +120,7 @@ func (d *Disk) openNewest() (*checkpointReader, error) {
 		return nil, errors.Join(
 			damaged(path, d.checkpoint.Op, "the header has %+v, want %+v", reader.meta, d.checkpoint), reader.Close())
 	}
+	reader.pin = d.pin
 	d.addReader(path)
 	reader.onClose = sync.OnceFunc(func() { d.releaseReader(path) })
 	return reader, nil
@@ -145,6 +147,7 @@ type checkpointReader struct {
 	decoder checkpointDecoder
 	meta    core.CheckpointMeta
 	path    string
+	pin     *dirpin.Dir // of the directory, or nil
 	file    io.Closer
 	source  *os.File // the open file, unless the data is in memory
 	onClose func()   // called by Close; may be nil
@@ -154,7 +157,7 @@ type checkpointReader struct {
 func (r *checkpointReader) Read(data []byte) (int, error) {
 	n, err := r.decoder.Read(data)
 	if err != nil && err != io.EOF { //nolint:errorlint // io.Reader requires io.EOF itself, not an error that wraps it
-		err = r.wrapError(r.meta.Op, err)
+		err = r.pin.Explain(r.wrapError(r.meta.Op, err))
 	}
 	return n, err
 }

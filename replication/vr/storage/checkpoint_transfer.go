@@ -194,7 +194,8 @@ func (r *fileReceiver) Next() uint64 { return uint64(r.chunks) }
 func (r *fileReceiver) Bytes() uint64 { return r.bytes }
 
 // Write verifies a chunk and writes it.
-func (r *fileReceiver) Write(chunk replication.Chunk) error {
+func (r *fileReceiver) Write(chunk replication.Chunk) (err error) {
+	defer r.disk.pin.ExplainResult(&err)
 	if r.done {
 		return fmt.Errorf("storage: checkpoint of operation %d: %w", r.meta.Op, os.ErrClosed)
 	}
@@ -225,7 +226,8 @@ func received(chunks, bytes uint64) transfer.Received {
 }
 
 // Commit verifies the digest, and makes the checkpoint durable under its final name.
-func (r *fileReceiver) Commit() error {
+func (r *fileReceiver) Commit() (err error) {
+	defer r.disk.pin.ExplainResult(&err)
 	if r.done {
 		return fmt.Errorf("storage: checkpoint of operation %d: %w", r.meta.Op, os.ErrClosed)
 	}
@@ -252,7 +254,8 @@ func (r *fileReceiver) finish() {
 }
 
 // Keep closes the file and keeps it, so that the transfer can resume. Unsynced data may be lost, which verify detects.
-func (r *fileReceiver) Keep() error {
+func (r *fileReceiver) Keep() (err error) {
+	defer r.disk.pin.ExplainResult(&err)
 	if r.done {
 		return nil
 	}
@@ -265,7 +268,8 @@ func (r *fileReceiver) Keep() error {
 }
 
 // Abort removes the received part.
-func (r *fileReceiver) Abort() error {
+func (r *fileReceiver) Abort() (err error) {
+	defer r.disk.pin.ExplainResult(&err)
 	if r.done {
 		return nil
 	}
@@ -279,7 +283,8 @@ const fullChunkBytes = chunkHeaderBytes + chunkBytesMax
 var errShortChunk = sentinel.New("a chunk other than the last is short")
 
 // HoldCheckpoint opens the newest checkpoint for other replicas, and computes its identity.
-func (d *Disk) HoldCheckpoint() (vr.HeldCheckpoint, error) {
+func (d *Disk) HoldCheckpoint() (_ vr.HeldCheckpoint, err error) {
+	defer d.pin.ExplainResult(&err)
 	if held := d.holdFiles(); held != nil {
 		return held.serve(), nil
 	}
@@ -369,7 +374,8 @@ func (f *servedFile) Identity() vr.CheckpointIdentity { return f.identity }
 func (f *servedFile) Bytes() uint64 { return f.bytes }
 
 // Chunk reads and verifies a chunk.
-func (f *servedFile) Chunk(index uint64) (replication.Chunk, error) {
+func (f *servedFile) Chunk(index uint64) (_ replication.Chunk, err error) {
+	defer f.reader.pin.ExplainResult(&err)
 	if index >= f.chunks {
 		return replication.Chunk{}, io.EOF
 	}

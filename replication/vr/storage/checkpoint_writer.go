@@ -149,7 +149,7 @@ func (d *Disk) checkNewCheckpoint(meta core.CheckpointMeta) error {
 // failCheckpoint classifies an error that occurred before the checkpoint file had its final name. A full disk fails
 // only this checkpoint, since nothing refers to its file yet; after any other error the disk cannot be trusted.
 func (d *Disk) failCheckpoint(err error) error {
-	err = fmt.Errorf("storage: checkpoint: %w", wrapNoSpace(err))
+	err = fmt.Errorf("storage: checkpoint: %w", d.pin.Explain(wrapNoSpace(err)))
 	if errors.Is(err, vr.ErrNoSpace) {
 		return err
 	}
@@ -189,7 +189,7 @@ func (w *checkpointWriter) Commit() error {
 		return errors.Join(w.err, w.Abort())
 	}
 	w.done = true
-	return w.publish()
+	return w.disk.pin.Explain(w.publish())
 }
 
 // Abort removes the unfinished checkpoint.
@@ -319,7 +319,7 @@ func (f *chunkFile) discard() error {
 		err = errors.Join(err, f.disk.remove(filepath.Join(f.disk.directory, f.name)))
 	}
 	if err = errors.Join(err, f.files.Release()); err != nil {
-		return fmt.Errorf("storage: checkpoint: %w", err)
+		return fmt.Errorf("storage: checkpoint: %w", f.disk.pin.Explain(err))
 	}
 	return nil
 }

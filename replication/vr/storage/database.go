@@ -42,10 +42,6 @@ type database struct {
 
 func openDatabase(path string, options Options, syncs *atomic.Uint64) (*database, error) {
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
-		if found, err := fileExists(filepath.Dir(path)); err == nil && !found {
-			return nil, fmt.Errorf("%w: directory %s does not exist: is its disk mounted? (For a new replica, create the directory and call storage.Create.)",
-				ErrNotFormatted, filepath.Dir(path))
-		}
 		if err := rejectRaftDirectory(filepath.Dir(path), ErrNotFormatted); err != nil {
 			return nil, err
 		}

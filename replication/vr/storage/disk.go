@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/checkpoint/repair"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication"
@@ -40,6 +41,7 @@ type Options struct {
 	// DiskSpace, if set, measures the free space in place of the file system.
 	DiskSpace replication.DiskMeter
 
+	pin      *dirpin.Dir  // set by openPinned
 	segments wal.Tuning   // tests may change the defaults
 	fs       filestore.FS // tests may intercept the file operations of checkpoints
 }
@@ -61,6 +63,7 @@ func (o Options) Validate() error {
 // Disk is a replica's storage in one directory. The package comment says which methods may be called concurrently.
 type Disk struct {
 	directory  string
+	pin        *dirpin.Dir // of directory; exported methods explain their errors with it
 	durability Durability
 	database   *database
 	log        entryLog
@@ -112,11 +115,13 @@ type pendingHints struct {
 
 // Open opens a directory that Create has initialized. It returns ErrNotFormatted if there is no log, ErrInUse if the
 // files are locked, and a *DamageError, *FormatError, *LogError or *DurabilityError if the directory cannot be used.
+//
+// The storage stays in that directory until Close, even if the path leads elsewhere later.
 func Open(directory string, options Options) (vr.Storage, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
 	}
-	disk, err := openDisk(directory, options)
+	disk, err := openPinned(directory, options)
 	if err != nil {
 		return nil, err
 	}
@@ -134,8 +139,10 @@ func Open(directory string, options Options) (vr.Storage, error) {
 func openDisk(directory string, options Options) (*Disk, error) {
 	d := &Disk{directory: directory, durability: options.Durability, closing: make(chan struct{}), files: map[string]*fileRefs{}}
 	d.space.Directory, d.space.Meter = directory, options.DiskSpace
+	d.pin = options.pin
+	d.space.Pin = options.pin
 	if d.fs = options.fs; d.fs == nil {
-		d.fs = filestore.Dir(directory)
+		d.fs = pinnedFS{filestore.Dir(directory), d.pin}
 	}
 	d.store = filestore.New(filestore.Limited{FS: gradualFS{d.fs, d}, Admit: d.checkCheckpointSpace})
 	var err error
@@ -173,6 +180,7 @@ func (d *Disk) Log() string { return d.log.kind().String() }
 
 // fail makes the storage fail permanently, and returns err. Only the first failure is recorded.
 func (d *Disk) fail(err error) error {
+	err = d.pin.Explain(err)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.failure == nil {
@@ -211,6 +219,7 @@ func (d *Disk) Close() error {
 	if closed {
 		return nil
 	}
+	defer d.pin.Close()
 	_ = d.swapPaused(pausedUnpacking{}).abort() // the next start removes what is left
 	d.store.Close()
 	close(d.closing)
@@ -220,7 +229,7 @@ func (d *Disk) Close() error {
 	} else if healthy && d.written {
 		d.database.recordGeneration()
 	}
-	return err
+	return d.pin.Explain(err)
 }
 
 func syncDirectory(directory string) error {

@@ -19,7 +19,8 @@ func (d *Disk) WriteFileCheckpoint(meta core.CheckpointMeta, write writeFilesFun
 }
 
 // commitFiles makes the files of a source durable, and then their manifest.
-func (d *Disk) commitFiles(meta core.CheckpointMeta, source fileSource) error {
+func (d *Disk) commitFiles(meta core.CheckpointMeta, source fileSource) (err error) {
+	defer d.pin.ExplainResult(&err)
 	if err := d.checkNewCheckpoint(meta); err != nil {
 		return err
 	}
@@ -40,7 +41,10 @@ func (d *Disk) commitFiles(meta core.CheckpointMeta, source fileSource) error {
 }
 
 // ReadFileCheckpoint implements vr.FileStorage.
-func (d *Disk) ReadFileCheckpoint(read readFilesFunc) error { return d.holdFiles().read(read) }
+func (d *Disk) ReadFileCheckpoint(read readFilesFunc) (err error) {
+	defer d.pin.ExplainResult(&err)
+	return d.holdFiles().read(read)
+}
 
 // holdFiles holds the newest checkpoint if it has files, and returns nil otherwise.
 func (d *Disk) holdFiles() *heldFiles {
@@ -52,7 +56,7 @@ func (d *Disk) holdFiles() *heldFiles {
 	if d.newestFiles == nil || meta.Op == 0 || closed {
 		return nil
 	}
-	return &heldFiles{meta: meta, files: d.newestFiles.Clone(), directory: d.directory}
+	return &heldFiles{meta: meta, files: d.newestFiles.Clone(), directory: d.directory, pin: d.pin}
 }
 
 // loadFiles reads the manifest of the newest checkpoint, and verifies and holds its files.

@@ -43,14 +43,14 @@ func Examine(directory string) (e Examination, err error) {
 }
 
 func openToForce(directory string) (*Disk, vr.Loaded, error) {
-	disk, err := openDisk(directory, Options{Durability: DurabilityMemory})
+	disk, err := openPinned(directory, Options{Durability: DurabilityMemory})
 	if err != nil {
 		return nil, vr.Loaded{}, err
 	}
 	disk.store.VerifyLinked()
 	loaded, err := disk.readAll()
 	if err != nil {
-		return nil, vr.Loaded{}, errors.Join(err, disk.Close())
+		return nil, vr.Loaded{}, errors.Join(disk.pin.Explain(err), disk.Close())
 	}
 	return disk, loaded, nil
 }
@@ -86,11 +86,11 @@ func Force(directory string, plan force.Mark, at time.Time, note string) (err er
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, disk.Close()) }()
+	defer func() { err = errors.Join(disk.pin.Explain(err), disk.Close()) }()
 	state := plan.HardState
 	if !plan.Starts {
 		if disk.checkpointDamage != nil { // the plan relies on the start finding the same damage
-			if err := filelink.RequestVerification(directory); err != nil {
+			if err := filelink.RequestVerification(disk.directory); err != nil {
 				return fmt.Errorf("storage: %w", err)
 			}
 		}
@@ -106,7 +106,7 @@ func Force(directory string, plan force.Mark, at time.Time, note string) (err er
 		disk.forgetCheckpoint()
 	}
 	line := fmt.Sprintf("%s into view %d with operation %d of view %d: %s", at.UTC().Format(time.RFC3339), state.View, lastOp(&loaded), state.LastNormalView, note)
-	if err := appendForced(directory, loaded.Forced, line); err != nil {
+	if err := appendForced(disk.directory, loaded.Forced, line); err != nil {
 		return err
 	}
 	c := change{batch: vr.Batch{HardState: &state, Sync: true}, checkpoint: disk.checkpointMeta(), marker: shutdownMarker{durability: disk.marker.durability, status: statusClean}}

@@ -89,7 +89,7 @@ func (d *Disk) Load() (vr.Loaded, error) {
 	if err == nil && len(loaded.Damage) == 0 {
 		err = d.persistLoaded(loaded.HardState)
 	}
-	return loaded, err
+	return loaded, d.pin.Explain(err)
 }
 
 // readAll is the read-only part of Load. The error of failedRead comes with what else it has found.
@@ -113,7 +113,8 @@ func (d *Disk) readAll() (vr.Loaded, error) {
 	if loaded.Forced, err = readForced(d.directory); err != nil {
 		return vr.Loaded{}, err
 	}
-	loaded.Damage = toVRDamage(salvage(d.directory, d.log.extent(), &loaded, append(findings, damage...)))
+	findings = salvage(d.directory, d.log.extent(), &loaded, append(findings, damage...))
+	loaded.Damage = toVRDamage(d.explainDamage(findings))
 	if e := d.log.extent(); len(damage) == 0 && len(loaded.Damage) == 1 {
 		lost := &loaded.Damage[0]
 		d.repair = &repair.Error{

@@ -21,7 +21,8 @@ const (
 )
 
 // Claim durably records the owner in a directory that has none, or checks the recorded one; see vr.Storage.
-func (d *Disk) Claim(owner vr.Owner) error {
+func (d *Disk) Claim(owner vr.Owner) (err error) {
+	defer d.pin.ExplainResult(&err)
 	if err := d.checkWritable(); err != nil {
 		return err
 	}

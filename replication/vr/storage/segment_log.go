@@ -37,6 +37,7 @@ type segmentLog struct {
 
 func newSegmentLog(disk *Disk, options Options) *segmentLog {
 	o := wal.Options{Directory: disk.directory, Database: databaseName, Syncs: &disk.syncs, Tuning: options.segments}
+	o.Pin = disk.pin
 	if options.Durability == DurabilitySync {
 		o.Journal = (*wal.Journal)(options.Journal)
 	}

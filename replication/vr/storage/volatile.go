@@ -41,7 +41,7 @@ func (v *volatile) Load() (vr.Loaded, error) {
 	data.extent.setEnd(data.entries) // a damaged log ends earlier
 	if data.checkpoint = loaded.Checkpoint; data.checkpoint.Op > 0 {
 		if err := v.readCheckpoint(&data); err != nil {
-			return vr.Loaded{}, err
+			return vr.Loaded{}, v.disk.pin.Explain(err)
 		}
 	}
 	v.memory.setContents(data)

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
 	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -149,7 +150,13 @@ func (j *exportJob) toFile(ctx context.Context, path string) (err error) {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
-	scratch, err := os.MkdirTemp(filepath.Dir(path), ".viewline-export-")
+	pin, err := dirpin.Open(filepath.Dir(path))
+	if err != nil {
+		return cli.Usagef("cannot create %s: %w", path, err)
+	}
+	defer pin.Close()
+	defer pin.ExplainResult(&err)
+	scratch, err := os.MkdirTemp(pin.Path(), ".viewline-export-")
 	if err != nil {
 		return cli.Usagef("cannot create %s: %w", path, err)
 	}
@@ -167,7 +174,7 @@ func (j *exportJob) toFile(ctx context.Context, path string) (err error) {
 	if err = errors.Join(err, file.Close()); err != nil {
 		return err
 	}
-	return fsutil.Rename(file.Name(), path)
+	return fsutil.Rename(file.Name(), filepath.Join(pin.Path(), filepath.Base(path)))
 }
 
 func (j *exportJob) write(ctx context.Context, scratch string, output io.Writer) (err error) {
