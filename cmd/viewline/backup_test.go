@@ -74,7 +74,8 @@ func testBackupCommands(t *testing.T) {
 	want(cli.ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "get", "a", "--timeout", "1s")
 	want(cli.ExitOK, `(?s).*The cluster is waiting for a restore, and serves no clients.*`, "status")
 	want(cli.ExitNotFound, `(?s)viewline: backup: there is no such backup: the oldest one is from .*`, "restore", location, "--at", "1999-01-01T00:00:00Z")
-	want(cli.ExitOK, "restored the state as of "+moment+`, timestamp \d+: 1 keys; the cluster is serving`+"\n",
+	want(cli.ExitOK, "restored the state as of "+moment+`, timestamp \d+: 1 keys; the cluster is serving\n`+
+		"the store has backend vr, 1 shard and hash placement\n",
 		"restore", location, "--at", strconv.FormatUint(uint64(second.Timestamp-1), 10))
 	want(cli.ExitOK, "1\n", "get", "a")
 	require.Equal(t, http.StatusOK, ready())
@@ -235,7 +236,8 @@ func testRestoreIntoADirectory(t *testing.T, backend string) {
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(source.Endpoints(), ","))
 	want(cli.ExitOK, "", "put", "a", "1")
 	want(cli.ExitOK, "", "backup", location)
-	want(cli.ExitOK, "^restored .* 1 keys; a node can now start with --dir .*\n$", restore...)
+	want(cli.ExitOK, "^restored .* 1 keys; a node can now start with --dir .*\nthe store has backend "+backend+
+		", 2 shards .*\nwarning: .*\n.* --backend vr --shards 1 --placement hash\n$", restore...)
 	want(cli.ExitRefused, "already contains a store\n.*new or empty directory", restore...)
 
 	restored, err := cluster.Open(t.Context(), directory, cluster.OpenOptions{Network: network})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/operator/storelayout"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -61,6 +62,8 @@ type Backup struct {
 	Objects     int64         `json:"objects"` // values; a key that changed during the backup may count several times
 	Bytes       int64         `json:"bytes"`   // of all Files
 	Files       []File        `json:"files"`
+	// Layout is nil if it is unknown, or the same as earlier in the chain. Sum omits it, like Terms.
+	Layout *storelayout.Layout `json:"layout,omitempty"`
 	// Terms identify the cluster's history up to the Timestamp; see anchor. Only the next incremental backup needs them.
 	Terms []string `json:"terms,omitempty"`
 	// IdempotencyKey is that of Options.
@@ -141,6 +144,7 @@ func (m *Manifest) sum() (string, error) {
 	bare := *m
 	bare.Sum, bare.Lease, bare.Backups = "", nil, slices.Clone(m.Backups)
 	for i := range bare.Backups {
+		bare.Backups[i].Layout = nil
 		bare.Backups[i].Terms = nil
 		bare.Backups[i].IdempotencyKey = ""
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/bulk"
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/operator/storelayout"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -33,6 +34,8 @@ type RestoreOptions struct {
 	Progress func(RestoreProgress)
 	// Suspect, if set, is called if the restore uses a backup for which Backup.IsSuspect is true.
 	Suspect func([]Backup)
+	// Original, if set, is called before the first write with the layout that the backup records, or with nil.
+	Original func(*storelayout.Layout)
 	// indexBytes replaces indexBytesMax in tests.
 	indexBytes int
 }
@@ -72,6 +75,9 @@ func Restore(ctx context.Context, c *clerk.Clerk, store Store, at txn.Timestamp,
 		return nil, err
 	}
 	ReportSuspect(chain, options.Suspect)
+	if options.Original != nil {
+		options.Original(layoutOf(chain))
+	}
 	newest := chain[len(chain)-1]
 	r := &restore{
 		options: options, clerk: c, store: store, files: filesOf(chain), loader: bulk.NewWriter(ctx, c, commitTimeout),

@@ -13,6 +13,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
+	"github.com/viewline/viewline/internal/operator/storelayout"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -37,6 +38,8 @@ type Options struct {
 	Rate int64
 	// Program is the version of the program, for the manifest.
 	Program string
+	// Layout is that of the cluster, for the manifest. It may be nil.
+	Layout *storelayout.Layout
 	// Progress, if set, is called about once a second. It must not block.
 	Progress func(Progress)
 	// These replace scanPeriodFirst, pendingBytesMax and fileBytes in tests.
@@ -198,6 +201,7 @@ func save(
 		Timestamp: at, Time: timeOf(at), Incremental: len(base) > 0, Program: options.Program, Terms: r.anchor.terms,
 		Objects: out.objects, Bytes: out.bytes, Files: append([]File{}, out.files...), // never null in JSON
 	}
+	done.Layout = layoutToRecord(options.Layout, base)
 	// A lifecycle rule, or a release without leases, may have removed files meanwhile.
 	return done, CheckListed(ctx, store, append(slices.Clip(base), *done))
 }

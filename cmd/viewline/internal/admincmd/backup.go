@@ -198,6 +198,7 @@ func (a *app) save(
 		fmt.Fprintf(a.Err, "warning: %v\n", err)
 	}
 	options.Program = buildinfo.Current().String()
+	options.Layout = a.layoutForBackup(ctx)
 	options.BrokenChain = func(err error) {
 		why := "the last one cannot be restored"
 		if errors.Is(err, backup.ErrRolledBack) {

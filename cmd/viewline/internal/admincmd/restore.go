@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/operator/storelayout"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/text/keytext"
@@ -55,7 +56,8 @@ func (a *app) restoreCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "restore LOCATION", Short: "Restore a backup into a new store or cluster",
 		Long: `Restore the newest backup, or the newest at or before --at, and verify the result. The target may
-have any number of shards, any backend and any placement.
+have any number of shards, any backend and any placement. The flags do not default to the layout of
+the original: if that differs, the command warns, and prints the flags that reproduce it.
 
 With --into, the command creates a single-node store in that directory, which viewline start or
 cluster.Open can then run. Otherwise it writes to a cluster that was created for a restore, all of
@@ -93,7 +95,7 @@ watch positions are rejected.
 		if err != nil {
 			return err
 		}
-		var result *backup.Restored
+		var result *restored
 		ctx, state := cmd.Context(), "the cluster is serving"
 		restore := func(ctx context.Context) (err error) {
 			result, err = a.restore(ctx, store, until)
@@ -153,8 +155,16 @@ func (a *app) withStoreForRestore(
 	return err
 }
 
+// restored is the result of a restore.
+type restored struct {
+	*backup.Restored
+	Layout *storelayout.Layout `json:"layout"`
+	// Original is nil unless the backup records it.
+	Original *storelayout.Layout `json:"original_layout,omitempty"`
+}
+
 // restore returns no result if the data was already restored, and some nodes only had to be notified.
-func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp) (*backup.Restored, error) {
+func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp) (*restored, error) {
 	bounded, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	groups, err := a.Groups(bounded)
@@ -167,8 +177,12 @@ func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp)
 	if err != nil {
 		return nil, err
 	}
-	var result *backup.Restored
+	var result *restored
 	if pending {
+		result = &restored{}
+		if result.Layout, err = a.FetchLayout(ctx); err != nil {
+			return nil, err
+		}
 		progress := a.Progress()
 		options := backup.RestoreOptions{ResetHistory: a.historyReset(groups), Progress: func(p backup.RestoreProgress) {
 			verb := "verified"
@@ -179,8 +193,12 @@ func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp)
 		}}
 		options.Suspect = a.suspectWarning("this restore uses",
 			"if the original cluster still exists, restore a new full backup of it instead")
+		options.Original = func(layout *storelayout.Layout) {
+			result.Original = layout
+			a.warnOfOtherLayout(result.Layout, layout)
+		}
 		err = a.withRestoreClerk(ctx, func(c *clerk.Clerk) (err error) {
-			result, err = backup.Restore(ctx, c, store, at, options)
+			result.Restored, err = backup.Restore(ctx, c, store, at, options)
 			return err
 		})
 		progress.Clear()
@@ -212,7 +230,7 @@ func (a *app) historyReset(groups []operator.Group) func(context.Context, txn.Ti
 	}
 }
 
-func (a *app) writeRestored(result *backup.Restored, state string) error {
+func (a *app) writeRestored(result *restored, state string) error {
 	switch {
 	case a.Output == "json" && result == nil:
 		return a.WriteJSON(struct{}{})
@@ -222,8 +240,8 @@ func (a *app) writeRestored(result *backup.Restored, state string) error {
 		_, err := fmt.Fprintln(a.Out, "the data was already restored; all nodes are now serving")
 		return err
 	default:
-		_, err := fmt.Fprintf(a.Out, "restored the state as of %s, timestamp %d: %d keys; %s\n",
-			formatTime(result.Time), result.Timestamp, result.Objects, state)
+		_, err := fmt.Fprintf(a.Out, "restored the state as of %s, timestamp %d: %d keys; %s\nthe store has %v\n",
+			formatTime(result.Time), result.Timestamp, result.Objects, state, result.Layout)
 		return err
 	}
 }

@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/pflag"
 
+	"github.com/viewline/viewline/internal/operator/storelayout"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 )
@@ -34,4 +37,16 @@ func (a *App) ParseLayout(layout provision.StoreLayout) (_ provision.StoreLayout
 	}
 	config.NormalizeKeywords(&layout.Backend, &layout.Durability, &layout.Log, &layout.Placement)
 	return layout, nil
+}
+
+// FetchLayout returns the layout of the running cluster. --timeout limits it.
+func (a *App) FetchLayout(ctx context.Context) (*storelayout.Layout, error) {
+	ctx, cancel := a.WithTimeout(ctx)
+	defer cancel()
+	router, err := a.openRouter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	layout, err := storelayout.Fetch(ctx, router, a.DialOptions...)
+	return layout, errors.Join(err, router.Close())
 }

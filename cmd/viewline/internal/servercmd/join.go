@@ -23,6 +23,9 @@ type clusterFlags struct {
 	zone      string
 	tokenFile string
 	layout    provision.StoreLayout
+	// layoutFlags names the flags of layout. isExplicit reports whether one is on the command line.
+	layoutFlags []string
+	isExplicit  func(name string) bool
 }
 
 func (f *clusterFlags) add(flags *pflag.FlagSet) {
@@ -32,7 +35,8 @@ func (f *clusterFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.zone, "zone", "", "failure domain of this node, such as a rack; the default is its host (VIEWLINE_ZONE)")
 	flags.StringVar(&f.layout.Durability, "durability", "sync", "durability of a new cluster: sync or, with --expect 3 or more, async or memory")
 	cli.CommandLineOnly(flags, "durability")
-	cli.AddLayoutFlags(flags, &f.layout)
+	f.layoutFlags = append(cli.AddLayoutFlags(flags, &f.layout), "durability")
+	f.isExplicit = flags.Changed
 }
 
 // withJoin adds the flags to the options of the node. done must be called when the node has opened.

@@ -123,6 +123,7 @@ func (a *app) start(ctx context.Context, f *startFlags, logger *slog.Logger) (er
 	if err != nil {
 		return a.addStartHint(f, err)
 	}
+	defer a.warnOfIgnoredFlags(ctx, &f.join, store)()
 	defer f.console.serve(ctx, a.App, store)()
 	if err = a.writeStarted(f.directory, store, url, &f.console); err != nil {
 		stop()
