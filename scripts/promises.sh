@@ -422,7 +422,7 @@ backup() { # backup RELEASE NODE-BINARY CLIENT-BINARY
   set_up "$1" "$work/$1-viewline" vr
   for machine in 1 2 3; do start "$2" "$machine"; done
   "$2" put --timeout 30s first 1
-  "$2" backup "$destination"
+  VIEWLINE_IDEMPOTENCY_KEY=first "$2" backup "$destination" # releases before 1.3.0 ignore the key
   "$2" put second 2
   "$3" backup --incremental "$destination"
   if [ "$2" = "$work/today" ]; then
