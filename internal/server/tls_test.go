@@ -373,13 +373,13 @@ func TestANodeRenewsItsCertificateAndTakesANewCA(t *testing.T) {
 		store.keepCertified(renewing)
 		require.Greater(f, expires().Sub(first), 240*24*time.Hour)
 
-		require.NoError(f, store.directory.close(nil))
-		require.NoError(f, os.Rename(f.directory(1), f.directory(2)))
+		away := f.detach(1)
 		renewing, cancel = context.WithTimeout(context.Background(), renewalInterval)
 		defer cancel()
 		store.keepCertified(renewing)
 		require.NoDirExists(f, f.directory(1), "a missing directory is not created again")
-		require.NoError(f, os.Rename(f.directory(2), f.directory(1)))
+		require.NoError(f, store.directory.close(nil))
+		require.NoError(f, os.Rename(away, f.directory(1)))
 
 		time.Sleep(2 * 365 * 24 * time.Hour)
 		f.ctx = f.Context()
