@@ -224,12 +224,15 @@ func TestSlowerLinkIsNoOverload(t *testing.T) {
 func TestBurstAfterAnOverloadLosesNoCall(t *testing.T) {
 	onBothBackends(t, narrowLink, func(t *testing.T, _ *world, c *clerk.Clerk) {
 		const timeout = time.Second
-		burst(t, c, 100, false, 0) // a gate without samples may admit the whole overload
-		got, _ := burst(t, c, 800, false, timeout)
-		require.Positive(t, got[1])
+		overload := &openLoop{t: t, timeout: timeout}
+		for i := range 1200 { // calls that arrive in one instant can all pass the gate before it has a sample
+			overload.start(c, fmt.Sprint("key", i), 0)
+			time.Sleep(750 * time.Microsecond)
+		}
+		require.Positive(t, overload.results()[1])
 		for range 2 {
 			time.Sleep(timeout / 2)
-			got, _ = burst(t, c, 200, false, timeout)
+			got, _ := burst(t, c, 200, false, timeout)
 			require.Equal(t, [3]int{200, 0, 0}, got)
 		}
 	})
