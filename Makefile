@@ -81,7 +81,7 @@ full: ## the tests that have more seeds and larger sizes, at full size, and thos
 	exit $$status
 
 all-calls: ## inject every fault at every call of the operations of many steps; the other targets inject a sample
-	VIEWLINE_TEST_ALL_CALLS=1 go test -vet=off -timeout 1h $$(grep -rl --include='*_test.go' 'failcall\.Run\|VIEWLINE_TEST_ALL_CALLS' . | xargs -n1 dirname | sort -u)
+	VIEWLINE_TEST_ALL_CALLS=1 go test -run . -vet=off -timeout 1h $$(grep -rl --include='*_test.go' 'failcall\.Run\|VIEWLINE_TEST_ALL_CALLS' . | xargs -n1 dirname | sort -u)
 
 test-mutants = go test -vet=off -overlay $(TOOLS)/mutants/overlay.json
 
@@ -195,7 +195,7 @@ search: ## seeds of a TEST on real nodes in virtual time, for $(MINUTES) minutes
 	scripts/seeds.sh $(or $(TEST),mixed) $(MINUTES)
 
 programs: ## search drawn programs for lost goodput in virtual time: about an hour, resumable; takes PROGRAMS and SEED
-	go test -vet=off ./cmd/viewline/internal/programs -run '^TestSearch$$' -v -count 1 -timeout 0 \
+	go test -tags e2e -vet=off ./cmd/viewline/internal/programs -run '^TestSearch$$' -v -count 1 -timeout 0 \
 		-programs $(or $(PROGRAMS),300) -seed $(or $(SEED),1) \
 		-results $(RESULTS)/programs/$(shell { git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin)
 

@@ -23,6 +23,7 @@ func requireAllCounted(t *testing.T, calls *bench.CallStats) {
 }
 
 func TestOverloadIsAResult(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, Backend: backend}, func(t *testing.T, c *cluster.Cluster) {
 			result, err := bench.Run(t.Context(), targetOf(c), bench.Options{
@@ -43,6 +44,7 @@ func TestOverloadIsAResult(t *testing.T) {
 
 // Some deadlines end during a commit. The history and the invariant hold only if those commits count.
 func TestUnknownOutcomesAreResolved(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for backend, options := range map[string]bench.Options{
 		cluster.BackendVR:   {Kind: bench.Counter, Keys: 20},
 		cluster.BackendRaft: smallBank(),

@@ -61,6 +61,7 @@ func merge(t *testing.T, histories ...[]byte) (*bench.Result, error) {
 }
 
 func TestClientsGiveOneVerdict(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
 		options := load(t, c, smallBank())
 		earlier, h := runClients(t, c, options), runClients(t, c, options)
@@ -267,6 +268,7 @@ func TestARunWithTheMostClients(t *testing.T) {
 }
 
 func TestFailedBoundsAreResults(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		layout := unreplicated()
 		layout.Backend = backend

@@ -124,6 +124,7 @@ func TestReversedBoundsPreventTheCommit(t *testing.T) {
 }
 
 func TestBoundedAddsUnderContention(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		clustertest.Run(t, cluster.Options{Coordinators: 1, Backend: backend}, func(t *testing.T, c *cluster.Cluster) {
 			testBoundedAddsTakeNoTurns(t, c)

@@ -114,6 +114,7 @@ func scanNumbered(ctx context.Context, r clerk.Reader, repeats int, reverse bool
 
 // A scan of several pages on each shard yields all keys, or the first ones and an error.
 func TestPagedScanWithFailedCalls(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	const repeats = 150_000 // two values fill a page
 	options := failcall.Options{Runs: testutil.Size(2, failcall.EachCall)}
 	failcall.Run(t, options, func(t *testing.T, c *cluster.Cluster, in *failcall.Injector) {

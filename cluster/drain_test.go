@@ -101,6 +101,7 @@ func (l *load) end() {
 // other, while callers run. The timeouts are too long for another replica to take over by itself, so any
 // interruption that the callers notice is that of the handover.
 func TestDrainedPrimaryCausesNoFailedRequest(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	inVirtualTime(t, testDrainedPrimaryCausesNoFailedRequest)
 }
 

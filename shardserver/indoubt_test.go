@@ -155,6 +155,7 @@ func TestReadsBlockedByInDoubtTransactionLeaveCapacity(t *testing.T) {
 // The time depends on its size and its attempt number. The clerk reports the size; otherwise the size of the shard's
 // own part counts.
 func TestLargeTransactionsHaveLongerTimeouts(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	const mib = 1 << 20
 	for _, test := range []struct {
 		whole, part    uint64

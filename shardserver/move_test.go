@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -95,6 +96,7 @@ func removeBeforeTheEnd(t *testing.T, c *cluster) string {
 }
 
 func TestMoveOfTheLargestTransactionAndValues(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 2, nil)
 		defer c.close()

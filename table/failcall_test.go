@@ -28,6 +28,7 @@ func runWithFailedCalls(t *testing.T, test func(f *fixture, in *failcall.Injecto
 }
 
 func TestBuildIndexWithFailedCalls(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	runWithFailedCalls(t, func(f *fixture, in *failcall.Injector) {
 		rows := someUsers(batchRowsMax + 3)
 		users := f.unindexed(byEmail)
@@ -124,6 +125,7 @@ func TestResumedWatchWithFailedCalls(t *testing.T) {
 }
 
 func TestRewriteWithFailedCalls(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	runWithFailedCalls(t, func(f *fixture, in *failcall.Injector) {
 		users, rows := f.open(byAge), someUsers(batchRowsMax+3)
 		require.NoError(f, putMulti(f, users, rows...))

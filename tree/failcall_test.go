@@ -28,6 +28,7 @@ func runWithFailedCalls(t *testing.T, test func(*testing.T, *fixture, *failcall.
 }
 
 func TestRemoveAllWithFailedCalls(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	runWithFailedCalls(t, func(t *testing.T, f *fixture, in *failcall.Injector) {
 		f.create("/other")
 		keys, paths := f.storedKeys(), []string{"/a", "/a/b", "/other"}
@@ -43,6 +44,7 @@ func TestRemoveAllWithFailedCalls(t *testing.T) {
 }
 
 func TestResumedWatchWithFailedCalls(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	runWithFailedCalls(t, func(t *testing.T, f *fixture, in *failcall.Injector) {
 		healthy := open(t, clustertest.Clerk(t, f.cluster))
 		f.create("/a", "/a/x")

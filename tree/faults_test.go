@@ -106,6 +106,7 @@ func randomOperation(ctx context.Context, tree *Tree, random *rand.Rand) (kind i
 }
 
 func TestNoOrphanOrCycleWhilePrimariesDie(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range testutil.Size([]string{cluster.BackendVR}, []string{cluster.BackendVR, cluster.BackendRaft}) {
 		t.Run(backend, func(t *testing.T) {
 			clustertest.Run(t, cluster.Options{Backend: backend}, func(t *testing.T, c *cluster.Cluster) {

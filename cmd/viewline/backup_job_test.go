@@ -204,6 +204,7 @@ func (n *nightlyBackups) runTwoWeeks(schedule scheduler) error {
 }
 
 func TestTwoWeeksOfScheduledBackups(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for _, c := range []struct {
 		name        string
 		schedule    scheduler

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 func TestSim(t *testing.T) {
@@ -33,6 +34,7 @@ func TestSim(t *testing.T) {
 }
 
 func TestSimCluster(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	many := execute(t, "", "sim", "cluster", "--seeds", "10", "-o", "json")
 	require.Zero(t, many.code, many.err)
 	var result struct {

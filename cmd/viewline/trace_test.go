@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/trace"
 )
 
@@ -27,6 +28,7 @@ func traceFor(t *testing.T, duration string, arguments ...string) <-chan result 
 }
 
 func TestTraceFollowsACluster(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		t.Run(backend, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { testTraceFollowsACluster(t, backend) }) })
 	}

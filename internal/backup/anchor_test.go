@@ -174,6 +174,7 @@ func TestWatchRecordsOnlyTheAnchoredHistory(t *testing.T) {
 }
 
 func TestIncrementsBeginAfterTheUpgrade(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	options := cluster.Options{Directory: oldformat.Directory(t, 8)} // that of 1.1.0
 	clustertest.Run(t, options, func(t *testing.T, source *cluster.Cluster) {
 		c, store := clustertest.Clerk(t, source), newMemoryStore()

@@ -89,6 +89,7 @@ func requireNewestIsRight(t *testing.T, l *ledger, store Store) (backups []Backu
 }
 
 func TestBackupWithAnErrorAtEveryCall(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for _, incremental := range []bool{false, true} {
 		t.Run(fmt.Sprint("incremental ", incremental), func(t *testing.T) {
 			failcall.Run(t, faultOptions(), func(t *testing.T, source *cluster.Cluster, in *failcall.Injector) {
@@ -118,6 +119,7 @@ func TestBackupWithAnErrorAtEveryCall(t *testing.T) {
 }
 
 func TestExportWithAnErrorAtEveryCall(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	failcall.Run(t, faultOptions(), func(t *testing.T, source *cluster.Cluster, in *failcall.Injector) {
 		faulty, got := in.Clerk(t, source), map[string]string{}
 		l, options := twoRecords(t, clustertest.Clerk(t, source))
@@ -141,6 +143,7 @@ func TestExportWithAnErrorAtEveryCall(t *testing.T) {
 
 // The target has the keys of an interrupted restore. After an error, the restore must succeed when it is repeated.
 func TestRestoreWithAnErrorAtEveryCall(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	options := faultOptions()
 	options.Cluster.ForRestore = true
 	failcall.Run(t, options, func(t *testing.T, c *cluster.Cluster, in *failcall.Injector) {

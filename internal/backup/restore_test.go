@@ -185,6 +185,7 @@ func TestRestoreFindsDifferences(t *testing.T) {
 
 // TestHistoryBeginsAfterTheRestore: timestamps stay above the backup's, and older positions are refused, after every kind of restart.
 func TestHistoryBeginsAfterTheRestore(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for name, c := range map[string]struct {
 		options cluster.Options
 		ahead   time.Duration

@@ -68,6 +68,7 @@ func simulateMoves(options Options, seed uint64) *world {
 }
 
 func TestSimulatedMoves(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for seed := range max(*seedCount, testutil.Size[uint64](50, 500)) {
 		require.NoError(t, simulateMoves(Options{}, seed).violation, "seed %d", seed)
 	}

@@ -105,6 +105,7 @@ func TestEveryNodeGetsItsShareOfShards(t *testing.T) {
 }
 
 func TestGrowthEndsEvenAndWastesFewCopies(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	var copies, wasted int
 	for seed := range testutil.Size[uint64](22, 66) {
 		w, zones := newWorld(Options{}, seed, 1+int(seed%11)), 1+2*int(seed%2)

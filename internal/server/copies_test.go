@@ -47,6 +47,7 @@ func (f *fleet) makeCoordinatorPrimary(i int) {
 }
 
 func TestAnUnregisteredCopyDoesNotCountInAQuorum(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		all, _ := f.foundWithData()
 		c := f.clerk(clerk.Hooks{}, all...)

@@ -142,6 +142,7 @@ func (s *spilledFleet) openTables(i int) (damage func()) {
 }
 
 func TestStoreServesItsIntactShard(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onSpilledFleets(t, 1, func(s *spilledFleet) {
 		require.NoError(s, s.client.Put(s.ctx, "other shard", []byte("v")))
 		s.openTables(1)()

@@ -43,6 +43,7 @@ func (f *fleet) shardStatus(i int) replication.Status {
 }
 
 func TestReplicasSurviveFullDisks(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	withRaftInFull(t, provision.StoreLayout{}, func(f *fleet) {
 		var disks [4]fakeDisk
 		for i := 1; i <= 3; i++ {

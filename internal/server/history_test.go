@@ -56,6 +56,7 @@ func TestShortestHistoryAcrossAMoveAndAFailover(t *testing.T) {
 }
 
 func TestCallsOutlastTheShortestHistory(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	withRaftInFull(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
 		const keys = 24
 		c, all := f.startWithShortestHistory(), clerk.Prefix("")

@@ -73,6 +73,7 @@ func (f *fleet) requireWrites(nodes ...int) {
 }
 
 func TestAMajorityRestartsWithoutTheFounder(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		all, _ := f.foundWithData()
 		f.killAll(all...)
@@ -83,6 +84,7 @@ func TestAMajorityRestartsWithoutTheFounder(t *testing.T) {
 }
 
 func TestAMajorityReturnsAtOtherAddresses(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for name, moves := range map[string]map[int]int{
 		"without the founder": {2: 4, 3: 5},
 		"one reused":          {1: 2, 2: 4, 3: 5},

@@ -141,6 +141,7 @@ func TestALargeShardAcceptsInsertsAfterAShardIsAdded(t *testing.T) {
 }
 
 func TestCheckpointsFollowTheBudget(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for name, test := range map[string]struct {
 		layout       provision.StoreLayout
 		budget       int64
@@ -259,6 +260,7 @@ func TestGoMemoryLimitFollowsTheMemory(t *testing.T) {
 }
 
 func TestANodeRefusesLargeWritesBeyondItsMemoryAndCommitsThemLater(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		f.adjust = func(o *NodeOptions) { o.memoryBudget = 32 << 20 }
 		all, _ := f.foundWithData()

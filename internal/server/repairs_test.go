@@ -287,6 +287,7 @@ func (f *fleet) interruptTransfer(late int) string {
 }
 
 func TestTimeIsCurrentAfterAShutdownOfAllNodes(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		all := f.found(3)
 		c := f.clerk(clerk.Hooks{}, all...)

@@ -7,10 +7,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/trace"
 )
 
 func TestRecordingDoesNotChangeASeed(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	seen := map[string]bool{}
 	missing := []string{
 		"crash", "restart", "PREPARE", "read", "prepare_txn", "commit_txn", "raise_mark", "begin_term", "view reason",

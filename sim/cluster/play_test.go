@@ -172,6 +172,7 @@ func TestPlayCheckFindsAMissedWrite(t *testing.T) {
 
 // TestPlayRandomScripts: no sequence of actions fails the cluster, or changes earlier events.
 func TestPlayRandomScripts(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	verbs := strings.Fields("hold release deliver drop duplicate crash restart pause resume isolate cut heal kill heal_all")
 	lines := []string{"begin", "get x", "get y", "put x 1", "put y 2", "delete x", "commit", "commit"}
 	for seed := range testutil.Size[uint64](1, 5) {

@@ -21,6 +21,7 @@ import (
 // Most functions run once, whether they write only the counter or also a key on another shard, and no caller waits much
 // longer than the others.
 func TestManyAddToOneCounter(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	const clerks, each, rounds = 4, 12, 5
 	// The usual value is 1.1. With two shards, about one run in 200 has a goroutine order that makes it nearly 2.
 	for shards, most := range map[int]float64{1: 1.5, 2: 2.5} {

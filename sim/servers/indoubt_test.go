@@ -58,6 +58,7 @@ func large(t *testing.T, c *clerk.Clerk, small string, mib int, limit time.Durat
 // Continuous reads of a large transaction's small key do not starve it, although its other part takes longer to arrive
 // than a read waits before it requests early termination. Client links carry 1 Gbit/s.
 func TestReadersDoNotStarveALargeWriter(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for name, tune := range map[string]func(*clerk.Options){"current clerk": func(*clerk.Options) {}, "older clerk": withoutSizeHints} {
 		t.Run(name, func(t *testing.T) {
 			withRaftInFull(t, 2, func(t *testing.T, w *world) {

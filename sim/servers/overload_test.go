@@ -143,6 +143,7 @@ func burst(t *testing.T, c *clerk.Clerk, calls int, hot bool, timeout time.Durat
 }
 
 func TestBurstThatFitsItsDeadlineLosesNoCall(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for name, hot := range map[string]bool{"hot key": true, "busy shard": false} {
 		t.Run(name, func(t *testing.T) {
 			onBothBackends(t, narrowLink, func(t *testing.T, _ *world, c *clerk.Clerk) {
@@ -222,6 +223,7 @@ func TestSlowerLinkIsNoOverload(t *testing.T) {
 }
 
 func TestBurstAfterAnOverloadLosesNoCall(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, narrowLink, func(t *testing.T, _ *world, c *clerk.Clerk) {
 		const timeout = time.Second
 		overload := &openLoop{t: t, timeout: timeout}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // A run that stalls loses its turn after a few usual runs. Its retry may stall just as long, and commits.
@@ -70,6 +71,7 @@ func TestFirstRunDoesNotHoldAndWait(t *testing.T) {
 
 // The paused client has waited in a long queue, which must not earn it a long timeout.
 func TestPausedClientBlocksAKeyBriefly(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	var paused atomic.Bool
 	pausable := func(w *world) {
 		paused.Store(false)

@@ -19,6 +19,7 @@ import (
 const day = 24 * time.Hour
 
 func TestAutoEvensOutTheBytesAndThenRests(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	tags := placement.Plan{Tags: true}
 	for name, c := range map[string]struct {
 		plan            placement.Plan

@@ -128,6 +128,7 @@ func TestSmallTablesAreMerged(t *testing.T) {
 }
 
 func TestDeadRowsFreeTheirSpace(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	small, pairs := fill(0, 20_000, 1, 20), fill(0, 200, 1, 20).with(fill(0, 200, 2, 20_000))
 	for name, batches := range map[string][]content{
 		"all overwritten":          {fill(0, 2000, 1, 1000), fill(0, 2000, 1, 8)},
@@ -222,6 +223,7 @@ func TestSteadyLoadsWriteLittle(t *testing.T) {
 }
 
 func TestScanSkipsDeletedLargeValues(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	const valueBytes = 60_000
 	onCountingDisk(t, Options{tableBytes: 1600_000}, func(t *testing.T, f *fixture, disk *countingDisk) {
 		for i := 0; i < 600; i += 20 {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package programs
 
 import (
@@ -136,7 +138,6 @@ func somePrograms() map[string]program {
 
 // TestSomePrograms is the short form of the search.
 func TestSomePrograms(t *testing.T) {
-	testutil.SkipUnlessFull(t)
 	for name, p := range somePrograms() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
