@@ -205,7 +205,7 @@ mixed-versions: ## chaos and the mixed workload with nodes and clerks of the lat
 sustained-state: ## one state machine under ten minutes of load in virtual time: its memory, and outcomes at 100,000 commits/s
 	VIEWLINE_TEST_LONG=1 go test ./txn/history -run '^TestLong' -v -timeout 30m
 
-containers: ## run the manual's procedures on real Docker, Kubernetes and systemd: under 30 minutes for each backend, resumable; needs root on Linux; takes CASES="compose/vr kubernetes/raft", SEED and DNS_TTL
+containers: ## run the manual's procedures on real Docker, Kubernetes and systemd: under 30 minutes for each backend, resumable; needs root on Linux; takes CASES="compose/vr kubernetes/raft backup-job/vr", SEED and DNS_TTL
 	scripts/containers.sh $(CASES) $(if $(SEED),-seed $(SEED)) $(if $(DNS_TTL),-dns-ttl $(DNS_TTL))
 
 e2e-full: ## under load, grow one node to five, replace each, and go from 2 shards to 8 and back; TEST=backups backs up a spilled store to a slow bucket instead

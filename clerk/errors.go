@@ -35,7 +35,8 @@ var (
 	// The call had no effect. It is always wrapped in ErrUnavailable or ErrAborted.
 	ErrOverloaded = sentinel.New("clerk: overloaded")
 	// ErrSnapshotTooOld means that a shard no longer retains the versions that the snapshot needs. The error gives the
-	// approximate retention. Retry with a new snapshot.
+	// approximate retention. It also means that the shard was forced since, and may have lost writes. Retry with a new
+	// snapshot.
 	ErrSnapshotTooOld = sentinel.New("clerk: snapshot too old")
 	// ErrFutureTimestamp means that ViewAt got a timestamp that has not been issued, or ViewAgo a negative age.
 	ErrFutureTimestamp = sentinel.New("clerk: timestamp was not issued yet")
