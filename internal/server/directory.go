@@ -32,7 +32,7 @@ func (s *Store) lockDirectory(ctx context.Context) (err error) {
 	o := s.options
 	d := &s.directory
 	d.absolute = dirpin.Abs(o.Directory)
-	if err = fsutil.MkdirAll(o.Directory); err == nil {
+	if err = fsutil.MkdirAll(filepath.Clean(o.Directory)); err == nil {
 		d.pin, err = dirpin.Open(o.Directory)
 	}
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/access/enroll"
+	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
@@ -19,9 +21,6 @@ import (
 	"github.com/viewline/viewline/internal/testutil/pathtest"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
 	"github.com/viewline/viewline/manage"
-
-	"github.com/viewline/viewline/internal/access/enroll"
-	"github.com/viewline/viewline/internal/health/diskwatch"
 )
 
 // detach imitates the loss of a node's volume: the handles of its directories stop working. The same files are at the
@@ -124,6 +123,30 @@ func TestCopyDoesNotReplaceALostDirectory(t *testing.T) {
 		require.NotContains(f, fmt.Sprint(f.stop(1)), "/proc/")
 		require.Contains(f, log.String(), "data=1/shard-1-1/data")
 		require.NotContains(f, log.String(), "/proc/")
+	})
+}
+
+// A move to another file system deletes the original, whose open files keep working.
+func TestDeletedStoreStopsAcknowledgingWrites(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		f.start(1)
+		require.NoError(f, os.Remove(filepath.Join(f.directory(1), "shard-1-1/data/LOCK")))
+		time.Sleep(2 * reopenInterval)
+		f.put(1) // all its data is still there
+		bubble.Settle()
+		require.NoError(f, os.RemoveAll(f.directory(1)))
+		time.Sleep(2 * reopenInterval)
+		f.requireWaiting(1)
+		_ = f.stop(1)
+		require.NoDirExists(f, f.directory(1))
+	})
+}
+
+func TestStoreIsCreatedAtItsCleanPath(t *testing.T) {
+	withRaftInFull(t, provision.StoreLayout{}, func(f *fleet) {
+		require.NoError(f, os.Symlink(tempdir.New(f), f.root+"/link"))
+		f.startIn(f.root + "/link/../store")
+		require.DirExists(f, f.root+"/store/shard-1-1")
 	})
 }
 

@@ -124,6 +124,9 @@ func (r *localReplica) awaitFailure(ctx context.Context) error {
 		if failure := r.failure(); classify(failure, failureFacts{running: true}) == diskFailure {
 			return withoutDamage(failure, r.config.Data)
 		}
+		if r.directory.IsDeleted() {
+			return missingError(r.config.Data)
+		}
 		if checks == strikeExpiryChecks {
 			r.strikes = 0
 		}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/dirpin"
@@ -33,7 +34,8 @@ const (
 // Directory is a data directory that is locked by this process. Close unlocks it.
 type Directory struct {
 	pin      *dirpin.Dir
-	path     string // that of pin
+	path     string                      // that of pin
+	lastLock atomic.Pointer[fs.FileInfo] // the status of the lock file; see Place
 	mu       sync.Mutex
 	identity Identity // guarded by mu, like moves and closed
 	moves    bool
@@ -130,6 +132,20 @@ func (d *Directory) recoverFormat() error {
 	return nil
 }
 
+func (d *Directory) statLock() (fs.FileInfo, error) {
+	status, err := d.lock.Stat()
+	if err == nil {
+		d.lastLock.Store(&status)
+	}
+	return status, err
+}
+
+// IsDeleted reports whether the open directory has been deleted. Its open files still accept writes, which are lost.
+func (d *Directory) IsDeleted() bool {
+	status, err := d.statLock()
+	return err == nil && fsutil.IsUnlinked(status) && !Exists(d.path, identityFile)
+}
+
 // Close unlocks the directory. Closing twice is harmless.
 func (d *Directory) Close() error {
 	d.mu.Lock()
@@ -139,6 +155,7 @@ func (d *Directory) Close() error {
 	}
 	d.closed = true
 	defer d.pin.Close()
+	_, _ = d.statLock() // someone may have touched it; after an error, the last status stays
 	return d.lock.Close()
 }
 

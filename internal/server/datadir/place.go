@@ -10,7 +10,6 @@ import (
 	"syscall"
 
 	"github.com/viewline/viewline/internal/sys/dirpin"
-
 	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
@@ -22,13 +21,7 @@ import (
 type Place struct {
 	name  string
 	paths []string
-	last  atomic.Pointer[locked] // nil until Open has succeeded
-}
-
-// locked is a directory that is or was locked.
-type locked struct {
-	pin  *dirpin.Dir
-	lock fs.FileInfo
+	last  atomic.Pointer[Directory] // nil until Open has succeeded
 }
 
 // NewPlace returns the Place at a path. name is for messages, and others are paths at which it may return.
@@ -49,11 +42,10 @@ func (p *Place) Open(want Identity) (*Directory, error) {
 		pin.Close()
 		return nil, pin.Explain(err)
 	}
-	lock, err := directory.lock.Stat()
-	if err != nil {
+	if _, err := directory.statLock(); err != nil {
 		return nil, pin.Explain(errors.Join(err, directory.Close()))
 	}
-	p.last.Store(&locked{pin: pin, lock: lock})
+	p.last.Store(directory)
 	return directory, nil
 }
 
@@ -83,9 +75,10 @@ func (p *Place) find() (*dirpin.Dir, error) {
 
 // checkAt returns an fs.ErrNotExist if a path leads to another directory. It ignores the device, which may change
 // when a volume is mounted again. Nothing writes to a lock file, so its time tells apart the users of one inode.
-func (l *locked) checkAt(path string) error {
+func (d *Directory) checkAt(path string) error {
+	own := *d.lastLock.Load()
 	found, err := os.Stat(filepath.Join(path, lockFile))
-	if err == nil && (fsutil.Inode(found) != fsutil.Inode(l.lock) || !found.ModTime().Equal(l.lock.ModTime())) {
+	if err == nil && (fsutil.Inode(found) != fsutil.Inode(own) || !found.ModTime().Equal(own.ModTime())) {
 		return fs.ErrNotExist
 	}
 	return err

@@ -1,8 +1,10 @@
 package datadir
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -18,6 +20,7 @@ func TestPlaceReopensItsOwnDirectory(t *testing.T) {
 			d, err := place.Open(testIdentity())
 			require.NoError(t, err)
 			moved := path.Divert(change)
+			require.NoError(t, os.Chtimes(filepath.Join(moved, lockFile), time.Time{}, time.Unix(1e9, 0)))
 			require.NoError(t, d.Close())
 			require.NoError(t, place.WriteFile("note", nil))
 			require.FileExists(t, filepath.Join(moved, "note"))
