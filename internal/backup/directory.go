@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"sync"
 
+	"github.com/viewline/viewline/internal/sys/dirpin"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 )
@@ -26,9 +27,8 @@ const (
 
 // Directory is a Store in the file system. It keeps the directory open, so later changes of its path have no effect.
 type Directory struct {
-	name    string // as the user gave it
-	path    string // absolute
-	pathErr error
+	name string // as the user gave it
+	path string // see resolve
 
 	mu   sync.Mutex
 	root *os.Root // nil until the directory exists
@@ -36,38 +36,28 @@ type Directory struct {
 
 // NewDirectory returns the Store in a directory, which Lock creates if it does not exist.
 func NewDirectory(path string) *Directory {
-	d := &Directory{name: path}
-	d.path, d.pathErr = resolve(filepath.Clean(path))
+	d := &Directory{name: path, path: resolve(dirpin.Abs(filepath.Clean(path)))}
 	_, _ = d.open() // the first use reports the error
 	return d
 }
 
-// resolve returns an absolute path without symbolic links. Its last elements need not exist.
-func resolve(path string) (string, error) {
+// resolve removes the symbolic links from a path, whose last elements need not exist. It keeps those that it cannot
+// follow: a user may have access to a directory, but not to all of its parents.
+func resolve(path string) string {
 	resolved, err := filepath.EvalSymlinks(path)
-	if parent := filepath.Dir(path); errors.Is(err, fs.ErrNotExist) && parent != path {
-		resolved, err = resolve(parent)
-		return filepath.Join(resolved, filepath.Base(path)), err
+	switch parent := filepath.Dir(path); {
+	case err == nil:
+		return resolved
+	case errors.Is(err, fs.ErrNotExist) && parent != path:
+		return filepath.Join(resolve(parent), filepath.Base(path))
+	default:
+		return path
 	}
-	if err != nil || filepath.IsAbs(resolved) {
-		return resolved, err
-	}
-	if os.IsPathSeparator(resolved[0]) || filepath.VolumeName(resolved) != "" { // relative to a drive of Windows
-		return filepath.Abs(resolved)
-	}
-	working, err := os.Getwd()
-	if err == nil {
-		working, err = filepath.EvalSymlinks(working) // otherwise ".." would mean the parent of a link
-	}
-	return filepath.Join(working, resolved), err
 }
 
 func (d *Directory) open() (_ *os.Root, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.pathErr != nil {
-		return nil, fmt.Errorf("%s: %w", d, d.pathErr)
-	}
 	if d.root == nil {
 		d.root, err = os.OpenRoot(d.path)
 	}
@@ -103,7 +93,7 @@ func (d *Directory) String() string { return d.name }
 
 // Lock creates the directory and locks it against other commands until unlock is called.
 func (d *Directory) Lock() (unlock func() error, err error) {
-	if _, err := d.open(); errors.Is(err, fs.ErrNotExist) && d.pathErr == nil {
+	if _, err := d.open(); errors.Is(err, fs.ErrNotExist) {
 		if err := fsutil.MkdirAll(d.path); err != nil {
 			return nil, fmt.Errorf("backup: %w", err)
 		}
