@@ -78,7 +78,8 @@ func (f *fleet) reshard(arguments ...string) (slots []int) {
 	return slots
 }
 
-// TestGrowthUnderLoad grows a cluster from one node, replaces nodes, and adds and removes shards. `make e2e-full` runs it at full size.
+// TestGrowthUnderLoad grows a cluster from one node, replaces nodes, and adds and removes shards.
+// `make e2e-full` runs it at full size.
 func TestGrowthUnderLoad(t *testing.T) {
 	nodes, replaced, shards := 3, 1, 4
 	if os.Getenv("VIEWLINE_TEST_LONG") != "" {

@@ -17,7 +17,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "first seed of TestSimulation")
-	seedCount = flag.Uint64("seeds", 0, "number of seeds of TestSimulation; 0 selects the default of the tier")
+	seedCount = flag.Uint64("seeds", 0, "number of seeds of TestSimulation; 0 selects the default")
 )
 
 func TestSimulation(t *testing.T) {

@@ -31,7 +31,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "first seed of the seeded tests, such as TestOperations")
-	seedCount = flag.Uint64("seeds", 0, "number of their seeds; 0 selects the default of the tier")
+	seedCount = flag.Uint64("seeds", 0, "number of their seeds; 0 selects the default")
 	logNodes  = flag.Bool("log-nodes", false, "print the logs of their nodes")
 )
 

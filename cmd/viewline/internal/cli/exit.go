@@ -275,7 +275,8 @@ func refusedErrors() []errorClass {
 		{
 			[]error{clerk.ErrSnapshotTooOld},
 			ExitRefused,
-			"history in node.toml sets how long old versions are kept (docs/reference/CONFIGURATION.md); a shard at its memory limit keeps less, and a restore discards all earlier history",
+			"history in node.toml sets how long old versions are kept (docs/reference/CONFIGURATION.md); " +
+				"a shard at its memory limit keeps less, and a force or a restore discards all earlier history",
 		},
 		{
 			[]error{txn.ErrLimit},
