@@ -86,10 +86,12 @@ type Event struct {
 // every transaction that begins afterwards.
 //
 // An error ends the iteration. It is the cause of ctx's end, which also matches *WatchStalledError if the watch was
-// stalled; ErrClosed; or ErrSnapshotTooOld if the shards no longer retain the changes, in which case scan again and
-// watch from there. A *txn.LimitError means that there are not 1 to 64 ranges, that this clerk already has 4,096
-// watches on a shard, or, with ErrOverloaded, that a shard is at its own limit. Other errors are ErrFutureTimestamp,
-// ErrWatch, ErrDenied and ErrUpgrade.
+// stalled; ErrClosed; or ErrSnapshotTooOld if the shards no longer retain the changes or one of them was forced, in
+// which case scan again and watch from there.
+//
+// A *txn.LimitError means that there are not 1 to 64 ranges, that this clerk already has 4,096 watches on a shard, or,
+// with ErrOverloaded, that a shard is at its own limit. Other errors are ErrFutureTimestamp, ErrWatch, ErrDenied and
+// ErrUpgrade.
 func (c *Clerk) Watch(ctx context.Context, after txn.Timestamp, options WatchOptions, ranges ...Range) iter.Seq2[Event, error] {
 	if options.StallTimeout != 0 {
 		options.StallTimeout = max(options.StallTimeout, timeouts.WatchRequest)
