@@ -17,6 +17,7 @@ import (
 
 // Every workload runs on a real cluster, with contention, and its history is verified.
 func TestRunsAreSerializable(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	options := testutil.Size(cluster.Options{Coordinators: 1, Replicas: 1}, cluster.Options{})
 	clustertest.Run(t, options, testRunsAreSerializable)
 }

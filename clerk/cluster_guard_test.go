@@ -230,6 +230,7 @@ func TestCheckOfAHungShardAbortsNothing(t *testing.T) {
 
 // Checks end the first runs early, but the turns still grow until one covers the function.
 func TestCheckedFunctionCommitsOnAHotKey(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx, cancel := context.WithCancel(within(t))
 		other := clustertest.Clerk(t, c)

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // readdress replaces addresses in a node's file, like an operator whose machines have new addresses.
@@ -97,6 +98,7 @@ func testAllNodesMove(t *testing.T, backend string) {
 // TestLostMemberRejoinsAtNewAddress: a member whose machine is lost with its disk returns with its own number on
 // another machine. The others have checkpoints, and still know the address of the lost machine.
 func TestLostMemberRejoinsAtNewAddress(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onBackends(t, func(t *testing.T, backend string) {
 		c := startOn(t, backend,
 			cluster.Options{Coordinators: 1, Shards: 1, Tuning: cluster.Tuning{CheckpointEvery: 5}})

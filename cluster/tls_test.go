@@ -137,6 +137,7 @@ func visitors(t *testing.T, c *cluster.Cluster, directory, address string) []vis
 
 // Every port of every node is tried with every kind of invalid certificate.
 func TestInvalidCertificatesAreRejectedOnEveryPort(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onBackends(t, testInvalidCertificatesAreRejectedOnEveryPort)
 }
 

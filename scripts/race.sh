@@ -19,7 +19,7 @@ no_races+='|sim/cluster)$'
 sequential='^Test(SweepFlips|SweepTruncations|EveryCrashOfTheWAL|FailureAtEveryFileOperation)$'
 
 # The end-to-end tests of these packages run their subject in the test's own process.
-with_e2e='/(examples/kvhttp|bench/tpcc|cmd/viewline/internal/(benchcmd|chaos|demo)'
+with_e2e='/(examples/kvhttp|bench/(report|tpcc)|cmd/viewline/internal/(benchcmd|chaos|demo)'
 with_e2e+='|internal/sys/fastio|internal/testkit/(bank|mixed|namespaces))$'
 
 # When two processors look at the expired timers of one synctest bubble at the same moment, the detector itself can crash

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package report
 
 import (
@@ -26,7 +28,7 @@ func TestInsert(t *testing.T) {
 	}
 	want, err := os.ReadFile(path)
 	require.NoError(t, err)
-	require.Equal(t, string(want), text, "if this is right: go test ./bench/report -update")
+	require.Equal(t, string(want), text, "if this is right: go test -tags e2e ./bench/report -update")
 
 	csv, err := CSV(Sweep{Header: header, Runs: runs})
 	require.NoError(t, err)

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package report
 
 import (
@@ -9,7 +11,6 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testutil"
 )
 
 // threeModes is a sweep of both backends in every concurrency mode. The parts of its latencies lack 2 %.
@@ -45,7 +46,7 @@ func TestModes(t *testing.T) {
 	} {
 		require.Contains(t, csv, "\nvr,64,1.2,"+record)
 	}
-	for n := 0; n < len(runs); n += testutil.Size(5, 1) {
+	for n := 0; n < len(runs); n++ {
 		_, err := Of(header, runs[n:])
 		require.NoError(t, err, "an unfinished sweep")
 	}

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package report
 
 import (
@@ -15,7 +17,6 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testutil"
 )
 
 // -update rewrites the golden files, and -keep writes the pages to a directory for inspection.
@@ -63,7 +64,7 @@ func golden(t *testing.T, name string, page Page) {
 	}
 	want, err := os.ReadFile(path)
 	require.NoError(t, err)
-	require.Equal(t, string(want), text.String(), "if this is right: go test ./bench/report -update")
+	require.Equal(t, string(want), text.String(), "if this is right: go test -tags e2e ./bench/report -update")
 }
 
 func TestPages(t *testing.T) {
@@ -98,7 +99,7 @@ func TestSweepWithoutValidRuns(t *testing.T) {
 // An unfinished sweep has a valid page after each run.
 func TestUnfinished(t *testing.T) {
 	header, runs := whole().sweep(t)
-	for n := 1; n < 50; n += testutil.Size(5, 1) {
+	for n := 1; n < 50; n++ {
 		page, err := Of(header, runs[:n])
 		require.NoError(t, err)
 		require.Contains(t, page.Facts[1].Value, fmt.Sprintf("; %d of 240 runs, as the others were void or have not run,", n))

@@ -267,6 +267,7 @@ func TestBackupsWithoutThePermissionToDelete(t *testing.T) {
 }
 
 func TestAReusedIdempotencyKeyDoesNotSilenceTheAlerts(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	testutil.RunVirtual(t, "vr", func(t *testing.T) {
 		t.Setenv("VIEWLINE_KEEP_FULL", "1") // meant for prune
 		withNode := nodeOnDemand(t, "vr")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 const someCluster = "00112233445566778899aabbccddeeff"
@@ -51,6 +52,7 @@ func TestCertCommands(t *testing.T) {
 }
 
 func TestCommandsUseTheIdentityForAllConnections(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	synctest.Test(t, testCommandsUseTheIdentityForAllConnections)
 }
 

@@ -64,6 +64,7 @@ func TestRestoreAndStartReportAnotherLayout(t *testing.T) {
 }
 
 func TestLayoutFollowsTheRunningCluster(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	testutil.RunVirtual(t, "ranges", func(t *testing.T) {
 		t.Setenv("VIEWLINE_COORDINATORS", "127.0.0.1:9001")
 		directory := tempdir.New(t)

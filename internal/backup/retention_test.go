@@ -13,6 +13,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // crampedDisk is a locked store that has room for a manifest only while it has at most a number of files.
@@ -31,6 +32,7 @@ func (d crampedDisk) Replace(ctx context.Context, name string, old, data []byte)
 }
 
 func TestPruneOfAFullDiskSurvivesACrashAtEveryCall(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for crashAt := 1; ; crashAt++ {
 		store := crampedDisk{history(t, "FiFFiXF"), 7}
 		crashing := store

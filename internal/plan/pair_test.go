@@ -105,6 +105,7 @@ func TestAVaryingLoadMovesNoPair(t *testing.T) {
 
 // After each lasting shift of the load, the two primaries meet if their groups share a node, and all come to rest.
 func TestThePairFollowsTheLoad(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for seed := range testutil.Size[uint64](2, 12) {
 		random := rand.New(rand.NewPCG(seed, 3))
 		shards := 1 + random.IntN(5)

@@ -63,6 +63,7 @@ func TestAnUnregisteredCopyDoesNotCountInAQuorum(t *testing.T) {
 }
 
 func TestACopyBesideItsOriginalExitsForGood(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for name, prepare := range map[string]func(*fleet){
 		"it reaches the original":         func(*fleet) {},
 		"it reaches only the coordinator": func(f *fleet) { f.network.Partition(f.address(3), f.address(4)) },

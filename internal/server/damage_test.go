@@ -96,6 +96,7 @@ func (s *spilledFleet) failFor(duration time.Duration, operation diskwatch.Opera
 }
 
 func TestReplicasRestartAfterDiskErrors(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for _, nodes := range testutil.Size([]int{1}, []int{1, 3}) {
 		onSpilledFleets(t, nodes, func(s *spilledFleet) {
 			s.failFor(testutil.Size(5*time.Second, 30*time.Second), diskwatch.Read)

@@ -72,6 +72,7 @@ func TestStoreStaysInItsDirectory(t *testing.T) {
 }
 
 func TestSpilledShardReopensInARenamedStore(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onSpilledFleets(t, 1, func(s *spilledFleet) {
 		bubble.Settle()
 		moved := pathtest.Replace(s.T, s.directory(1))
@@ -90,6 +91,7 @@ func TestSpilledShardReopensInARenamedStore(t *testing.T) {
 }
 
 func TestRenamedNodeGetsReplicas(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	withRaftInFull(t, provision.StoreLayout{}, func(f *fleet) {
 		f.secure = func(_ int, o *StoreOptions) { o.Token = &enroll.Key{1} }
 		f.start(1)
@@ -151,6 +153,7 @@ func TestStoreIsCreatedAtItsCleanPath(t *testing.T) {
 }
 
 func TestRelativeDataMayLeaveTheStore(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		f.start(1)
 		f.put(1)

@@ -145,6 +145,7 @@ func shrinkAndMove(f *fleet) {
 }
 
 func TestAllNodesReturnAtNewAddresses(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	runFleet(t, config.BackendVR, returnAtNewAddresses)
 }
 

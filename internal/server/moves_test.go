@@ -229,6 +229,7 @@ func (m *partedMove) requireEveryKeyOnce() {
 }
 
 func TestOnlyOnePartIsStoredTwiceOrCopiedAgain(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
 		const partMax = partBytes * 4 / 3 // slots differ in size
 		m := startPartedMove(f, 0)
@@ -294,6 +295,7 @@ func TestAMoveIntoAFullShardIsAbandoned(t *testing.T) {
 }
 
 func TestALostShardWithoutSlotsCanBeRemoved(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	runFleet(t, config.BackendVR, func(f *fleet) {
 		f.start(1)
 		require.NoError(f, f.stop(1))

@@ -122,6 +122,7 @@ func (s *readerSite) crashAndForce(pattern string) {
 }
 
 func TestReadersSurviveFailoversRestartsAndMoves(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, spilledLayout(), func(f *fleet) { newReaderSite(f).disturb() })
 }
 

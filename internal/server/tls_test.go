@@ -81,6 +81,7 @@ func (f *fleet) dialError(nodes ...int) error {
 }
 
 func TestAClusterWithATokenSurvivesItsFounder(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	runFleet(t, config.BackendVR, wipeTheFounder)
 }
 

@@ -80,6 +80,7 @@ func TestContentionThroughput(t *testing.T) {
 
 // One Update that is much slower than those that use its keys commits within three runs.
 func TestContentionProgress(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	const ms = time.Millisecond
 	slowly := func(takes time.Duration) func(context.Context, *clerk.Txn, []string) error {
 		return func(ctx context.Context, tx *clerk.Txn, keys []string) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/recipes/lease"
 	"github.com/viewline/viewline/txn"
 )
@@ -80,6 +81,7 @@ func TestExpiryInThePastAndInTheFarFuture(t *testing.T) {
 
 // TestCoordinatorFailoversDoNotMoveAnExpiry: the primary changes repeatedly, by handover or by crash.
 func TestCoordinatorFailoversDoNotMoveAnExpiry(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	for name, failover := range map[string]func(*testing.T, *world){
 		"handover": func(t *testing.T, w *world) { w.handOver(t, 0) },
 		"crash": func(_ *testing.T, w *world) {

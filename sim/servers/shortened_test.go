@@ -82,6 +82,7 @@ func TestWatchKeepsUpWithShortenedHistory(t *testing.T) {
 
 // Validation needs no history, so a function may take longer than the history lasts.
 func TestUpdateOutlastsShortenedHistory(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	shortenedScenario(t, func(t *testing.T, _ *world, c *clerk.Clerk) {
 		ctx, runs := limit(t, time.Minute), 0
 		counter, deleted, other := keyOn(c, 1, "k/counter"), keyOn(c, 1, "k/deleted"), keyOn(c, 2, "other")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -28,6 +29,7 @@ const (
 // TestSameStatesAsTheRelease applies random logs and compares every verdict, read, state hash and checkpoint with those
 // of the release. With HISTORY_LOGS set, it runs that many logs and prints the hashes of each, for comparing two trees.
 func TestSameStatesAsTheRelease(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	if logs, _ := strconv.Atoi(os.Getenv("HISTORY_LOGS")); logs > 0 {
 		for seed := range uint64(logs) {
 			states, primaries := sha256.New(), sha256.New()

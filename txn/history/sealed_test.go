@@ -87,6 +87,7 @@ func restoreWithRuns(t testing.TB, s *State) *State {
 
 // TestLayoutIsNotState: every verdict, hash and count of a random log is the same with small runs as without runs.
 func TestLayoutIsNotState(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	for seed := range uint64(testutil.Size(1, 6)) {
 		outputs := func(runRows int) []byte {
 			all := sha256.New()

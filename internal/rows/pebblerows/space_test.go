@@ -299,6 +299,7 @@ next:
 }
 
 func TestFullDiskNeedsLittleSpaceToFreeSome(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	space := &smallDisk{}
 	onCountingDisk(t, Options{DiskSpace: space, tableBytes: 32 << 10}, func(t *testing.T, f *fixture, _ *countingDisk) {
 		model := fill(0, 4000, 1, 1000)
