@@ -48,6 +48,8 @@ func (o Options) validateWorkload() error {
 	switch {
 	case o.Workload == nil && o.Warehouses != 0:
 		return fmt.Errorf("%w: kind %s has no warehouses", ErrOptions, o.Kind)
+	case o.Workload == nil && o.Mix != "":
+		return fmt.Errorf("%w: kind %s has no mixes", ErrOptions, o.Kind)
 	case o.Workload == nil:
 		return nil
 	case o.isBuiltIn():

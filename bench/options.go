@@ -74,6 +74,8 @@ type Options struct {
 	Workload func(Options) (Workload, error) `json:"-"`
 	// Warehouses is the number of warehouses for package tpcc.
 	Warehouses int `json:"warehouses,omitempty"`
+	// Mix selects the transactions of a Workload that has several mixes. Empty means its default.
+	Mix string `json:"mix,omitempty"`
 	// Reads and Writes are the numbers of keys in one Transaction. It writes the first of the keys that it reads.
 	// Default 2 and 2.
 	Reads  int `json:"reads"`

@@ -68,6 +68,7 @@ func flagsOf(setting sweep.Setting) []option {
 		{"kind", string(load.Kind)},
 		{"ycsb", ycsbOf(load.YCSB)},
 		{knobWarehouses, given(load.Warehouses > 0, load.Warehouses)},
+		{"mix", load.Mix},
 		{"reads", given(txn, load.Reads)},
 		{"writes", given(txn && load.WriteFraction == 0, load.Writes)},
 		{"write-fraction", given(load.WriteFraction > 0, load.WriteFraction)},

@@ -52,7 +52,7 @@ func TestBenchRejectsInvalidFlags(t *testing.T) {
 		arguments []string
 		message   string
 	}{
-		{[]string{"--kind", "scan"}, `unknown kind "scan"; the kinds are [txn put get counter transfer append queue retwis ycsb add smallbank tpcc]`},
+		{[]string{"--kind", "scan"}, `unknown kind "scan"; the kinds are [txn put get counter transfer append queue retwis ycsb add smallbank tpcc metadata]`},
 		{[]string{"--kind", "ycsb"}, "--kind ycsb requires --ycsb"},
 		{[]string{"--kind", "put", "--ycsb", "a"}, "--ycsb requires --kind ycsb, not --kind put"},
 		{[]string{"--ycsb", "g"}, `"g" is not a standard YCSB workload (a to f)`},

@@ -73,7 +73,9 @@ func (f *benchFlags) withTheta(theta float64) bench.Options {
 func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.kind, "kind", string(bench.Transaction),
 		"workload: txn, put, get, counter, add, transfer, append, queue, retwis, ycsb, smallbank, "+
-			"or tpcc (derived from TPC-C)")
+			"tpcc (derived from TPC-C), or metadata (of a file system)")
+	flags.StringVar(&f.Mix, "mix", "",
+		"operations of --kind metadata: all (the default), list (only listings, in Update) or list-view (in View)")
 	flags.IntVar(&f.Warehouses, "warehouses", 1, "number of warehouses of --kind tpcc")
 	flags.StringVar(&f.ycsb, "ycsb", "", "YCSB workload: a letter from a to f, or a property file")
 	flags.IntVar(&f.Reads, "reads", 2, "number of keys that a transaction reads")
@@ -105,7 +107,8 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.DurationVar(&f.staleness, "staleness", 0, "serve read-only operations from the nearest replicas, at most this stale, and report them separately (0: current reads)")
 	flags.DurationVar(&f.readDeadline, "read-deadline", bench.DefaultReadDeadline, "with --staleness, count a slower read as failed")
 	flags.IntVar(&f.Keys, "keys", 100_000,
-		"number of keys, smallbank customers or tpcc items; --kind counter and add use one by default")
+		"number of keys, smallbank customers, tpcc items or metadata directories; "+
+			"by default, --kind counter and add use one, and metadata 1000")
 	flags.IntVar(&f.ValueBytes, "value-bytes", 128, "value size in bytes")
 	flags.DurationVar(&f.WarmUp, "warm-up", 0, "time to run the load before measuring")
 	flags.DurationVar(&f.Duration, "duration", 5*time.Second, "measured time of each run")

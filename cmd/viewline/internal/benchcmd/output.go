@@ -283,6 +283,7 @@ func addLoadSettings(o bench.Options, setting func(name string, value any)) {
 		name  string
 		value any
 	}{
+		{"mix", o.Mix},
 		{"write-fraction", o.WriteFraction},
 		{"sequential", o.Sequential},
 		{"bounded", o.Bounded},
