@@ -23,8 +23,8 @@ func (s Space) Iterate(reader Reader, r txn.Range, reverse bool) Cursor {
 	return reader.Iterate(s.Key(r.From), s.Key(r.To), reverse)
 }
 
-// PageStepsMax limits the keys that one page examines, including absent ones, because the shard does nothing else
-// meanwhile.
+// PageStepsMax limits the keys that one page examines, because the shard does nothing else meanwhile. A scan counts a
+// run of absent keys as one.
 const PageStepsMax = 4096
 
 // Steps returns what a row costs a page. A value is read from the disk even if only its key is needed.

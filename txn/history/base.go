@@ -50,24 +50,24 @@ type row struct {
 
 // rowSet holds changes that the store lacks.
 type rowSet struct {
-	data, expiries opaque.Tree[row]
-	hint           btree.PathHint // for keys that arrive in order
-	bytes          int64
-	logicalBytes   int64
+	// A key is in data or in deletes. They are separate so that a scan need not pass the deletes that hide no row.
+	data, deletes, expiries opaque.Tree[row]
+	hint                    btree.PathHint // for keys that arrive in order
+	bytes                   int64
+	logicalBytes            int64
 	// replayBytes is the size of the versions that were compacted into these rows. A restart must replay them.
 	replayBytes int64
-	hasDeletes  bool
 }
 
 func newRowSet() rowSet {
 	less := func(a, b row) bool { return a.key < b.key }
-	return rowSet{data: opaque.NewTree(less), expiries: opaque.NewTree(less)}
+	return rowSet{data: opaque.NewTree(less), deletes: opaque.NewTree(less), expiries: opaque.NewTree(less)}
 }
 
 // set changes the compacted version of a key. The zero version deletes it.
 func (s *rowSet) set(oid string, v version) {
 	next := row{oid, v}
-	if old, replaced := opaque.Unwrap(s.data).SetHint(next, &s.hint); replaced {
+	if old, replaced := s.replace(next); replaced {
 		s.bytes -= old.bytes()
 		s.logicalBytes -= old.logicalBytes()
 		if old.expiry() != 0 {
@@ -79,14 +79,55 @@ func (s *rowSet) set(oid string, v version) {
 	if v.expiry() != 0 {
 		opaque.Unwrap(s.expiries).Set(next.expiryEntry())
 	}
-	s.hasDeletes = s.hasDeletes || v.ts == 0
 }
 
-func (s *rowSet) tree(space rows.Space) opaque.Tree[row] {
-	if space == rows.Data {
-		return s.data
+// replace stores a data row, and returns the previous row of its key.
+func (s *rowSet) replace(next row) (old row, replaced bool) {
+	into, other := s.data, s.deletes
+	if next.ts == 0 {
+		into = s.deletes
+		other = s.data
 	}
-	return s.expiries
+	if old, replaced = opaque.Unwrap(into).SetHint(next, &s.hint); replaced {
+		return old, true
+	}
+	return opaque.Unwrap(other).Delete(next)
+}
+
+// get returns a key's data row, which may be a delete.
+func (s *rowSet) get(oid string) (row, bool) {
+	if r, found := opaque.Unwrap(s.data).Get(row{key: oid}); found {
+		return r, true
+	}
+	return opaque.Unwrap(s.deletes).Get(row{key: oid})
+}
+
+// len returns the number of changed keys.
+func (s *rowSet) len() int { return opaque.Unwrap(s.data).Len() + opaque.Unwrap(s.deletes).Len() }
+
+func (s *rowSet) hasDeletes() bool { return opaque.Unwrap(s.deletes).Len() > 0 }
+
+// ascend returns the rows of a space in ascending order, including deletes.
+func (s *rowSet) ascend(space rows.Space) rowCursor {
+	if space == rows.Expiries {
+		return treeCursor(s.expiries, txn.Range{}, false)
+	}
+	return overlay(treeCursor(s.data, txn.Range{}, false), treeCursor(s.deletes, txn.Range{}, false), false)
+}
+
+// over lays the rows of a range over those of a lower layer. It returns only the deletes that hide one of those.
+func (s *rowSet) over(lower rowCursor, space rows.Space, r txn.Range, reverse bool) rowCursor {
+	if space == rows.Expiries {
+		return overlay(treeCursor(s.expiries, r, reverse), lower, reverse)
+	}
+	var hint btree.PathHint
+	return overlay(treeCursor(s.data, r, reverse), func() row {
+		next := lower()
+		if deleted, found := opaque.Unwrap(s.deletes).GetHint(next, &hint); found {
+			return deleted
+		}
+		return next
+	}, reverse)
 }
 
 // bytes returns the approximate memory of a data row, with its index entry.
@@ -175,9 +216,9 @@ func (b *base) isSpilled() bool { return b != nil && b.spilled }
 
 // unfolded returns a key's pending or frozen row.
 func (b *base) unfolded(oid string) (r row, found bool) {
-	r, found = opaque.Unwrap(b.pending.data).Get(row{key: oid})
+	r, found = b.pending.get(oid)
 	if !found && b.frozen != nil { // rule: ReadFrozenRows
-		return opaque.Unwrap(b.frozen.data).Get(row{key: oid})
+		return b.frozen.get(oid)
 	}
 	return r, found
 }
@@ -270,7 +311,7 @@ func (b *base) storedCursor(space rows.Space, r txn.Range, reverse bool) (next r
 	}, done
 }
 
-// cursor returns the rows of all layers in a range, including deletes. The caller must call done.
+// cursor returns the rows of all layers in a range, with a delete for each hidden row. The caller must call done.
 func (b *base) cursor(space rows.Space, r txn.Range, reverse bool) (next rowCursor, done func()) {
 	next, done = func() row { return row{} }, func() {}
 	if space == rows.Data || b.stored.firstExpiry != 0 {
@@ -282,9 +323,9 @@ func (b *base) cursor(space rows.Space, r txn.Range, reverse bool) (next rowCurs
 // withUnfolded lays the frozen and pending rows of a range over its stored rows.
 func (b *base) withUnfolded(next rowCursor, space rows.Space, r txn.Range, reverse bool) rowCursor {
 	if b.frozen != nil { // rule: ReadFrozenRows
-		next = overlay(treeCursor(b.frozen.tree(space), r, reverse), next, reverse)
+		next = b.frozen.over(next, space, r, reverse)
 	}
-	return overlay(treeCursor(b.pending.tree(space), r, reverse), next, reverse)
+	return b.pending.over(next, space, r, reverse)
 }
 
 // hiddenSteps returns what a stored row costs beyond one step, if an unfolded row hides it. It is read all the same.

@@ -92,8 +92,7 @@ func (b *base) writeFrozen(add func(key string, value []byte) error) (err error)
 		b.reapReplacedEntries(&derived)
 	}
 	for _, space := range []rows.Space{rows.Data, rows.Expiries} {
-		all := txn.Range{}
-		next := overlay(treeCursor(f.tree(space), all, false), treeCursor(derived.tree(space), all, false), false)
+		next := overlay(f.ascend(space), derived.ascend(space), false)
 		for r := next(); err == nil && r.key != ""; r = next() {
 			write(space, r)
 		}
@@ -111,7 +110,7 @@ func (b *base) reapExpired(into *rowSet) {
 		r := b.getStored(entry.expiringKey())
 		budget -= entry.bytes() + int64(len(r.value)/reapReadRatio)
 		if !r.existsAt(horizon) { // rule: ReapOnlyExpired (true)
-			opaque.Unwrap(into.data).Set(row{key: entry.expiringKey()})
+			opaque.Unwrap(into.deletes).Set(row{key: entry.expiringKey()})
 		}
 	}
 }
@@ -119,14 +118,14 @@ func (b *base) reapExpired(into *rowSet) {
 // reapReplacedEntries adds deletes for the index entries of keys that were deleted or got another TTL. A key that is
 // renewed often would otherwise leave an entry in every fold. Other puts are not worth a read.
 func (b *base) reapReplacedEntries(into *rowSet) {
-	opaque.Unwrap(b.frozen.data).Scan(func(r row) bool {
+	next := b.frozen.ascend(rows.Data)
+	for r := next(); b.err == nil && r.key != ""; r = next() {
 		if r.ts == 0 || r.expiry() != 0 {
 			if old := b.getStored(r.key); old.expiry() != 0 {
 				opaque.Unwrap(into.expiries).Set(row{key: old.expiryEntry().key})
 			}
 		}
-		return b.err == nil
-	})
+	}
 }
 
 // writeStore writes the base file of a spilled state, which only names the store.
@@ -151,15 +150,13 @@ func (w versionWriter) writeStore() (storedFile, error) {
 func (w versionWriter) eachPending(fn func(*change) error) error {
 	horizon := w.data.header.VersionHorizon
 	err := fn(&change{Version: Version{TS: horizon}})
-	opaque.Unwrap(w.data.base.pending.data).Scan(func(r row) bool {
-		if err == nil {
-			err = fn(&change{oid: r.key, Version: Version{TS: horizon, Installed: w.Applied()}})
-		}
+	next := w.data.base.pending.ascend(rows.Data)
+	for r := next(); err == nil && r.key != ""; r = next() {
+		err = fn(&change{oid: r.key, Version: Version{TS: horizon, Installed: w.Applied()}})
 		if err == nil && r.existsAt(horizon) {
 			err = fn(&change{oid: r.key, Version: r.write()})
 		}
-		return err == nil
-	})
+	}
 	return err
 }
 

@@ -103,7 +103,8 @@ func checkVersions(t testing.TB, s *State) {
 		}
 	}
 	ordered, previous := 0, ""
-	s.objects.order.ascend("", func(o *object) bool {
+	checkLeaves(t, s.objects)
+	keyWalk{objects: s.objects}.each(func(o *object) bool {
 		number := s.objects.find(o.oid)
 		require.Less(t, previous, o.oid)
 		ordered, previous = ordered+1, o.oid
@@ -165,7 +166,7 @@ func checkVersions(t testing.TB, s *State) {
 func checkArchive(t testing.TB, s *State) {
 	t.Helper()
 	archived := 0
-	s.objects.order.ascend("", func(o *object) bool {
+	keyWalk{objects: s.objects}.each(func(o *object) bool {
 		for i := range len(o.old.older) + 1 {
 			require.LessOrEqual(t, len(o.old.block(i)), blockVersions)
 			require.True(t, len(o.old.older) == 0 || len(o.old.block(i)) > 0)

@@ -6,12 +6,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
 const (
-	// leafKeysMax makes a leaf 4 KiB.
-	leafKeysMax = 1023
+	// leafKeysMax makes a leaf 4 KiB, with the allocator's header.
+	leafKeysMax = 1014
 	// A leaf with fewer than leafKeysMin keys is merged with a neighbor, if they have at most mergedKeysMax together.
 	leafKeysMin, mergedKeysMax = 128, 768
 	// Up to unsortedFew keys are sorted into a leaf one by one, which loads fewer keys than sorting all.
@@ -35,8 +36,17 @@ type keyRange struct {
 }
 
 type orderLeaf struct {
+	// deleted counts the keys whose newest version is a delete. None of those is above lastDelete, whose key is in the
+	// leaf's range, but may have been written again or removed.
+	lastDelete    deletion
+	deleted       uint16
 	count, sorted uint16 // numbers[:sorted] are in key order
 	numbers       [leafKeysMax]uint32
+}
+
+type deletion struct {
+	oid string
+	ts  txn.Timestamp
 }
 
 // prefixedKey repeats the first 12 bytes of a key, so that most comparisons need not load the key.
@@ -91,6 +101,10 @@ func (o *keyOrder) insert(oid string, number uint32) {
 	upper := &orderLeaf{count: leafKeysMax - half, sorted: leafKeysMax - half}
 	copy(upper.numbers[:], leaf.sort(o.objects)[half:])
 	leaf.count, leaf.sorted = half, half
+	if leaf.lastDelete.ts != 0 {
+		leaf.recountDeleted(o.objects)
+		upper.recountDeleted(o.objects)
+	}
 	opaque.Unwrap(o.ranges).Set(keyRange{start: newPrefixedKey(o.objects.at(upper.numbers[0]).oid, 0), leaf: upper})
 }
 
@@ -140,40 +154,35 @@ func (o *keyOrder) merge(lower, upper keyRange) bool {
 		into.sorted += from.sorted
 	}
 	into.count += uint16(copy(into.numbers[into.count:], from.numbers[:from.count]))
+	into.addDeleted(from.deleted, from.lastDelete)
 	opaque.Unwrap(o.ranges).Delete(upper)
 	return true
 }
 
-// ascend calls fn for the objects from a key on, until fn returns false. fn must not add or remove keys.
-func (o *keyOrder) ascend(from string, fn func(*object) bool) {
-	first := o.rangeOf(from)
-	opaque.Unwrap(o.ranges).Ascend(first, func(r keyRange) bool {
-		numbers := r.leaf.sort(o.objects)
-		if r.leaf == first.leaf {
-			numbers = numbers[searchKey(o.objects, numbers, from):]
-		}
-		return !slices.ContainsFunc(numbers, func(number uint32) bool { return !fn(o.objects.at(number)) })
-	})
+// countDeleted adds (1) or subtracts (-1) a key whose newest version is a delete.
+func (o *keyOrder) countDeleted(key *object, sign int64) {
+	if leaf := o.rangeOf(key.oid).leaf; sign > 0 {
+		leaf.addDeleted(1, deletion{key.oid, key.current.ts})
+	} else {
+		leaf.deleted--
+	}
 }
 
-// descend is ascend in reverse, for the objects below a key. An empty key means no limit.
-func (o *keyOrder) descend(below string, fn func(*object) bool) {
-	first, _ := opaque.Unwrap(o.ranges).Max()
-	if below != "" {
-		first = o.rangeOf(below)
+func (l *orderLeaf) addDeleted(count uint16, last deletion) {
+	l.deleted += count
+	if last.ts > l.lastDelete.ts {
+		l.lastDelete = last
 	}
-	opaque.Unwrap(o.ranges).Descend(first, func(r keyRange) bool {
-		numbers := r.leaf.sort(o.objects)
-		if r.leaf == first.leaf && below != "" {
-			numbers = numbers[:searchKey(o.objects, numbers, below)]
+}
+
+func (l *orderLeaf) recountDeleted(objects *pages[object]) {
+	l.deleted = 0
+	l.lastDelete = deletion{}
+	for _, number := range l.numbers[:l.count] {
+		if o := objects.at(number); o.isDeleted() {
+			l.addDeleted(1, deletion{o.oid, o.current.ts})
 		}
-		for _, number := range slices.Backward(numbers) {
-			if !fn(o.objects.at(number)) {
-				return false
-			}
-		}
-		return true
-	})
+	}
 }
 
 // copyLeaves returns a copy of all leaves, in order.

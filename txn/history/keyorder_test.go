@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
 )
 
@@ -54,9 +55,9 @@ func TestKeyOrderMatchesASortedList(t *testing.T) {
 // checkScans scans up to limit keys from a bound in both directions.
 func checkScans(t *testing.T, table *objectTable, want []string, bound string, limit int) {
 	t.Helper()
-	check := func(scan func(string, func(*object) bool), want []string) {
+	check := func(walk keyWalk, want []string) {
 		var got []string
-		scan(bound, func(o *object) bool {
+		walk.each(func(o *object) bool {
 			got = append(got, o.oid)
 			return len(got) < limit
 		})
@@ -65,13 +66,13 @@ func checkScans(t *testing.T, table *objectTable, want []string, bound string, l
 		}
 	}
 	pos, _ := slices.BinarySearch(want, bound)
-	check(table.order.ascend, want[pos:])
+	check(keyWalk{objects: table, within: txn.Range{From: bound}}, want[pos:])
 	if bound == "" {
 		pos = len(want)
 	}
 	below := slices.Clone(want[max(pos-limit, 0):pos])
 	slices.Reverse(below)
-	check(table.order.descend, below)
+	check(keyWalk{objects: table, within: txn.Range{To: bound}, reverse: true}, below)
 }
 
 // TestCopiedLeavesKeepTheirOrder: a snapshot of an older format lists the keys that it captured, also from unsorted leaves.

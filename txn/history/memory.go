@@ -96,8 +96,12 @@ func (s *versionStore) liveBytesOf(o *object) int64 {
 	return 0
 }
 
-// countLive adds a key to the live data, or removes it if sign is -1.
+// countLive adds a key to the live data or to the deleted keys of its leaf, or removes it if sign is -1. The two calls
+// must surround every change of its newest version.
 func (s *versionStore) countLive(o *object, sign int64) {
+	if o.isDeleted() {
+		s.objects.order.countDeleted(o, sign)
+	}
 	if bytes := s.liveBytesOf(o); bytes > 0 {
 		s.liveBytes, s.liveKeys = s.liveBytes+sign*bytes, s.liveKeys+sign
 		s.logicalBytes += sign * int64(len(o.oid)+len(o.current.value))

@@ -18,6 +18,9 @@ type object struct {
 
 func (o *object) hasVersions() bool { return o.current.ts != 0 }
 
+// isDeleted reports whether the newest version is a delete.
+func (o *object) isDeleted() bool { return o.current.meta != nil && o.current.meta.kind == txn.Delete }
+
 // hasVersionAt reports whether the object has a version at or below ts.
 func (o *object) hasVersionAt(ts txn.Timestamp) bool {
 	return o.hasVersions() && (o.current.ts <= ts || len(o.old.newest) > 0 && o.old.block(0)[0].ts <= ts)

@@ -282,6 +282,11 @@ const (
 	// ruleResetTerm: the first term after a force refuses the reads and copies below its floor.
 	ruleResetTerm
 
+	// ruleSkipOnlyEarlierDeletes: a scan skips only keys that were deleted at or below its timestamp.
+	ruleSkipOnlyEarlierDeletes
+	// ruleSkippedKeyHidesRow: a deleted key that a scan has skipped in memory still hides its row in the base.
+	ruleSkippedKeyHidesRow
+
 	ruleCount
 )
 

@@ -60,6 +60,7 @@ func TestRules(t *testing.T) {
 			readRules(), writeRules(), primaryRules(), attemptRules(), recordRules(), sealRules(),
 			horizonRules(), spanRules(),
 		)),
+		keyWalkRules(),
 		formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(),
 		shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(),
 		handoverRules(), dropRules(), spillRules(), spillLimitRules(), boundedAddRules(), lateWriteRules(), lineageRules(),

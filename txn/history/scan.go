@@ -102,14 +102,20 @@ func (p *Primary) readPage(scan Scan, proposed bool) Page {
 
 // eachKeyIn calls fn for the keys of a range in order, until fn returns false.
 func (s *State) eachKeyIn(r txn.Range, reverse bool, fn func(keyView) bool) {
-	s.versions.base.merge(r, reverse, s.versions.horizon, func(fn func(*object) bool) {
-		visit := func(o *object) bool { return r.Contains(o.oid) && fn(o) }
-		if reverse {
-			s.objects.order.descend(r.To, visit)
-		} else {
-			s.objects.order.ascend(r.From, visit)
+	s.eachKeyAt(r, reverse, readTime{}, fn)
+}
+
+// eachKeyAt is eachKeyIn, but skips most keys that are absent at a readTime; see keyWalk.
+func (s *State) eachKeyAt(r txn.Range, reverse bool, when readTime, fn func(keyView) bool) {
+	walk := keyWalk{readTime: when, objects: s.objects, within: r, reverse: reverse}
+	s.versions.base.merge(r, reverse, s.versions.horizon, walk.each, func(view keyView) bool {
+		if when.at != 0 && !view.hasVersions() { // rule: SkippedKeyHidesRow
+			if skipped := s.objects.get(view.oid); skipped.hasVersions() {
+				view.object = skipped
+			}
 		}
-	}, fn)
+		return fn(view)
+	})
 }
 
 // writersIn returns the prepared and in-flight transactions that write into a range at or below at, in timestamp order.
@@ -128,8 +134,9 @@ func (p *Primary) writersIn(within txn.Range, at txn.Timestamp, undecided bool) 
 // PageAt reads a page as of a timestamp for which ReadableAt holds.
 func (p *Primary) PageAt(scan Scan) Page { return p.readPage(scan, false) }
 
-// eachObject calls fn for the keys of a range at scan.At, including absent ones, in order, until fn returns false. If
-// proposed is set, it reads the proposed state. At latest, it evaluates expiry at MaxObserved.
+// eachObject calls fn for the keys of a range at scan.At, in order, until fn returns false. That includes some absent
+// keys, so that the steps bound the work. If proposed is set, it reads the proposed state. At latest, it evaluates
+// expiry at MaxObserved.
 func (p *Primary) eachObject(scan Scan, proposed bool, fn func(found Found, steps int) bool) {
 	var writes []string
 	if proposed {
@@ -147,7 +154,7 @@ func (p *Primary) eachObject(scan Scan, proposed bool, fn func(found Found, step
 		return fn(Found{OID: oid, Value: v.read(now)}, 1)
 	}
 	more := true
-	p.state.eachKeyIn(scan.Range, scan.Reverse, func(o keyView) bool {
+	p.state.eachKeyAt(scan.Range, scan.Reverse, readTime{at: scan.At, now: now}, func(o keyView) bool {
 		for more && len(writes) > 0 && compareKeys(writes[0], o.oid, scan.Reverse) < 0 {
 			more, writes = visitProposed(writes[0]), writes[1:]
 		}

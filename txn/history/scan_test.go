@@ -218,13 +218,13 @@ func scanAll(t *testing.T, s *shard, scan Scan) (all []string) {
 	}
 }
 
-// TestPageOfDeletedKeysIsBounded: a page examines a bounded number of keys, even if all are absent.
-func TestPageOfDeletedKeysIsBounded(t *testing.T) {
+// TestPageOfAbsentKeysIsBounded: a page examines a bounded number of keys, even if all have expired.
+func TestPageOfAbsentKeysIsBounded(t *testing.T) {
 	s := newShard(t)
-	for i := range 3 * pageStepsMax {
-		s.commit(s.txn(i+1, txn.Timestamp(i+1)).del(fmt.Sprintf("%06d", i)))
+	for i := range absentRunMax {
+		s.writeRun(txn.Timestamp(i+1), i*pageStepsMax, pageStepsMax, txn.WriteEntry{Kind: txn.Put, Lasts: 1})
 	}
-	s.commit(s.txn(3*pageStepsMax+1, 1<<20).put("x", ""))
+	s.logged(s.txn(100, 1<<20).put("x", ""))
 	for _, limit := range []int{0, 10} {
 		scan, pages := Scan{At: 1 << 20, Limit: limit, Bytes: 1 << 20}, 0
 		for {
@@ -237,7 +237,7 @@ func TestPageOfDeletedKeysIsBounded(t *testing.T) {
 			require.Empty(t, page.Found)
 			scan.Range.From = page.Covers.To
 		}
-		require.Equal(t, 4, pages, "with limit %d", limit)
+		require.Equal(t, 2, pages, "with limit %d", limit)
 	}
 }
 

@@ -38,8 +38,8 @@ func (p *Primary) SpillStatus() rows.Status {
 	return rows.Status{
 		Spilled: b.spilled, Frozen: b.frozen != nil, UnfoldedBytes: b.bytes(), Saturated: p.isSaturated(),
 		FreezeDue:   max(b.pending.bytes, b.pending.replayBytes) > foldBytes || unfinished,
-		Reclaimable: b.pending.hasDeletes || b.stored.hasExpiryUpTo(s.versions.horizon),
-		PendingRows: opaque.Unwrap(b.pending.data).Len(), FileBytes: fileBytes + b.bytes(),
+		Reclaimable: b.pending.hasDeletes() || b.stored.hasExpiryUpTo(s.versions.horizon),
+		PendingRows: b.pending.len(), FileBytes: fileBytes + b.bytes(),
 		LogicalBytes: s.versions.logicalBytes + b.logicalBytes(),
 	}
 }
@@ -207,6 +207,7 @@ func (b *base) snapshot() *base {
 	}
 	c := *b
 	c.pending.data = opaque.Wrap(opaque.Unwrap(b.pending.data).Copy())
+	c.pending.deletes = opaque.Wrap(opaque.Unwrap(b.pending.deletes).Copy())
 	c.pending.expiries = opaque.Tree[row]{} // a snapshot does not read them
 	c.reader = b.store.View()               // rule: SnapshotHoldsView
 	return &c
