@@ -35,12 +35,13 @@ prepare() { # prepare DIRECTORY SOURCE: SOURCE is a commit, a program, or empty 
   else
     mkdir "$1.source"
     git archive "$2" | tar x -C "$1.source"
+    (cd "$1.source" && build "$1/" ./cmd/viewline) # with its own package benchload
     for package in "$driver" internal/testkit/benchload; do
       rm -rf "$1.source/$package"
       mkdir -p "$1.source/${package%/*}"
       cp -R "$package" "$1.source/$package"
     done
-    (cd "$1.source" && build "$1/" ./cmd/viewline "./$driver")
+    (cd "$1.source" && build "$1/" "./$driver")
   fi
 }
 

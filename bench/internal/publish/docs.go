@@ -30,6 +30,7 @@ func generateDocs(root string) (map[string]string, error) {
 		"workloads":  workloadsTable(r),
 		"overload":   overloadTable(r.read("hot-overload"), r.read("overload")),
 		"bounded":    boundedTable(r.read("bounded")),
+		"metadata":   metadataTable(r),
 		"shards":     shardsTable(shards),
 		"sustained":  sustainedTable(long),
 		"backends":   backendsTable(r.read("backends"), r.read("failure")),
@@ -37,8 +38,8 @@ func generateDocs(root string) (map[string]string, error) {
 		"stale":      staleTable(r.read("stale-latency"), r.read("stale-failure")),
 	}
 	for _, g := range goBenchmarks() {
-		if _, err := os.Stat(resultPath(root, g.name)); errors.Is(err, os.ErrNotExist) {
-			blocks[g.name] = "No figures are published. `make benchmarks ONLY=" + g.name + "` measures them.\n"
+		if note := unpublishedNote(root, g.name); note != "" {
+			blocks[g.name] = note
 			continue
 		}
 		maps.Copy(blocks, g.blocks(r.read(g.name)))
@@ -51,6 +52,16 @@ func generateDocs(root string) (map[string]string, error) {
 	files["docs/measure/BENCHMARKS.md"], pageErr = runner.WithBlocks(
 		filepath.Join(root, "docs/measure/BENCHMARKS.md"), blocks)
 	return files, errors.Join(r.err, readmeErr, pageErr)
+}
+
+// unpublishedNote returns the text that replaces a table if one of its result files is missing, and otherwise "".
+func unpublishedNote(root string, names ...string) string {
+	for _, name := range names {
+		if _, err := os.Stat(resultPath(root, name)); errors.Is(err, os.ErrNotExist) {
+			return "No figures are published. `make benchmarks ONLY=" + strings.Join(names, ",") + "` measures them.\n"
+		}
+	}
+	return ""
 }
 
 // writeDocs regenerates the tables and plots below root.
@@ -145,7 +156,30 @@ func peerTable(f resultFile, label string) string {
 		}
 	}
 	return runner.MarkdownTable([]string{"workload", "callers", "viewline/s", label + "/s", "ratio"}, rows) +
-		sources(f) + label + " " + f.find(label+`(?: Version:|\)) ([\d.]+)`) + ".\n"
+		sources(f) + peerVersion(f, label) + ".\n"
+}
+
+// peerVersion returns the name and the version of a file's peer.
+func peerVersion(f resultFile, label string) string {
+	return label + " " + f.find(label+`(?: Version:|\)) ([\d.]+)`)
+}
+
+func metadataTable(r *resultSet) string {
+	if note := unpublishedNote(r.root, "metadata-etcd", "metadata-postgres"); note != "" {
+		return note
+	}
+	row := func(f resultFile, peer, label string) []string {
+		const rate = "operations/s"
+		load := peerRow{name: "metadata", callers: "64"}
+		return []string{
+			peerVersion(f, label), f.median(load.of("viewline"), rate), f.median(load.of(peer), rate),
+			f.ratio(load.of(runner.Versus("viewline", peer)), rate),
+		}
+	}
+	etcd := r.read("metadata-etcd")
+	postgres := r.read("metadata-postgres")
+	rows := [][]string{row(etcd, "etcd", "etcd"), row(postgres, "postgres", "PostgreSQL")}
+	return runner.MarkdownTable([]string{"peer", "viewline/s", "peer/s", "ratio"}, rows) + sources(etcd, postgres)
 }
 
 // contentionSettings returns the values of concurrency+backoff. With skew, the baselines do best with the longest

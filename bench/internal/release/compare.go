@@ -52,6 +52,9 @@ type pairFunc func(ctx context.Context, r benchload.Row, number int) (measuremen
 func (c *comparison) driverFlags(r benchload.Row, pair, build int) []string {
 	flags := strings.Fields(fmt.Sprintf("--kind %s --callers %d --keys %d --theta %v --shards %d --spread %d",
 		r.Kind, r.Callers, r.Keys, r.Theta, r.Shards, r.Spread()))
+	if r.Mix != "" {
+		flags = append(flags, "--mix", string(r.Mix))
+	}
 	if r.Ranged {
 		flags = append(flags, "--placement", "range")
 	}

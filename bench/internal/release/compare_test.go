@@ -82,6 +82,13 @@ func TestDriverFlags(t *testing.T) {
 	require.Equal(t, strings.Fields(common+" --tls"), c.driverFlags(c.rows[0], 2, newBuild))
 }
 
+func TestNewFlagsOverrideTheMix(t *testing.T) {
+	c, err := parse(strings.Fields("--old a --new b --rows list --new-flags --mix=all"))
+	require.NoError(t, err)
+	flags := strings.Join(c.driverFlags(c.rows[0], 1, newBuild), " ")
+	require.Regexp(t, "^--kind metadata .* --shards 4 .* --mix list .* --mix=all$", flags)
+}
+
 func TestRatioText(t *testing.T) {
 	for want, ratios := range map[string][]float64{
 		"-":                    nil,

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
 )
 
 // The defaults of a Row, and the size of all values.
@@ -26,6 +28,8 @@ const (
 	Queue Kind = "queue" // add an item and take one
 	// Bounded moves 1 between two accounts unless the first is empty. The store checks that, so the client reads nothing.
 	Bounded Kind = "bounded"
+	// Metadata is the workload of package metadata. Row.Keys is its number of top directories.
+	Metadata Kind = "metadata"
 )
 
 // Comparison names what viewline is compared with.
@@ -41,6 +45,7 @@ const (
 type Row struct {
 	Name, Description string
 	Kind              Kind
+	Mix               metadata.Mix
 	Callers, Keys     int
 	Theta             float64 // the Zipf skew of the keys
 	Shards            int
@@ -88,6 +93,11 @@ func Rows(c Comparison) []Row {
 		},
 		{Name: "http-put", Description: "put over HTTP", Kind: Put, HTTP: true, only: Peers},
 		{Name: "http-get", Description: "get over HTTP", Kind: Get, HTTP: true, only: Peers},
+		{
+			Name: "metadata", Description: "file system metadata, four shards",
+			Kind: Metadata, Mix: metadata.All, Shards: 4, Keys: metadata.Directories,
+		},
+		{Name: "list", Kind: Metadata, Mix: metadata.List, Shards: 4, Keys: metadata.Directories, only: Release},
 		// Each pair of clusters has new keys, and a hash divides ten keys unevenly.
 		{Name: "transfer-hash", Shards: 2, Keys: 10, only: Release},
 		{Name: "shards8", Shards: 8, only: Release},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
 )
 
 // config describes the cluster and its load.
@@ -15,6 +16,8 @@ type config struct {
 	program string
 	cluster bench.OwnOptions
 	load    bench.Options
+	// The bench.Options of earlier releases lack the following.
+	mix metadata.Mix
 }
 
 // parse reads a subset of the flags of `viewline bench`. The load's defaults are set here, and so equal in all builds.
@@ -28,7 +31,8 @@ func parse(arguments []string) (c config, err error) {
 	flags.BoolVar(&c.cluster.TLS, "tls", false, "use TLS")
 	flags.BoolVar(&c.cluster.Together, "together", true, "run three processes instead of one per replica")
 	placement := flags.String("placement", "hash", "hash or range")
-	flags.StringVar((*string)(&c.load.Kind), "kind", "txn", "txn, put or get")
+	flags.StringVar((*string)(&c.load.Kind), "kind", "txn", "txn, put, get or metadata")
+	flags.StringVar((*string)(&c.mix), "mix", "", "operations of metadata: all, list or list-view")
 	flags.IntVar(&c.load.Callers, "callers", benchload.Callers, "concurrent operations")
 	flags.IntVar(&c.load.Clerks, "clerks", 4, "clerks that the callers share, at most one per caller")
 	flags.IntVar(&c.load.Keys, "keys", benchload.Keys, "number of keys")
@@ -45,8 +49,10 @@ func parse(arguments []string) (c config, err error) {
 	switch {
 	case flags.NArg() > 0:
 		return c, fmt.Errorf("unexpected argument %q", flags.Arg(0))
-	case !slices.Contains([]bench.Kind{bench.Transaction, bench.Put, bench.Get}, c.load.Kind):
+	case !slices.Contains([]bench.Kind{bench.Transaction, bench.Put, bench.Get, metadataKind}, c.load.Kind):
 		return c, fmt.Errorf("unsupported kind %q", c.load.Kind)
+	case c.mix != "" && c.load.Kind != metadataKind:
+		return c, fmt.Errorf("kind %s has no mixes", c.load.Kind)
 	case min(c.load.Clerks, c.load.Keys, c.load.ValueBytes, c.load.Shards, c.load.Reads+c.load.Writes) < 1:
 		return c, errors.New("callers, clerks, keys, value bytes, spread, and reads or writes must be positive")
 	case *placement == "range":
@@ -54,5 +60,9 @@ func parse(arguments []string) (c config, err error) {
 	case *placement != "hash":
 		return c, fmt.Errorf("unsupported placement %q", *placement)
 	}
-	return c, c.load.Validate()
+	numbers := c.load
+	if numbers.Kind == metadataKind { // package bench does not know it, but can check the other options
+		numbers.Kind = bench.Get
+	}
+	return c, errors.Join(numbers.Validate(), c.mix.Validate())
 }

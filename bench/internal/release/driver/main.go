@@ -48,7 +48,7 @@ func serve(c config) (err error) {
 	if err != nil {
 		return err
 	}
-	w := &workload{options: c.load}
+	w := &workload{options: c.load, mix: c.mix}
 	defer func() { err = errors.Join(err, w.close(), cluster.Close()) }()
 	callers, err := w.setUp(ctx, cluster.Target)
 	if err != nil {

@@ -10,12 +10,17 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
 	"github.com/viewline/viewline/txn"
 )
+
+// loadKeysMax bounds a transaction that loads keys.
+const loadKeysMax = 500
 
 // workload has the keys and the clerks that the callers share.
 type workload struct {
 	options bench.Options
+	mix     metadata.Mix
 	keys    *bench.Keyspace
 	clerks  []*clerk.Clerk
 }
@@ -30,23 +35,8 @@ func (w *workload) setUp(ctx context.Context, target bench.Target) (callers []ca
 		}
 		w.clerks = append(w.clerks, c)
 	}
-	shards := map[txn.ShardID]bool{}
-	w.keys = bench.NewKeyspace(o.Prefix, o.Keys, func(key string) txn.ShardID {
-		shard := txn.ShardID(w.clerks[0].ShardOf(key))
-		shards[shard] = true
-		return shard
-	})
-	if len(shards) < o.Shards {
-		return nil, fmt.Errorf("a transaction must touch %d shards, but the keys are on %d", o.Shards, len(shards))
-	}
-	random := rand.New(rand.NewPCG(0, o.Seed))
-	for keys := range slices.Chunk(w.keys.OIDs(), max(1, min(500, (4<<20)/o.ValueBytes))) {
-		limited, cancel := context.WithTimeout(ctx, stallTimeout)
-		err := w.update(limited, w.clerks[0], nil, keys, random)
-		cancel()
-		if err != nil {
-			return nil, fmt.Errorf("loading the keys: %w", err)
-		}
+	if err := w.load(ctx); err != nil {
+		return nil, err
 	}
 	for i := range o.Callers {
 		c, random := w.clerks[i%o.Clerks], rand.New(rand.NewPCG(o.Seed, uint64(i)))
@@ -59,9 +49,37 @@ func (w *workload) setUp(ctx context.Context, target bench.Target) (callers []ca
 	return callers, nil
 }
 
+func (w *workload) load(ctx context.Context) error {
+	o := w.options
+	if o.Kind == metadataKind {
+		return w.loadTree(ctx)
+	}
+	shards := map[txn.ShardID]bool{}
+	w.keys = bench.NewKeyspace(o.Prefix, o.Keys, func(key string) txn.ShardID {
+		shard := txn.ShardID(w.clerks[0].ShardOf(key))
+		shards[shard] = true
+		return shard
+	})
+	if len(shards) < o.Shards {
+		return fmt.Errorf("a transaction must touch %d shards, but the keys are on %d", o.Shards, len(shards))
+	}
+	random := rand.New(rand.NewPCG(0, o.Seed))
+	for keys := range slices.Chunk(w.keys.OIDs(), max(1, min(loadKeysMax, (4<<20)/o.ValueBytes))) {
+		limited, cancel := context.WithTimeout(ctx, stallTimeout)
+		err := w.update(limited, w.clerks[0], nil, keys, random)
+		cancel()
+		if err != nil {
+			return fmt.Errorf("loading the keys: %w", err)
+		}
+	}
+	return nil
+}
+
 func (w *workload) operation(ctx context.Context, c *clerk.Clerk, zipf *bench.Zipf, random *rand.Rand) error {
 	o := &w.options
 	switch o.Kind {
+	case metadataKind:
+		return w.runMetadata(ctx, c, zipf, random)
 	case bench.Put:
 		return c.Put(ctx, w.keys.Draw(zipf, random, 1, 1)[0], benchload.Value(random, o.ValueBytes))
 	case bench.Get:

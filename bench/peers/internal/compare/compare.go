@@ -145,9 +145,12 @@ func (s *settings) measureOnce(ctx context.Context, which system, r benchload.Ro
 		return run{}, err
 	}
 	defer func() { err = errors.Join(err, cluster.close()) }()
-	if r.Kind == benchload.Bounded {
+	switch {
+	case r.Kind == benchload.Bounded:
 		err = cluster.(bank).openAccounts(starting, data.OIDs())
-	} else if keysPerOperation(r.Kind) > 0 {
+	case r.Kind == benchload.Metadata:
+		err = treeOf(r).Fill(starting, cluster.runMetadata, fillBatch)
+	case keysPerOperation(r.Kind) > 0:
 		err = fill(starting, cluster, data.OIDs())
 	}
 	if err != nil {
@@ -167,7 +170,11 @@ func (s *settings) measureOnce(ctx context.Context, which system, r benchload.Ro
 		defer func() { err = errors.Join(err, client.close()) }()
 		clients = append(clients, client)
 	}
-	done, err := measure(ctx, &load{row: r, clients: clients, data: data}, seed, s.warmUp, s.duration)
+	l := &load{row: r, clients: clients, data: data}
+	done, err := measure(ctx, l, seed, s.warmUp, s.duration)
+	if err == nil && r.Kind == benchload.Metadata {
+		err = l.auditTree(ctx)
+	}
 	if err == nil && r.Kind == benchload.Bounded {
 		err = auditBank(ctx, cluster.(bank), data.OIDs())
 	}

@@ -52,6 +52,7 @@ type load struct {
 	counting atomic.Bool // during the measured part
 	done     atomic.Uint64
 	failures atomic.Uint64
+	inodes   atomic.Int64 // that the commits of benchload.Metadata have added
 
 	mu      sync.Mutex
 	latency *hdrhistogram.Histogram // in microseconds, of operations that began in the measured part; guarded by mu
@@ -146,10 +147,9 @@ func (l *load) call(ctx context.Context, client store, over <-chan struct{}, ran
 			return
 		default:
 		}
-		oids := l.data.Draw(zipf, random, keysPerOperation(l.row.Kind), l.row.Spread())
-		value := benchload.Value(random, benchload.ValueBytes)
+		operation := l.draw(client, random, zipf)
 		counts, start := l.counting.Load(), time.Now()
-		err := runOperation(ctx, client, l.row.Kind, oids, value)
+		err := operation(ctx)
 		took := time.Since(start)
 		if err != nil {
 			l.fail(err)
@@ -160,6 +160,16 @@ func (l *load) call(ctx context.Context, client store, over <-chan struct{}, ran
 			_ = latency.RecordValue(max(1, took.Microseconds()))
 		}
 	}
+}
+
+// draw returns a caller's next operation.
+func (l *load) draw(client store, random *rand.Rand, zipf *bench.Zipf) func(context.Context) error {
+	if l.row.Kind == benchload.Metadata {
+		return l.drawMetadata(client, random, zipf)
+	}
+	oids := l.data.Draw(zipf, random, keysPerOperation(l.row.Kind), l.row.Spread())
+	value := benchload.Value(random, benchload.ValueBytes)
+	return func(ctx context.Context) error { return runOperation(ctx, client, l.row.Kind, oids, value) }
 }
 
 func (l *load) fail(err error) {

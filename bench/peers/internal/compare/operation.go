@@ -11,12 +11,12 @@ import (
 // scanMax is the most keys that a scan returns.
 const scanMax = 100
 
-// keysPerOperation returns how many keys to draw for an operation. If it is 0, no keys are preloaded.
+// keysPerOperation returns how many keys to draw for an operation. If it is 0, fill is not needed.
 func keysPerOperation(kind benchload.Kind) int {
 	switch kind {
 	case benchload.Txn, benchload.Bounded:
 		return 2
-	case benchload.Queue:
+	case benchload.Queue, benchload.Metadata:
 		return 0
 	default:
 		return 1

@@ -45,6 +45,7 @@ func dialPostgres(ctx context.Context, cluster *postgresCluster, connections int
 	config.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
 		for _, statement := range []string{
 			sqlBegin, sqlView, sqlCommit, sqlGet, sqlRead, sqlScan, sqlPut, sqlWrite, sqlInsert, sqlBeginLocking, sqlAdd,
+			sqlTreeRead, sqlTreeScan, sqlTreePut, sqlTreeDelete,
 		} {
 			if _, err := conn.Prepare(ctx, statement, statement); err != nil {
 				return err
@@ -56,7 +57,7 @@ func dialPostgres(ctx context.Context, cluster *postgresCluster, connections int
 	if err != nil {
 		return nil, err
 	}
-	_, err = conn.Exec(ctx, sqlCreate+";"+sqlCreateAccounts)
+	_, err = conn.Exec(ctx, sqlCreate+";"+sqlCreateAccounts+";"+sqlCreateTree)
 	if err := errors.Join(err, conn.Close(ctx)); err != nil {
 		return nil, err
 	}

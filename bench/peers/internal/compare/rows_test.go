@@ -14,7 +14,9 @@ func TestRowsAreThoseOfThePublishedFigures(t *testing.T) {
 	var rows []string
 	for _, r := range benchload.Rows(benchload.Peers) {
 		require.Equal(t, "vr", r.Backend)
-		require.Equal(t, r.Shards, r.Spread())
+		if r.Kind != benchload.Metadata { // it chooses its keys regardless of their shards
+			require.Equal(t, r.Shards, r.Spread())
+		}
 		rows = append(rows, fmt.Sprintf("%s %s: %d callers, %d of %d keys, %d shards, theta %v, ranged %t, http %t",
 			r.Name, r.Kind, r.Callers, keysPerOperation(r.Kind), r.Keys, r.Shards, r.Theta, r.Ranged, r.HTTP))
 	}
@@ -33,5 +35,6 @@ func TestRowsAreThoseOfThePublishedFigures(t *testing.T) {
 		"queue queue: 32 callers, 0 of 100000 keys, 1 shards, theta 0, ranged false, http false",
 		"http-put put: 64 callers, 1 of 100000 keys, 1 shards, theta 0, ranged false, http true",
 		"http-get get: 64 callers, 1 of 100000 keys, 1 shards, theta 0, ranged false, http true",
+		"metadata metadata: 64 callers, 0 of 1000 keys, 4 shards, theta 0, ranged false, http false",
 	}, rows)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
 	"github.com/viewline/viewline/recipes/queue"
 	"github.com/viewline/viewline/txn"
 )
@@ -26,6 +27,8 @@ type store interface {
 	update(ctx context.Context, reads, writes []string, value []byte) error
 	// scan reads up to limit keys in order, starting at from, in a snapshot that includes all acknowledged writes.
 	scan(ctx context.Context, from string, limit int) error
+	// runMetadata is a metadata.Transact.
+	runMetadata(ctx context.Context, o metadata.Operation) (int64, error)
 	// connect returns another client of the same cluster, whose close leaves the cluster running.
 	connect(ctx context.Context) (store, error)
 	// close stops the cluster and removes its data.

@@ -8,10 +8,11 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testkit/benchload"
 	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
 )
 
-const metadataKind bench.Kind = "metadata"
+const metadataKind = bench.Kind(benchload.Metadata)
 
 // metadataWorkload adapts package metadata to bench.Workload. Its tally is the number of inodes gained.
 type metadataWorkload struct {

@@ -61,14 +61,16 @@ func (o Operation) InTxn(ctx context.Context, tx *clerk.Txn) (int64, error) {
 	return change.Inodes, nil
 }
 
-// OnClerk runs the operation in View or Update, and returns Change.Inodes.
-func (o Operation) OnClerk(ctx context.Context, c *clerk.Clerk) (inodes int64, err error) {
-	if o.View {
-		return 0, c.View(ctx, func(s *clerk.Snapshot) error { return o.InSnapshot(ctx, s) })
+// OnClerk runs operations in View or Update.
+func OnClerk(c *clerk.Clerk) Transact {
+	return func(ctx context.Context, o Operation) (inodes int64, err error) {
+		if o.View {
+			return 0, c.View(ctx, func(s *clerk.Snapshot) error { return o.InSnapshot(ctx, s) })
+		}
+		err = c.Update(ctx, func(tx *clerk.Txn) (err error) {
+			inodes, err = o.InTxn(ctx, tx)
+			return err
+		})
+		return inodes, err
 	}
-	err = c.Update(ctx, func(tx *clerk.Txn) (err error) {
-		inodes, err = o.InTxn(ctx, tx)
-		return err
-	})
-	return inodes, err
 }

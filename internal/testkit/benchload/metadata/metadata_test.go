@@ -167,3 +167,17 @@ func TestMissingInodeIsNoRefusal(t *testing.T) {
 	require.ErrorContains(t, err, "is missing")
 	require.False(t, IsRefusal(err))
 }
+
+func TestAuditDetectsALostCommit(t *testing.T) {
+	tree := Tree{Prefix: "p", Directories: 2}
+	s := mapStore{}
+	transact := func(ctx context.Context, o Operation) (int64, error) {
+		change, err := o.Run(ctx, s)
+		s.apply(change.Writes)
+		return change.Inodes, err
+	}
+	require.ErrorContains(t, tree.Audit(t.Context(), transact, 0), "top directory")
+	require.NoError(t, tree.Fill(t.Context(), transact, 7))
+	require.NoError(t, tree.Audit(t.Context(), transact, 0))
+	require.ErrorContains(t, tree.Audit(t.Context(), transact, 1), "the commits add up to 1")
+}

@@ -1,5 +1,5 @@
-// Package metadata is the workload of `viewline bench --kind metadata`: the transactions of a file system that keeps its
-// inodes and directory entries in a key-value store. It is independent of the store, so that peers run the same code.
+// Package metadata is the workload of `viewline bench --kind metadata`: the transactions of a file system that keeps
+// its inodes and directory entries in a key-value store. It is independent of the store, so peers run the same code.
 //
 // The tree has a fixed number of top directories, which contain files and subdirectories. Operations draw their names
 // from a small set, and each is as likely as its inverse. The tree therefore keeps its size, and many operations are
