@@ -166,20 +166,20 @@ func (t *Table) keyBlocker(s search, key string, own access) Blocker {
 		return Blocker{}
 	}
 	for _, r := range slices.Backward(t.scanners) {
-		if s.yieldsTo(r) && slices.ContainsFunc(r.ranges, func(scanned txn.Range) bool { return scanned.Contains(key) }) {
+		if s.yieldsTo(r) && r.ranges.contains(key) {
 			return Blocker{r, key}
 		}
 	}
 	return Blocker{}
 }
 
-// rangeBlocker returns the last of the candidates that writes a key of a range.
-func rangeBlocker(s search, candidates []*Reservation, scanned txn.Range) (last Blocker) {
+// rangeBlocker returns the last of the candidates that writes a key of the ranges.
+func rangeBlocker(s search, candidates []*Reservation, scanned rangeSet) (last Blocker) {
 	for _, r := range candidates {
 		if !s.yieldsTo(r) || last.Found() && r.owner.Priority.Compare(last.Reservation.owner.Priority) < 0 {
 			continue
 		}
-		if i := slices.IndexFunc(r.queues, func(q *queue) bool { return scanned.Contains(q.key) && s.conflicts(reads, q, *q.entryOf(r)) }); i >= 0 {
+		if i := slices.IndexFunc(r.queues, func(q *queue) bool { return scanned.contains(q.key) && s.conflicts(reads, q, *q.entryOf(r)) }); i >= 0 {
 			last = Blocker{r, r.queues[i].key}
 		}
 	}
@@ -202,8 +202,8 @@ func (t *Table) CommitBlocker(owner Owner, commit *txn.Transaction) (blocker Blo
 	for i := 0; i < len(commit.Conditions) && !blocker.Found(); i++ {
 		blocker = t.keyBlocker(s, commit.Conditions[i].OID, reads)
 	}
-	for i := 0; i < len(commit.Ranges) && !blocker.Found(); i++ {
-		blocker = rangeBlocker(s, t.overtaken, commit.Ranges[i].Range)
+	if len(commit.Ranges) > 0 && !blocker.Found() {
+		blocker = rangeBlocker(s, t.overtaken, unionOf(commit.Ranges, make([]txn.Range, 0, 4)))
 	}
 	return blocker
 }
@@ -215,7 +215,7 @@ func (t *Table) SnapshotBlocker(keys []string, scanned *txn.Range) (blocker Bloc
 	}
 	s := search{priority: Priority{Start: math.MaxUint64, Claim: math.MaxUint64}, overtakenOnly: true}
 	if scanned != nil {
-		blocker = rangeBlocker(s, t.overtaken, *scanned)
+		blocker = rangeBlocker(s, t.overtaken, rangeSet{*scanned})
 	}
 	for i := 0; i < len(keys) && !blocker.Found(); i++ {
 		blocker = t.keyBlocker(s, keys[i], reads)

@@ -64,12 +64,13 @@ type Limits struct {
 	Hold time.Duration
 }
 
-// The charges against Limits, in addition to the lengths of keys. A range costs more than its memory, because every
-// write is compared with every reserved range.
+// The charges against Limits, in addition to the lengths of keys. A reservation with ranges costs more than its memory,
+// because every write is looked up in each of them.
 const (
 	reservationBytes = 256
 	entryBytes       = 128
-	rangeBytes       = 32 << 10
+	rangeBytes       = 64
+	scannerBytes     = 32 << 10
 )
 
 // Stats describes a Table. Expired and Refused only increase.
@@ -110,7 +111,7 @@ type Reservation struct {
 	owner   Owner
 	queues  []*queue
 	first   [2]*queue // initial storage of queues
-	ranges  []txn.Range
+	ranges  rangeSet
 	bytes   int
 	waiters []uint64
 
@@ -243,16 +244,22 @@ func (t *Table) AddWriteIntent(r *Reservation, key string) {
 
 // AddRange reserves a range that a transaction scans.
 func (t *Table) AddRange(r *Reservation, scanned txn.Range) {
-	covers := func(other txn.Range) bool {
-		return other.From <= scanned.From && (other.To == "" || scanned.To != "" && scanned.To <= other.To)
+	first, end, merged := r.ranges.merge(scanned)
+	if first < end && r.ranges[first] == merged {
+		return
 	}
-	if slices.ContainsFunc(r.ranges, covers) || !t.charge(r, rangeBytes) {
+	growth := rangeSet{merged}.bytes() - r.ranges[first:end].bytes()
+	if len(r.ranges) == 0 {
+		growth += scannerBytes
+	}
+	if !t.charge(r, growth) {
 		return
 	}
 	if len(r.ranges) == 0 {
 		t.scanners = append(t.scanners, r)
 	}
-	r.ranges = append(r.ranges, txn.Range{From: strings.Clone(scanned.From), To: strings.Clone(scanned.To)})
+	merged = txn.Range{From: strings.Clone(merged.From), To: strings.Clone(merged.To)}
+	r.ranges = slices.Replace(r.ranges, first, end, merged)
 }
 
 // Declare replaces the keys and ranges of a reservation with those of a commit request.
@@ -276,8 +283,8 @@ func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
 	}
 	t.removeEntries(r, func(q *queue) bool { return q.entryOf(r).access&(reads|writes) == 0 })
 	t.removeRanges(r)
-	for i := range commit.Ranges {
-		t.AddRange(r, commit.Ranges[i].Range)
+	for _, scanned := range unionOf(commit.Ranges, make([]txn.Range, 0, 4)) {
+		t.AddRange(r, scanned)
 	}
 	t.setBlocker(r, Blocker{})
 	t.wake(r)
@@ -370,7 +377,7 @@ func (t *Table) vacate(r *Reservation) {
 
 func (t *Table) removeRanges(r *Reservation) {
 	if len(r.ranges) > 0 {
-		t.charge(r, -rangeBytes*len(r.ranges))
+		t.charge(r, -scannerBytes-r.ranges.bytes())
 		r.ranges, t.scanners = nil, without(t.scanners, r)
 	}
 }

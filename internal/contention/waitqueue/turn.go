@@ -59,8 +59,8 @@ func (t *Table) TakeRetryTurn(r *Reservation) (blocker Blocker) {
 		q := r.queues[i]
 		blocker = t.keyBlocker(readBy(r), q.key, q.accessOf(*q.entryOf(r)))
 	}
-	for i := 0; i < len(r.ranges) && !blocker.Found(); i++ {
-		blocker = rangeBlocker(readBy(r), t.byExpiry, r.ranges[i])
+	if len(r.ranges) > 0 && !blocker.Found() {
+		blocker = rangeBlocker(readBy(r), t.byExpiry, r.ranges)
 	}
 	t.setTurn(r, r.queues, blocker)
 	return blocker
