@@ -291,7 +291,7 @@ func TestSizeOfAtomicOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, c := startStore(t)
 		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
-			for i := range txn.KeysMax {
+			for i := range txn.TxnKeysMax {
 				require.NoError(t, tx.Add(fmt.Sprint(i), 1))
 			}
 			_, err := tx.Get(t.Context(), "7")

@@ -201,7 +201,7 @@ func testAtomicOpErrors(t *testing.T, c *cluster.Cluster) {
 // testDeleteRange deletes more keys than fit in one transaction.
 func testDeleteRange(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
-	const count = 10_500
+	const count = 50_500
 	for first := 0; first < count; first += count / 2 {
 		require.NoError(t, connected.Update(within(t), func(tx *clerk.Txn) (err error) {
 			for i := range count / 2 {
@@ -215,7 +215,7 @@ func testDeleteRange(t *testing.T, c *cluster.Cluster) {
 		_, err := tx.DeleteRange(within(t), all)
 		return err
 	})
-	require.ErrorContains(t, err, "keys of a transaction is 10001, the limit is 10000")
+	require.ErrorContains(t, err, "keys of a transaction is 50001, the limit is 50000")
 	deleted, err := connected.DeleteRange(within(t), all)
 	require.NoError(t, err)
 	require.Equal(t, count, deleted)

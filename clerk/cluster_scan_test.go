@@ -52,7 +52,7 @@ func testManyPages(t *testing.T, c *cluster.Cluster) {
 		}
 		return nil
 	})
-	require.ErrorContains(t, err, "keys of a transaction is 10001, the limit is 10000")
+	require.NoError(t, err)
 }
 
 // testQueue: many consumers take the first job of a queue while producers add jobs. Each job is taken once.

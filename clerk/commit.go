@@ -134,6 +134,7 @@ func (t *Txn) startCommit(ctx context.Context, all content) (*commitCall, error)
 	c, current := t.clerk, t.clerk.router.Map()
 	parts := splitParts(current, all)
 	call := &commitCall{clerk: c, parts: parts, reservations: t.reservations(), locks: t.locks}
+	call.workBytes = all.workBytes()
 	call.shards, call.prepares = call.firstShards[:0], slices.Grow(call.firstPrepares[:0], len(parts))
 	for i := range parts {
 		call.shards = append(call.shards, parts[i].Shard)
@@ -205,6 +206,7 @@ type commitCall struct {
 	reservations *reservations
 	locks        *runLocks
 	shards       []txn.ShardID
+	workBytes    int // see content.workBytes
 	// restarts counts the earlier ids of this commit, and restarting is set when this one is aborted for a restart. See
 	// Txn.runCommit.
 	restarts   int
@@ -502,7 +504,7 @@ func failureEvent(send commit.Send, err error) commit.Failed {
 // uses them so that it does not treat the transaction as abandoned while another part is still in flight. It also says
 // whether any part deletes a key, which a full shard needs to know.
 func (call *commitCall) addSizeHints(prepare *pb.PrepareTxnRequest) {
-	whole, slowest := 0, time.Duration(0)
+	whole, slowest := call.workBytes, time.Duration(0)
 	for _, part := range call.parts {
 		bytes := requestBytes(&txn.Transaction{Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions})
 		whole += bytes

@@ -67,6 +67,9 @@ func (c *Clerk) CompareAndSet(ctx context.Context, oid string, old, value []byte
 // probed once, with a scan of one of the transaction's own keys, since the user may not read others. A server that
 // denies access supports them as well, and the commit then gets the proper error.
 func (c *Clerk) checkFeatures(ctx context.Context, all content) error {
+	if err := c.checkFormatLimits(ctx, all); err != nil {
+		return err
+	}
 	var oids []string
 	probe := func(oid string) {
 		if _, known := c.upgraded.Load(c.ShardOf(oid)); !known {
@@ -81,10 +84,7 @@ func (c *Clerk) checkFeatures(ctx context.Context, all content) error {
 			probe(write.OID)
 		}
 	}
-	err := c.readAll(ctx, oids, func(oids []string) *pb.Request {
-		own := Key(oids[0])
-		return &pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{From: []byte(own.From), To: []byte(own.To), NamesOnly: true, Limit: 1}}}
-	}, func(p *readPart) error {
+	err := c.readAll(ctx, oids, featureProbe, func(p *readPart) error {
 		c.upgraded.Store(uint32(p.shard), true)
 		return nil
 	})
@@ -95,4 +95,11 @@ func (c *Clerk) checkFeatures(ctx context.Context, all content) error {
 		return nil
 	}
 	return err
+}
+
+// featureProbe returns a scan of the first key, whose response shows what a shard supports. Any shard serves it.
+func featureProbe(oids []string) *pb.Request {
+	own := Key(oids[0])
+	scan := &pb.ScanRequest{From: []byte(own.From), To: []byte(own.To), NamesOnly: true, Limit: 1}
+	return &pb.Request{Body: &pb.Request_Scan{Scan: scan}}
 }

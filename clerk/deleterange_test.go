@@ -39,7 +39,7 @@ func TestDeleteRange(t *testing.T) {
 func TestDeleteRangeHasTheLimitOfATransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
-		for i := range txn.KeysMax {
+		for i := range txn.TxnKeysMax {
 			s.put(fmt.Sprintf("job/%05d", i), "")
 		}
 		remove := func(tx *Txn) error {
@@ -47,8 +47,8 @@ func TestDeleteRangeHasTheLimitOfATransaction(t *testing.T) {
 			return err
 		}
 		s.put("job/one more", "")
-		requireLimit(t, c.Update(t.Context(), remove), "keys of a transaction", txn.KeysMax, txn.KeysMax+1)
-		require.Len(t, s.objects, txn.KeysMax+1)
+		requireLimit(t, c.Update(t.Context(), remove), "keys of a transaction", txn.TxnKeysMax, txn.TxnKeysMax+1)
+		require.Len(t, s.objects, txn.TxnKeysMax+1)
 		delete(s.objects, "job/one more")
 		require.NoError(t, c.Update(t.Context(), remove))
 		require.Empty(t, s.objects)

@@ -78,7 +78,11 @@ func (t *Txn) diagnose(ctx context.Context, checks []valueCheck, suspects ...str
 	if err != nil || len(checks) == 0 {
 		return nil, err
 	}
-	isSuspect := func(c valueCheck) bool { return slices.Contains(suspects, c.oid) }
+	suspects = slices.Sorted(slices.Values(suspects))
+	isSuspect := func(c valueCheck) bool {
+		_, found := slices.BinarySearch(suspects, c.oid)
+		return found
+	}
 	return t.firstFaultInTwo(ctx, &Snapshot{clerk: t.clerk, timestamp: timestamp}, checks,
 		1+slices.IndexFunc(checks, isSuspect))
 }

@@ -24,7 +24,7 @@ func TestLimitOfScans(t *testing.T) {
 		}
 		full := func() *Txn {
 			tx := c.Begin()
-			for i := range 1000 {
+			for i := range 10_000 {
 				require.NoError(t, scan(tx, i))
 			}
 			require.NoError(t, tx.Put("x", nil))
@@ -32,10 +32,10 @@ func TestLimitOfScans(t *testing.T) {
 		}
 		_, err := full().Commit(t.Context())
 		require.NoError(t, err)
-		require.Equal(t, 1000, len(s.commits[0].GetRanges()))
+		require.Equal(t, 10_000, len(s.commits[0].GetRanges()))
 
 		tx := full()
-		requireLimit(t, scan(tx, 1000), "scans of a transaction", 1000, 1001)
+		requireLimit(t, scan(tx, 10_000), "scans of a transaction", 10_000, 10_001)
 		_, err = tx.Commit(t.Context())
 		require.ErrorIs(t, err, txn.ErrLimit)
 	})

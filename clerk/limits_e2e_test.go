@@ -58,11 +58,11 @@ func requireExceeded(t *testing.T, err error, limit uint64) {
 // Each function fills a transaction with exactly 16 MiB and then extra bytes.
 func largestTransactions() map[string]func(ctx context.Context, tx *clerk.Txn, extra int) error {
 	return map[string]func(context.Context, *clerk.Txn, int) error{
-		"10,000 keys, read and written": func(ctx context.Context, tx *clerk.Txn, extra int) error {
-			oids := keysOfSize(10_000, 8)
+		"50,000 keys, read and written": func(ctx context.Context, tx *clerk.Txn, extra int) error {
+			oids := keysOfSize(50_000, 8)
 			_, err := tx.GetMulti(ctx, oids...)
-			const rest = 16<<20 - 2*8*10_000 - 9999*1600
-			return errors.Join(err, putEach(tx, oids[1:], make([]byte, 1600)), tx.Put(oids[0], make([]byte, rest+extra)))
+			const rest = 16<<20 - 2*8*50_000 - 49_999*310
+			return errors.Join(err, putEach(tx, oids[1:], make([]byte, 310)), tx.Put(oids[0], make([]byte, rest+extra)))
 		},
 		"longest keys": func(_ context.Context, tx *clerk.Txn, extra int) error {
 			oids := keysOfSize(4096, 4096)
@@ -132,8 +132,7 @@ func TestLargestReads(t *testing.T) {
 		require.NoError(t, c.Put(ctx, "small", []byte("x")))
 		require.NoError(t, read(large...))
 		requireExceeded(t, read(append(large, "small")...), 16<<20)
-		require.NoError(t, read(keysOfSize(10_000, 8)...))
-		requireExceeded(t, read(keysOfSize(10_001, 8)...), 10_000)
+		require.NoError(t, read(keysOfSize(50_000, 8)...))
 		require.NoError(t, read(keysOfSize(4096, 4096)...))
 		require.ErrorIs(t, read(keysOfSize(5120, 4096)...), txn.ErrLimit, "20 MiB of keys leave no space for the rest of the message")
 	})

@@ -42,12 +42,12 @@ func TestLimitsOfKeysAndValues(t *testing.T) {
 
 func TestLimitOfKeys(t *testing.T) {
 	tx := unconnected().Begin()
-	for n := range txn.KeysMax {
+	for n := range txn.TxnKeysMax {
 		require.NoError(t, tx.Put(fmt.Sprint(n), nil))
 	}
-	requireLimit(t, tx.Put("one more", nil), "keys of a transaction", txn.KeysMax, txn.KeysMax+1)
+	requireLimit(t, tx.Put("one more", nil), "keys of a transaction", txn.TxnKeysMax, txn.TxnKeysMax+1)
 	_, err := tx.Get(t.Context(), "one more")
-	requireLimit(t, err, "keys of a transaction", txn.KeysMax, txn.KeysMax+1)
+	requireLimit(t, err, "keys of a transaction", txn.TxnKeysMax, txn.TxnKeysMax+1)
 	require.NoError(t, tx.Put("7", []byte("again")), "rewriting a key does not count as a new key")
 	require.NoError(t, tx.Delete("8"))
 }

@@ -42,7 +42,7 @@ func TestIgnoredLimitErrorFailsTheCommit(t *testing.T) {
 		"no key to delete":       func(_ context.Context, tx *Txn) { _ = tx.Delete("") },
 		"a key too long to read": func(ctx context.Context, tx *Txn) { _, _ = tx.Get(ctx, long) },
 		"too many keys": func(_ context.Context, tx *Txn) {
-			for i := range txn.KeysMax {
+			for i := range txn.TxnKeysMax {
 				_ = tx.Put(fmt.Sprint(i), nil)
 			}
 		},

@@ -81,13 +81,15 @@ func (c *Clerk) readAllNotifying(
 	return nil
 }
 
-// split returns a round with one part for each shard of the keys.
+// split returns a round with one part for each shard of the keys, or several if its keys exceed one request.
 func (c *Clerk) split(oids []string) *readRound {
 	current, round := c.router.Map(), &readRound{}
 	round.parts = round.first[:0]
 	for i, oid := range oids {
 		shard := current.Locate(oid)
-		pos := slices.IndexFunc(round.parts, func(p readPart) bool { return p.shard == shard })
+		pos := slices.IndexFunc(round.parts, func(p readPart) bool {
+			return p.shard == shard && len(p.oids) < txn.KeysMax
+		})
 		if pos < 0 {
 			pos, round.parts = len(round.parts), append(round.parts, readPart{shard: shard})
 		}

@@ -126,7 +126,7 @@ func (s *Snapshot) Get(ctx context.Context, oid string) ([]byte, error) {
 }
 
 // GetMulti returns the values of several keys in the snapshot, in the same order. It returns a *txn.LimitError if a key
-// is invalid, or if one shard would have to read more than 10,000 keys or return more than 16 MiB. In that case read
+// is invalid, or if one shard would have to return more than 16 MiB in one response. In that case read
 // smaller batches from the same snapshot.
 func (s *Snapshot) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 	places := make(map[string]int, len(oids))

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -17,6 +18,7 @@ import (
 type store struct {
 	*fake
 	objects map[string]stored
+	format  uint32
 	// commits are the transactions received. refuse holds the reasons with which the next ones are rejected
 	// unconditionally.
 	commits []*pb.Transaction
@@ -36,7 +38,7 @@ type stored struct {
 func startStore(t *testing.T) (*store, *Clerk) { return startStoreWith(t, Options{}) }
 
 func startStoreWith(t *testing.T, options Options) (*store, *Clerk) {
-	s := &store{fake: &fake{}, objects: map[string]stored{}}
+	s := &store{fake: &fake{}, objects: map[string]stored{}, format: wire.FormatLargeTxns}
 	s.shard, s.last = s.serve, uint64(txn.TimestampAt(1000))
 	return s, dialFakeWith(t, s.fake, options)
 }
@@ -108,6 +110,7 @@ func (s *store) values(oids [][]byte) (values []*pb.Value) {
 
 func (s *store) scan(request *pb.ScanRequest) *pb.ScanResponse {
 	page, within := &pb.ScanResponse{}, Range{From: string(request.GetFrom()), To: string(request.GetTo())}
+	page.Format = s.format
 	for oid := range s.objects {
 		if within.Contains(oid) {
 			page.Oids = append(page.Oids, []byte(oid))

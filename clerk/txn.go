@@ -40,12 +40,14 @@ type Txn struct {
 	conditions  map[string]txn.Condition
 	scans       []*rangeRead
 	scanned     map[string]struct{} // the keys that scans have returned
+	scanResults int                 // their number, including repeats
+	writeOrder  *writeOrder         // nil until a scan needs it
 	snapshotted bool                // Snapshot was called
 	snapshots   []func()            // report each snapshot's reads to Hooks.Viewed
 	tolerant    tolerantReads
 	checks      checkSchedule
 	staleKey    string // set when a check finds a stale read; see guard.go
-	keys        int    // distinct keys in reads, scans, writes and conditions
+	keys        int    // distinct keys in reads, writes and conditions
 	bytes       int    // size of the keys, values and range bounds to send
 	done        bool
 	admitted    bool // the call has sent a request; see Txn.admit
@@ -175,7 +177,7 @@ func onlyValue(oid string, values []Value, err error) ([]byte, error) {
 
 // GetMulti reads several keys, from their shards in parallel, and returns the values in the same order.
 //
-// It returns a *txn.LimitError if a key is invalid or the transaction would exceed 10,000 distinct keys or 16 MiB; the
+// It returns a *txn.LimitError if a key is invalid or the transaction would exceed 50,000 distinct keys or 16 MiB; the
 // transaction then cannot commit. It also returns a *txn.LimitError if the response of one shard would exceed 16 MiB;
 // the transaction may then read the keys in smaller batches.
 func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
@@ -398,11 +400,10 @@ func checkSizes(oid string, value []byte) error {
 	return txn.CheckOID(oid)
 }
 
-// newKeys returns 1 if the transaction does not have this key yet, and otherwise 0.
+// newKeys returns 1 if the transaction does not send this key yet, and otherwise 0.
 func (t *Txn) newKeys(oid string) int {
 	_, expected := t.conditions[oid]
-	_, scanned := t.scanned[oid]
-	if t.reads.has(oid) || t.writes.has(oid) || expected || scanned {
+	if t.reads.has(oid) || t.writes.has(oid) || expected {
 		return 0
 	}
 	return 1
@@ -421,8 +422,8 @@ func (t *Txn) count(oid string, bytes int) error {
 
 // checkLimits returns a *txn.LimitError if this many more keys or bytes exceed a limit of the transaction.
 func (t *Txn) checkLimits(keys, bytes int) error {
-	if keys > 0 && t.keys+keys > txn.KeysMax {
-		return &txn.LimitError{Name: "keys of a transaction", Limit: txn.KeysMax, Actual: uint64(t.keys + keys)}
+	if keys > 0 && t.keys+keys > txn.TxnKeysMax {
+		return &txn.LimitError{Name: keysLimit, Limit: txn.TxnKeysMax, Actual: uint64(t.keys + keys)}
 	}
 	if bytes > 0 && t.bytes+bytes > txn.TxnBytesMax {
 		return &txn.LimitError{Name: "bytes of a transaction", Limit: txn.TxnBytesMax, Actual: uint64(t.bytes + bytes)}

@@ -3,9 +3,7 @@ package clerk
 import (
 	"context"
 	"iter"
-	"maps"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/internal/route"
@@ -46,7 +44,7 @@ func (r *rangeRead) entries(current *route.Map, add func(txn.ShardID, txn.RangeE
 //
 // The transaction conflicts with concurrent writes, inserts and deletes in the scanned part of the range, which ends at
 // the last key returned, or at the end of the range if the scan was exhausted. With KeysOnly, only inserts and deletes
-// conflict. Every key returned counts towards the transaction's limit of 10,000.
+// conflict. A transaction may have 10,000 scans, which may find 250,000 distinct keys.
 func (t *Txn) Scan(ctx context.Context, within Range, options ScanOptions) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		s, err := t.beginScan(ctx, within, options)
@@ -77,6 +75,7 @@ type txnScan struct {
 	writes      []txn.WriteEntry // the transaction's remaining writes, in scan order
 	laterWrites map[string][]txn.WriteEntry
 	read        *rangeRead
+	recorded    bool          // read is in txn.scans
 	tolerant    bool          // of renewals; see refresh.go
 	now         txn.Timestamp // 0 until expiryOf needs it
 }
@@ -92,8 +91,8 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	if err := t.guardRead(ctx); err != nil {
 		return nil, err
 	}
-	if len(t.scans) == txn.RangesMax {
-		return nil, t.poison(&txn.LimitError{Name: "scans of a transaction", Limit: txn.RangesMax, Actual: txn.RangesMax + 1})
+	if err := checkLimit(scansLimit, len(t.scans)+1, txn.TxnScansMax); err != nil {
+		return nil, t.poison(err)
 	}
 	size := len(within.From) + len(within.To)
 	if err := t.checkLimits(0, size); err != nil {
@@ -105,19 +104,20 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		}
 	}
 	t.bytes += size
-	s := &txnScan{txn: t, within: within, laterWrites: maps.Clone(t.laterWrites)}
+	s := &txnScan{txn: t, within: within, writes: t.writesIn(within, options)}
 	s.read = &rangeRead{namesOnly: options.KeysOnly, reverse: options.Reverse}
 	s.tolerant = t.noteTolerance(ctx)
-	for _, write := range t.writes.all {
-		if !within.Contains(write.OID) {
-			continue
+	for _, write := range s.writes {
+		if later := t.laterWrites[write.OID]; later != nil {
+			if s.laterWrites == nil {
+				s.laterWrites = map[string][]txn.WriteEntry{}
+			}
+			s.laterWrites[write.OID] = later
 		}
-		s.writes = append(s.writes, write)
 		if options.Limit > 0 && options.Limit < math.MaxInt && write.Kind == txn.Delete {
 			options.Limit++ // the delete may hide one result
 		}
 	}
-	slices.SortFunc(s.writes, func(a, b txn.WriteEntry) int { return options.compare(a.OID, b.OID) })
 	s.shards = t.clerk.newScanMerger(ctx, nil, t.reservations(), within, options)
 	s.shards.watch = t.watch()
 	return s, nil
@@ -205,13 +205,9 @@ func (s *txnScan) expiryOf(ctx context.Context, put txn.WriteEntry) (_ txn.Times
 // recordRead adds a scanned key to the transaction's reads.
 func (s *txnScan) recordRead(found *scanResult) error {
 	t := s.txn
-	if err := t.count(found.OID, 0); err != nil { // the commit sends only a fingerprint
+	if err := t.countScanned(found.OID); err != nil {
 		return err
 	}
-	if t.scanned == nil {
-		t.scanned = map[string]struct{}{}
-	}
-	t.scanned[found.OID] = struct{}{}
 	key := scannedKey{oid: found.OID, fingerprint: txn.KeyFingerprint(found.OID, found.fingerprint)}
 	if s.tolerant && found.Expires != 0 {
 		key.renewable = found.Value
@@ -237,7 +233,8 @@ func (s *txnScan) coverTo(oid string) {
 // cover records the part of the range that has been scanned.
 func (s *txnScan) cover(part Range) {
 	s.read.covers = part
-	if !isEmpty(part) && !slices.Contains(s.txn.scans, s.read) {
+	if !isEmpty(part) && !s.recorded {
+		s.recorded = true
 		s.txn.scans = append(s.txn.scans, s.read)
 	}
 }
@@ -277,7 +274,7 @@ func (t *Txn) keyScansForHooks() (ranges []Range, keys []string) {
 
 // DeleteRange deletes all keys of a range when the transaction commits, and returns their number. The transaction
 // conflicts with concurrent inserts and deletes in the range. Errors are those of Scan, including a *txn.LimitError
-// above 10,000 keys. Clerk.DeleteRange has no such limit.
+// above 50,000 keys. Clerk.DeleteRange has no such limit.
 func (t *Txn) DeleteRange(ctx context.Context, within Range) (deleted int, err error) {
 	deleted, _, err = t.deleteFirst(ctx, within, 0)
 	return deleted, err

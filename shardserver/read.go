@@ -157,8 +157,8 @@ func (r *readCall) checkServable() error {
 // isShareless reports whether the read is a scan of an older client.
 func (r *readCall) isShareless() bool { return r.scan != nil && r.share == 0 && !r.isFeatureProbe() }
 
-// isFeatureProbe reports whether the read is the scan with which clerks test for atomic operations. They ignore its
-// result.
+// isFeatureProbe reports whether the read is the scan with which clerks test the log format. They ignore its
+// keys.
 func (r *readCall) isFeatureProbe() bool {
 	scan := r.scan
 	return r.share == 0 && scan.At == 0 && scan.NamesOnly && scan.Limit == 1 &&
@@ -545,9 +545,13 @@ func (r *readCall) readNewestPage(waited bool) {
 		return
 	}
 	reserved := r.reserveRange(page.Covers)
+	format := s.state.Format()
 	r.replyWith(func() *pb.Response {
 		response := pageOf(page, r.scan)
 		response.Reserved = reserved
+		if r.isFeatureProbe() {
+			response.GetScan().Format = format
+		}
 		return response
 	})
 }

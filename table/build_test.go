@@ -42,7 +42,7 @@ func TestBuildEndsWhileTheTableGrows(t *testing.T) {
 func TestTablesBeyondTheLimitsOfATransaction(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	runOn(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(f *fixture) {
-		rows, old := someUsers(txn.KeysMax+1), f.open()
+		rows, old := someUsers(txn.TxnKeysMax+1), f.open()
 		for i := range 18 {
 			rows[i].Notes = strings.Repeat("x", 1<<20-100)
 			require.NoError(f, put(f, old, rows[i]))

@@ -60,7 +60,7 @@ func TestBatches(t *testing.T) {
 func TestBatchesAtTheLimits(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	runOn(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(f *fixture) {
-		users, rows := f.open(byEmail), someUsers(txn.KeysMax/2)
+		users, rows := f.open(byEmail), someUsers(txn.TxnKeysMax/2)
 		require.ErrorIs(f, putMulti(f, users, rows...), txn.ErrLimit)
 		require.NoError(f, putMulti(f, users, rows[1:]...))
 		for i := range 18 { // more than one response holds

@@ -26,8 +26,8 @@ func testUpgradeCommand(t *testing.T) {
 	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 2, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 
-	require.Contains(t, execute(t, "", "status").out, "\n2 shards have format 1, and all nodes support format 9, which older releases cannot read. To use it: viewline upgrade.\n")
-	require.Equal(t, result{out: "shard 1 has format 1, and would get format 9\nshard 2 has format 1, and would get format 9\n"}, execute(t, "", "upgrade", "--dry-run"))
+	require.Contains(t, execute(t, "", "status").out, "\n2 shards have format 1, and all nodes support format 10, which older releases cannot read. To use it: viewline upgrade.\n")
+	require.Equal(t, result{out: "shard 1 has format 1, and would get format 10\nshard 2 has format 1, and would get format 10\n"}, execute(t, "", "upgrade", "--dry-run"))
 	require.NoError(t, c.Kill(2, 1))
 	got := execute(t, "", "upgrade")
 	require.Equal(t, cli.ExitUnavailable, got.code)
@@ -41,8 +41,8 @@ func testUpgradeCommand(t *testing.T) {
 
 	require.NoError(t, c.Restart(2, 1))
 	require.NoError(t, c.AwaitHealthy(t.Context()))
-	require.Equal(t, result{out: "shard 1 has format 9 now\nshard 2 has format 9 now\n"}, execute(t, "", "upgrade"))
-	require.Equal(t, result{out: "nothing to do: all shards have format 9, the newest that their nodes support\n"}, execute(t, "", "upgrade"))
+	require.Equal(t, result{out: "shard 1 has format 10 now\nshard 2 has format 10 now\n"}, execute(t, "", "upgrade"))
+	require.Equal(t, result{out: "nothing to do: all shards have format 10, the newest that their nodes support\n"}, execute(t, "", "upgrade"))
 	require.NotContains(t, execute(t, "", "status").out, "format")
 	require.Equal(t, cli.ExitUsage, execute(t, "", "upgrade", "2").code)
 }

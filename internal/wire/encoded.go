@@ -235,11 +235,11 @@ func readTransaction(data []byte) *txn.Transaction {
 		t.Participants = append(t.Participants, txn.ShardID(shard))
 	}
 	reads := fields.count(transactionReads)
-	if participants.nonCanonical || reads > txn.KeysMax || !readReads(&fields, t, reads) {
+	if participants.nonCanonical || reads > txn.TxnKeysMax || !readReads(&fields, t, reads) {
 		return nil
 	}
 	writes := fields.count(transactionWrites)
-	if writes > txn.KeysMax || !readWrites(&fields, t, writes) {
+	if writes > txn.TxnKeysMax || !readWrites(&fields, t, writes) {
 		return nil
 	}
 	t.MapVersion = fields.Number(transactionMapVersion)

@@ -209,7 +209,7 @@ func TestRangesOfATransaction(t *testing.T) {
 	want.Ranges[0].Range = txn.Range{From: "b", To: "a"}
 	_, err = ParseTransaction(EncodedTransaction(want))
 	require.ErrorIs(t, err, ErrMalformed)
-	want.Ranges = make([]txn.RangeEntry, txn.RangesMax+1)
+	want.Ranges = make([]txn.RangeEntry, txn.TxnScansMax+1)
 	_, err = ParseTransaction(EncodedTransaction(want))
 	require.ErrorIs(t, err, txn.ErrLimit)
 }
@@ -226,7 +226,7 @@ func TestConditionsOfATransaction(t *testing.T) {
 		_, err = ParseTransaction(EncodedTransaction(want))
 		require.ErrorIs(t, err, ErrMalformed)
 	}
-	want.Conditions = make([]txn.Condition, txn.KeysMax+1)
+	want.Conditions = make([]txn.Condition, txn.TxnKeysMax+1)
 	_, err = ParseTransaction(EncodedTransaction(want))
 	require.ErrorIs(t, err, txn.ErrLimit)
 }

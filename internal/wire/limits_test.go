@@ -28,18 +28,18 @@ func TestDocumentedLimitsOfATransaction(t *testing.T) {
 		limit int
 		fill  func(tx *txn.Transaction, n int)
 	}{
-		"keys that are read and written": {10_000, func(tx *txn.Transaction, n int) {
+		"keys that are read and written": {50_000, func(tx *txn.Transaction, n int) {
 			for i := range n {
 				tx.Reads = append(tx.Reads, txn.ReadEntry{OID: key(i)})
 				tx.Writes = append(tx.Writes, txn.WriteEntry{OID: key(i), Kind: txn.Put})
 			}
 		}},
-		"conditions": {10_000, func(tx *txn.Transaction, n int) {
+		"conditions": {50_000, func(tx *txn.Transaction, n int) {
 			for i := range n {
 				tx.Conditions = append(tx.Conditions, txn.Condition{OID: key(i)})
 			}
 		}},
-		"scans": {1000, func(tx *txn.Transaction, n int) {
+		"scans": {10_000, func(tx *txn.Transaction, n int) {
 			for i := range n {
 				tx.Ranges = append(tx.Ranges, txn.RangeEntry{Range: txn.Prefix(key(i))})
 			}

@@ -73,8 +73,8 @@ func ParseDecided(message *pb.Transaction) (*txn.Transaction, error) {
 	if err != nil {
 		return nil, err
 	}
-	if keys := len(message.GetReads()) + len(message.GetWrites()); keys > 2*txn.KeysMax {
-		return nil, &txn.LimitError{Name: "keys of a transaction", Limit: txn.KeysMax, Actual: uint64(keys)}
+	if keys := len(message.GetReads()) + len(message.GetWrites()); keys > 2*txn.TxnKeysMax {
+		return nil, &txn.LimitError{Name: "keys of a transaction", Limit: txn.TxnKeysMax, Actual: uint64(keys)}
 	}
 	t := &txn.Transaction{
 		Attempt: attempt, Participants: ParseShards(message.GetParticipants()), MapVersion: message.GetMapVersion(),
@@ -86,8 +86,8 @@ func ParseDecided(message *pb.Transaction) (*txn.Transaction, error) {
 			Shard: txn.ShardID(entry.GetShard()), Print: entry.GetPrint(), Printed: entry.Print != nil,
 		}
 	}
-	if ranges := len(message.GetRanges()); ranges > txn.RangesMax {
-		return nil, &txn.LimitError{Name: "ranges of a transaction", Limit: txn.RangesMax, Actual: uint64(ranges)}
+	if ranges := len(message.GetRanges()); ranges > txn.TxnScansMax {
+		return nil, &txn.LimitError{Name: "ranges of a transaction", Limit: txn.TxnScansMax, Actual: uint64(ranges)}
 	}
 	for _, entry := range message.GetRanges() {
 		t.Ranges = append(t.Ranges, txn.RangeEntry{
@@ -100,8 +100,8 @@ func ParseDecided(message *pb.Transaction) (*txn.Transaction, error) {
 			return nil, err
 		}
 	}
-	if conditions := len(message.GetConditions()); conditions > txn.KeysMax {
-		return nil, &txn.LimitError{Name: "keys of a transaction", Limit: txn.KeysMax, Actual: uint64(conditions)}
+	if conditions := len(message.GetConditions()); conditions > txn.TxnKeysMax {
+		return nil, &txn.LimitError{Name: "keys of a transaction", Limit: txn.TxnKeysMax, Actual: uint64(conditions)}
 	}
 	for _, entry := range message.GetConditions() {
 		t.Conditions = append(t.Conditions, txn.Condition{OID: string(entry.GetOid()), Present: entry.GetPresent(), Value: entry.GetValue()})
@@ -159,7 +159,7 @@ func validate(t *txn.Transaction) (*txn.Transaction, error) {
 	return t, nil
 }
 
-// CheckSize returns a *txn.LimitError if a transaction has more than 10,000 keys or 16 MiB.
+// CheckSize returns a *txn.LimitError if a transaction has more than 50,000 keys or 16 MiB.
 func CheckSize(reads []txn.ReadEntry, writes []txn.WriteEntry) error {
 	keys, size := 0, 0
 	next := 0
@@ -176,8 +176,8 @@ func CheckSize(reads []txn.ReadEntry, writes []txn.WriteEntry) error {
 			keys++
 		}
 	}
-	if keys > txn.KeysMax {
-		return &txn.LimitError{Name: "keys of a transaction", Limit: txn.KeysMax, Actual: uint64(keys)}
+	if keys > txn.TxnKeysMax {
+		return &txn.LimitError{Name: "keys of a transaction", Limit: txn.TxnKeysMax, Actual: uint64(keys)}
 	}
 	if size > txn.TxnBytesMax {
 		return &txn.LimitError{Name: "bytes of a transaction", Limit: txn.TxnBytesMax, Actual: uint64(size)}

@@ -72,8 +72,8 @@ func TestLimitsAreTyped(t *testing.T) {
 		"an empty oid":          func(m *pb.Transaction) { m.Reads[0].Oid = nil },
 		"a long oid":            func(m *pb.Transaction) { m.Writes[2].Oid = []byte(strings.Repeat("z", txn.OIDBytesMax+1)) },
 		"a long value":          func(m *pb.Transaction) { m.Writes[0].Value = make([]byte, txn.ValueBytesMax+1) },
-		"many keys":             func(m *pb.Transaction) { m.Reads = many(txn.KeysMax + 1) },
-		"very many keys":        func(m *pb.Transaction) { m.Reads = many(2*txn.KeysMax + 1) },
+		"many keys":             func(m *pb.Transaction) { m.Reads = many(txn.TxnKeysMax + 1) },
+		"very many keys":        func(m *pb.Transaction) { m.Reads = many(2*txn.TxnKeysMax + 1) },
 		"many bytes":            func(m *pb.Transaction) { m.Writes = big },
 		"too many participants": func(m *pb.Transaction) { m.Participants = make([]uint32, txn.ParticipantsMax+1) },
 	} {
@@ -83,7 +83,7 @@ func TestLimitsAreTyped(t *testing.T) {
 		require.ErrorIs(t, err, txn.ErrLimit, name)
 	}
 	message := Transaction(sample())
-	message.Reads = many(txn.KeysMax - 3)
+	message.Reads = many(txn.TxnKeysMax - 3)
 	_, err := ParseTransaction(message)
 	require.NoError(t, err, "exactly as many as there may be")
 }

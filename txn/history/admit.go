@@ -23,7 +23,7 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 	s := p.state
 	switch {
 	case !s.wellFormedTxn(t) || onePhase && !t.OnePhase() || len(t.Dependencies) > 0:
-		return s.reject(txn.Invariant, attemptOf(t)), false
+		return s.rejectMalformed(t), false
 	case !p.Serving():
 		return s.reject(txn.OtherLead, t.Attempt), false
 	}

@@ -18,7 +18,7 @@ import (
 // term (After), and has no effect unless exactly that many have committed.
 //
 // The constants below name what each later format adds.
-const FormatNewest = 9
+const FormatNewest = 10
 
 const (
 	formatFirst = 1
@@ -48,6 +48,8 @@ const (
 	FormatSpill = 8
 	// FormatLineage is the first format in which terms have IDs; see State.TermsAt.
 	FormatLineage = 9
+	// FormatLargeTxns is the first format in which a transaction may exceed txn.KeysMax and txn.RangesMax.
+	FormatLargeTxns = 10
 )
 
 // FormatForPlan returns the first format in which AssignSlots may have the given plan.

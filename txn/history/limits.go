@@ -19,6 +19,60 @@ const (
 	fenceReserveRatio = 64
 )
 
+// untilUpgrade ends the name of a limit that FormatLargeTxns raises. Only the name reaches the clerk.
+const untilUpgrade = " before `viewline upgrade`"
+
+// checkSize returns the limit of the log's format that a transaction exceeds, or nil. A replica of an older release
+// would skip a larger entry.
+func (s *State) checkSize(t *txn.Transaction) *txn.LimitError {
+	keysMax := txn.TxnKeysMax
+	rangesMax := txn.TxnScansMax
+	suffix := ""
+	if s.format < FormatLargeTxns { // rule: SizeOfFormat
+		keysMax = txn.KeysMax
+		rangesMax = txn.RangesMax
+		suffix = untilUpgrade
+	}
+	keys := max(len(t.Reads), len(t.Writes), len(t.Conditions))
+	if len(t.Reads)+len(t.Writes) > keysMax {
+		keys = max(keys, countKeys(t))
+	}
+	if keys > keysMax {
+		return &txn.LimitError{Name: "keys of a transaction" + suffix, Limit: uint64(keysMax), Actual: uint64(keys)}
+	}
+	if n := len(t.Ranges); n > rangesMax {
+		return &txn.LimitError{Name: "ranges of a transaction" + suffix, Limit: uint64(rangesMax), Actual: uint64(n)}
+	}
+	return nil
+}
+
+// countKeys returns the number of distinct keys that a transaction reads or writes.
+func countKeys(t *txn.Transaction) int {
+	keys := len(t.Writes)
+	writes := t.Writes
+	for i := range t.Reads {
+		for len(writes) > 0 && writes[0].OID < t.Reads[i].OID {
+			writes = writes[1:]
+		}
+		if len(writes) == 0 || writes[0].OID != t.Reads[i].OID {
+			keys++
+		}
+	}
+	return keys
+}
+
+// rejectMalformed returns the verdict for a transaction that the primary cannot validate. It names any exceeded limit.
+func (s *State) rejectMalformed(t *txn.Transaction) txn.Verdict {
+	verdict := s.reject(txn.Invariant, attemptOf(t))
+	if t != nil {
+		verdict.Exceeded = s.checkSize(t)
+	}
+	if verdict.Exceeded != nil {
+		verdict.Reason = txn.Limit
+	}
+	return verdict
+}
+
 // usage is a number of transactions and their size in bytes.
 type usage struct{ txns, bytes int }
 

@@ -177,8 +177,7 @@ func wellFormed(attempt txn.Attempt) bool {
 // wellFormedTxn reports whether a transaction fulfils the contract of txn.Transaction, as far as the rules rely on
 // it.
 func (s *State) wellFormedTxn(t *txn.Transaction) bool {
-	if t == nil || !wellFormed(t.Attempt) || len(t.Reads) > txn.KeysMax || len(t.Writes) > txn.KeysMax || len(t.Ranges) > txn.RangesMax ||
-		len(t.Participants) > txn.ParticipantsMax {
+	if t == nil || !wellFormed(t.Attempt) || s.checkSize(t) != nil || len(t.Participants) > txn.ParticipantsMax {
 		return false
 	}
 	for i := range t.Participants {

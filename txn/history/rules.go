@@ -287,6 +287,9 @@ const (
 	// ruleSkippedKeyHidesRow: a deleted key that a scan has skipped in memory still hides its row in the base.
 	ruleSkippedKeyHidesRow
 
+	// ruleSizeOfFormat: a transaction exceeds the limits of older releases only from FormatLargeTxns on.
+	ruleSizeOfFormat
+
 	ruleCount
 )
 

@@ -233,7 +233,7 @@ func (p *Primary) rangeFingerprint(read *txn.RangeEntry, at txn.Timestamp) (fing
 		}
 		fingerprint += txn.KeyFingerprint(v.OID, v.Print)
 		found++
-		return found <= txn.KeysMax // no transaction can have read more
+		return found <= txn.TxnScannedKeysMax // no transaction can have read more
 	})
 	return fingerprint, last
 }

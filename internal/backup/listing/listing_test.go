@@ -295,7 +295,7 @@ func testVeryLarge(t *testing.T, s *suite) {
 		return // it takes seconds, and Skip would end the other steps too
 	}
 	tree, root := s.tree(t), t.TempDir()
-	count := txn.KeysMax + pageEntriesMax
+	count := txn.TxnKeysMax + pageEntriesMax
 	for n := range count {
 		require.NoError(t, os.Symlink("x", filepath.Join(root, fmt.Sprintf("%05d", n))))
 	}

@@ -17,7 +17,7 @@ const (
 	// FormatTags adds hash tags to a shard's directory.
 	FormatTags = 5
 	// FormatNewest is the latest format of a shard's directory. It equals the format of its log.
-	FormatNewest = 9
+	FormatNewest = 10
 	// FormatMoves and FormatMovesCoordinator let slots move. Only `viewline upgrade --moves` selects them.
 	// A shard's later formats do not include FormatMoves; see Directory.MovesEnabled.
 	FormatMoves            = 7

@@ -108,7 +108,7 @@ func TestInitialiseGivesAllShardsOneFormat(t *testing.T) {
 		}
 		return formats
 	}
-	require.Equal(t, []uint32{7, 9, 9, 9}, formats(localLayout(t)))
+	require.Equal(t, []uint32{7, 10, 10, 10}, formats(localLayout(t)))
 
 	interrupted := localLayout(t)
 	id, err := loadOrCreateID(filepath.Join(interrupted.Directory, idFile))

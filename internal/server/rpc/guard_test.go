@@ -154,13 +154,13 @@ func TestUserGetsLimitErrors(t *testing.T) {
 	mark := grants.Owner("alice")
 	transaction := &pb.Transaction{
 		Attempt: &pb.Attempt{Id: &pb.TxnID{Clerk: append(mark[:], mark[:]...), Sequence: 1, Home: 1}, Number: 1, Timestamp: 5}, Participants: []uint32{1},
-		Ranges: make([]*pb.RangeEntry, txn.RangesMax+1),
+		Ranges: make([]*pb.RangeEntry, txn.TxnScansMax+1),
 	}
 	refusal := g.callerOf(as(access.User, "alice")).authorizeRequest(&pb.Request{Body: &pb.Request_CommitOnePhase{
 		CommitOnePhase: &pb.CommitOnePhaseRequest{Transaction: transaction},
 	}})
 	require.Equal(t, pb.Code_CODE_LIMIT, refusal.GetCode())
-	require.EqualValues(t, txn.RangesMax, refusal.GetLimit())
+	require.EqualValues(t, txn.TxnScansMax, refusal.GetLimit())
 }
 
 // A token is valid on an encrypted connection until it expires or is revoked.

@@ -22,7 +22,7 @@ import (
 // Limits of a script.
 const (
 	// StepsMax is the largest number of steps in a script.
-	StepsMax = 10_000
+	StepsMax = txn.TxnKeysMax
 	// LineBytesMax is the maximum line length. It fits a quoted value of 1 MiB in which every byte is escaped.
 	LineBytesMax = 5 << 20
 )

@@ -104,7 +104,7 @@ func TestParseRejectsInvalidScripts(t *testing.T) {
 		{"an open quote", `put a "b`, 1, "invalid quoted string"},
 		{"a bad escape", `put a "C:\q"`, 1, "a backslash must be doubled"},
 		{"no space after a quote", `put "a"b c`, 1, "no space after"},
-		{"too many steps", strings.Repeat("get a\n", StepsMax+1), StepsMax + 1, "more than 10000 steps"},
+		{"too many steps", strings.Repeat("get a\n", StepsMax+1), StepsMax + 1, "more than 50000 steps"},
 		{"too long a line", "get a\nput a " + strings.Repeat("x", LineBytesMax), 2, "longer than"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

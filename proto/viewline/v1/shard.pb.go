@@ -663,11 +663,14 @@ func (x *ScanRequest) GetShare() uint64 {
 
 // ScanResponse covers the range from its beginning to `next`, or in reverse from its end back to `next`.
 type ScanResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Oids          [][]byte               `protobuf:"bytes,1,rep,name=oids,proto3" json:"oids,omitempty"`
-	Values        []*Value               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"` // in the order of oids; empty with names_only
-	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`    // the page ends before the range does
-	Next          []byte                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`     // the `from` of the next page, or in reverse its `to`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Oids   [][]byte               `protobuf:"bytes,1,rep,name=oids,proto3" json:"oids,omitempty"`
+	Values []*Value               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"` // in the order of oids; empty with names_only
+	More   bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`    // the page ends before the range does
+	Next   []byte                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`     // the `from` of the next page, or in reverse its `to`
+	// The shard's log format, if the request is a probe: for the name of one key, with limit 1, and without a timestamp
+	// or a share. Releases up to 1.2.0 send none.
+	Format        uint32 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -728,6 +731,13 @@ func (x *ScanResponse) GetNext() []byte {
 		return x.Next
 	}
 	return nil
+}
+
+func (x *ScanResponse) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
 }
 
 // WatchRequest asks for the changes above `after`, up to the shard's resolved timestamp. The shard responds when there
@@ -3990,12 +4000,13 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\testimated\x18\t \x01(\bR\testimated\x12\x14\n" +
 	"\x05claim\x18\n" +
 	" \x01(\x04R\x05claim\x12\x14\n" +
-	"\x05share\x18\v \x01(\x06R\x05share\"v\n" +
+	"\x05share\x18\v \x01(\x06R\x05share\"\x8e\x01\n" +
 	"\fScanResponse\x12\x12\n" +
 	"\x04oids\x18\x01 \x03(\fR\x04oids\x12*\n" +
 	"\x06values\x18\x02 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
-	"\x04next\x18\x04 \x01(\fR\x04next\"\xde\x01\n" +
+	"\x04next\x18\x04 \x01(\fR\x04next\x12\x16\n" +
+	"\x06format\x18\x05 \x01(\rR\x06format\"\xde\x01\n" +
 	"\fWatchRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12.\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x16.viewline.v1.NameRangeR\x06ranges\x12\x1d\n" +

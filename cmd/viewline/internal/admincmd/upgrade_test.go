@@ -15,5 +15,5 @@ func TestUpgradeReportsThatTheNodesAreOlderThanTheCommand(t *testing.T) {
 	a := &app{&cli.App{Streams: cli.Streams{Out: &out}, Output: "table"}}
 	require.NoError(t, a.writeUpgraded(&operator.UpgradeResult{Format: 3, Groups: []operator.GroupFormat{{Group: 1, Before: 3, Format: 3}}}))
 	require.Contains(t, out.String(), "nothing to do: all shards have format 3")
-	require.Contains(t, out.String(), "\nformat 9 is newer: deploy this command's release on all nodes")
+	require.Contains(t, out.String(), "\nformat 10 is newer: deploy this command's release on all nodes")
 }

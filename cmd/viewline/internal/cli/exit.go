@@ -281,7 +281,7 @@ func refusedErrors() []errorClass {
 		{
 			[]error{txn.ErrLimit},
 			ExitRefused,
-			"the limits are 1 to 4,096 bytes per key, 1 MiB per value, and 10,000 keys and 16 MiB per transaction",
+			"the limits are 1 to 4,096 bytes per key, 1 MiB per value, and 50,000 keys and 16 MiB per transaction",
 		},
 		{
 			[]error{provision.ErrLayoutChanged},

@@ -171,8 +171,8 @@ func (c *call) commit() error {
 	if err := decodeRequest(body, &request); err != nil {
 		return err
 	}
-	if len(request.Seen) > txn.RangesMax {
-		return errorf(codeLimit, "seen has %d strings; the limit is %d", len(request.Seen), txn.RangesMax)
+	if len(request.Seen) > txn.TxnScansMax {
+		return errorf(codeLimit, "seen has %d strings; the limit is %d", len(request.Seen), txn.TxnScansMax)
 	}
 	var needs footprint
 	if c.client != nil {
@@ -250,8 +250,8 @@ const prefetchBytesMax = bufferedBytesMax / 2
 func (c *call) prefetch(ctx context.Context, tx *clerk.Txn, keys []string) error {
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
-	if len(keys) > txn.KeysMax {
-		return &txn.LimitError{Name: "keys of a transaction", Limit: txn.KeysMax, Actual: uint64(len(keys))}
+	if len(keys) > txn.TxnKeysMax {
+		return &txn.LimitError{Name: "keys of a transaction", Limit: txn.TxnKeysMax, Actual: uint64(len(keys))}
 	}
 	for size, bytes := len(keys), 0; len(keys) > 0; {
 		size = min(size, len(keys))

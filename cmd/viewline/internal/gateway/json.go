@@ -17,7 +17,7 @@ import (
 const (
 	jsonDepthMax = 8
 	// jsonTokensMax fits the largest transaction, and bounds the memory that a decoded body needs.
-	jsonTokensMax = 32 * txn.KeysMax
+	jsonTokensMax = 20 * txn.TxnKeysMax
 )
 
 // timestamp is a decimal string in JSON, because many parsers round numbers to 53 bits.

@@ -36,7 +36,7 @@ func TestACommittedKeyIsNeverNotApplied(t *testing.T) {
 			{"POST /v1/commit", addWith(`"number": 0.5`), inTurn},
 			{"POST /v1/commit", increment, []string{"If-Match: *"}},
 			{"POST /v1/commit", increment, []string{"Content-Range: bytes 0-1/2"}},
-			{"POST /v1/commit", `{"seen": [null` + strings.Repeat(",null", txn.RangesMax) + `]}`, nil},
+			{"POST /v1/commit", `{"seen": [null` + strings.Repeat(",null", txn.TxnScansMax) + `]}`, nil},
 			{"PUT /v1/keys/k?ttl=-1s", "", nil},
 			{"PUT /v1/keys/" + strings.Repeat("k", 5000), "", nil},
 			{"DELETE /v1/keys", "", nil},

@@ -417,21 +417,27 @@ func TestBadTurnRequests(t *testing.T) {
 
 // The Txn of a turn also has reads that the commit does not depend on.
 func TestATurnDoesNotLowerTheLimits(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	run(t, func(t *testing.T, f *fixture) {
 		keys := func(prefix string) string {
-			names := make([]string, txn.KeysMax/2+1)
+			names := make([]string, txn.KeysMax)
 			for i := range names {
 				names[i] = fmt.Sprintf(`"%s%d"`, prefix, i)
 			}
 			return `"keys": [` + strings.Join(names, ",") + `]`
 		}
 		c := f.newTurn()
-		c.read(keys("a"))
+		fill := func() {
+			for i := range txn.TxnKeysMax / txn.KeysMax {
+				require.Equal(t, 200, c.read(keys(fmt.Sprint("a", i, "/"))).status)
+			}
+		}
+		fill()
 		require.Equal(t, 200, c.read(keys("b")).status)
 		f.requireTurns(0)
 
 		c = f.newTurn()
-		c.read(keys("a"))
+		fill()
 		c.seen = []string{f.read("{" + keys("b") + "}").Seen}
 		require.Equal(t, 200, c.commit(putNumber("k", 1)).status)
 	})

@@ -10,7 +10,7 @@ import (
 func keyVerbs() []verb {
 	return []verb{
 		{"get KEY", "print a key and its value", (*session).step},
-		{"scan PREFIX", `print the keys with a prefix, if at most 10,000; "" matches all`, (*session).step},
+		{"scan PREFIX", `print the keys with a prefix, if at most 250,000; "" matches all`, (*session).step},
 		{"put KEY VALUE", "write a key", (*session).step},
 		{"add KEY NUMBER [LOWER [UPPER]]", "add atomically, within bounds; - is no bound", (*session).step},
 		{"append KEY VALUE", "append to a value atomically", (*session).step},

@@ -52,6 +52,6 @@ func (s *transactionSize) add(step script.Step) error {
 		after += before
 	}
 	s.values[step.OID], s.bytes = after, s.bytes+after-before
-	return errors.Join(checkLimit("keys of a transaction", len(s.values), txn.KeysMax),
+	return errors.Join(checkLimit("keys of a transaction", len(s.values), txn.TxnKeysMax),
 		checkLimit("bytes of a transaction", s.bytes, txn.TxnBytesMax))
 }

@@ -121,7 +121,7 @@ func TestLimitsAreCheckedBeforeConnecting(t *testing.T) {
 		{"a.txt", "append a v" + large, "a.txt:1: "},
 		{"a.txt", "watch " + large, "a.txt:1: "},
 		{"a.tst", "create /a " + large, "a.tst:1: "},
-		{"a.txt", transaction(txn.KeysMax+1, "get %d\n"), "a.txt:10002: "},
+		{"a.txt", transaction(txn.TxnKeysMax+1, "get %d\n"), "a.txt:50002: "},
 		{"a.txt", transaction(16, "put %d "+large+"\n"), "a.txt:17: "},
 	} {
 		got := fixture{}.shell(t, "", writeFile(t, c.name, c.text))
