@@ -26,7 +26,7 @@ import (
 )
 
 // setMemory restarts a replica with a memory limit.
-func setMemory(t *testing.T, c *cluster.Cluster, group, replica uint32, memory string) {
+func setMemory(t testing.TB, c *cluster.Cluster, group, replica uint32, memory string) {
 	t.Helper()
 	path := filepath.Join(c.NodeDirectory(group, replica), cluster.NodeFile)
 	text, err := os.ReadFile(path)

@@ -2,6 +2,7 @@ package shardserver
 
 import (
 	"slices"
+	"time"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/contention/waitqueue"
@@ -76,6 +77,7 @@ const (
 	actionWaitInQueue                         // wait for blocker
 	actionAwaitWriters                        // wait for the decisions of the earlier writers of oids
 	actionAwaitVote                           // wait for the vote of the same attempt, which is already prepared
+	actionPause                               // serve other requests, and then continue the validation
 )
 
 // decide chooses the action for a commit. It neither responds nor suspends the request. Validation counts a transaction
@@ -99,6 +101,8 @@ func (p *prepareCall) decide() admission {
 	switch verdict, admitted := p.validate(); {
 	case admitted:
 		return admission{action: actionPropose}
+	case verdict.Reason == txn.Limit && p.takePaused():
+		return admission{action: actionPause}
 	case verdict.Status == txn.StatusUnknown:
 		return admission{action: actionAwaitVote, verdict: verdict}
 	case verdict.Reason == txn.ConflictWithPrepared && p.mayAwaitWriters():
@@ -157,8 +161,29 @@ func (p *prepareCall) act(decision admission) {
 		p.awaitWriters(decision.oids)
 	case actionAwaitVote:
 		s.votes.await(p, decision.verdict.Attempt)
+	case actionPause:
+		s.after(validationPause, p.continueValidation)
 	}
 	s.queues.resume()
+}
+
+// validationPause is the time that other requests get between two parts of a long validation.
+const validationPause = time.Millisecond
+
+// takePaused reports whether the validation has paused, and keeps its progress.
+func (p *prepareCall) takePaused() bool {
+	p.resumeValidation = p.server.primary.TakePaused(p.txn)
+	return p.resumeValidation != nil
+}
+
+// continueValidation repeats all checks of the commit with the same timestamp, and continues in its ranges.
+func (p *prepareCall) continueValidation() {
+	if err := p.checkDeadline(); err != nil {
+		p.fail(err)
+		return
+	}
+	p.resumeValidation()
+	p.admit()
 }
 
 // validate runs the optimistic validation of history.Primary that matches the origin of the timestamp.

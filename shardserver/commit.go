@@ -26,6 +26,7 @@ type prepareCall struct {
 	term             *term       // the term in which the transaction was admitted
 	reserved         bool        // see reserve
 	awaitedDecisions bool        // the transaction has waited for undecided writers once
+	resumeValidation func()      // see takePaused
 	// placeholder is nonzero if the shard assigns the timestamp. It is the earlier timestamp that the clerk sent
 	// instead.
 	placeholder txn.Timestamp

@@ -2,9 +2,12 @@ package wire
 
 import (
 	"fmt"
+	"math"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/txn"
 )
@@ -66,5 +69,34 @@ func TestDocumentedLimitsOfATransaction(t *testing.T) {
 		var exceeded *txn.LimitError
 		require.ErrorAs(t, parse(c.limit+1), &exceeded, name)
 		require.EqualValues(t, c.limit, exceeded.Limit, name)
+	}
+}
+
+// Each key is read, written and has a condition, with the longest numbers. The test encodes a hundredth of the entries.
+func TestTheLargestTransactionFitsAMessage(t *testing.T) {
+	for _, size := range []struct{ key, expected int }{{3, 0}, {68, 128}, {100, 24}, {111, 0}} {
+		key := strings.Repeat("k", size.key)
+		tx := sample()
+		tx.Reads = nil
+		tx.Writes = nil
+		payload := 0
+		for range txn.TxnKeysMax / 100 {
+			tx.Reads = append(tx.Reads, txn.ReadEntry{
+				OID: key, Version: math.MaxInt64, At: 1 << 48, Shard: txn.ParticipantsMax, Print: 1, Printed: true,
+			})
+			bounds := &txn.Bounds{Lower: math.MinInt64, Upper: math.MaxInt64}
+			tx.Writes = append(tx.Writes, txn.WriteEntry{OID: key, Kind: txn.Add, Value: []byte("1"), Bounds: bounds})
+			expected := make([]byte, size.expected)
+			tx.Conditions = append(tx.Conditions, txn.Condition{OID: key, Present: true, Value: expected})
+			payload += 3*size.key + 1 + size.expected
+		}
+		for range txn.TxnScansMax / 100 {
+			entry := txn.RangeEntry{Range: txn.Prefix("k"), Print: math.MaxUint64, NamesOnly: true, Share: 1}
+			tx.Ranges = append(tx.Ranges, entry)
+			payload += 2
+		}
+		request := PrepareRequest(tx, false)
+		overhead := 100 * (max(proto.Size(request), RequestBytes(request)) - payload)
+		require.Less(t, txn.TxnBytesMax+overhead, txn.MessageBytesMax-8192, "%+v", size)
 	}
 }

@@ -140,6 +140,9 @@ func (p *Primary) RemoveInFlight(term uint64, attempt txn.Attempt) {
 	if copies[0].committing {
 		p.commitLost = p.commitLost || p.state.primaryValidates() && p.state.commits <= copies[0].after
 	}
+	if p.commitLost {
+		p.lostCommits++
+	}
 	if len(copies) > 1 {
 		p.copies[attempt] = copies[1:]
 		return

@@ -32,6 +32,13 @@ type Primary struct {
 	// commitLost is set from the loss of such an operation until inFlight is empty. commits is too high meanwhile, so
 	// nothing is admitted.
 	commitLost bool
+	// lostCommits increases whenever writes leave the proposed state without being applied.
+	lostCommits uint64
+
+	// The validation of ranges; see validate_ranges.go.
+	walkStepsMax    int
+	paused, resumed *pausedWalk
+	spareSegments   []segment
 
 	// closed is the highest threshold proposed in this term. No timestamp at or below it is admitted.
 	closed txn.Timestamp
@@ -73,7 +80,7 @@ func NewPrimary(state *State, options PrimaryOptions) (*Primary, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
 	}
-	p := &Primary{state: state, options: options.withDefaults()}
+	p := &Primary{state: state, options: options.withDefaults(), walkStepsMax: walkStepsMax}
 	p.waits = newWaitTable(p.isBlocking)
 	state.primary = p
 	p.reset()

@@ -289,6 +289,10 @@ const (
 
 	// ruleSizeOfFormat: a transaction exceeds the limits of older releases only from FormatLargeTxns on.
 	ruleSizeOfFormat
+	// rulePauseIsRead: a paused validation raises the read timestamps of the ranges that it has passed.
+	rulePauseIsRead
+	// ruleWalkRestarts: a paused validation starts again if a write that it may have seen is lost.
+	ruleWalkRestarts
 
 	ruleCount
 )

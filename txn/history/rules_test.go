@@ -61,6 +61,7 @@ func TestRules(t *testing.T) {
 			horizonRules(), spanRules(),
 		)),
 		keyWalkRules(),
+		largeTxnRules(),
 		formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(),
 		shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(),
 		handoverRules(), dropRules(), spillRules(), spillLimitRules(), boundedAddRules(), lateWriteRules(), lineageRules(),

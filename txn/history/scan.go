@@ -142,6 +142,11 @@ func (p *Primary) eachObject(scan Scan, proposed bool, fn func(found Found, step
 	if proposed {
 		writes = p.proposedKeysIn(scan.Range, scan.At, scan.Reverse)
 	}
+	p.eachObjectWith(scan, writes, fn)
+}
+
+// eachObjectWith is eachObject for a caller that has the result of proposedKeysIn.
+func (p *Primary) eachObjectWith(scan Scan, writes []string, fn func(found Found, steps int) bool) {
 	now := scan.At
 	if now == latest {
 		now = p.MaxObserved()
@@ -215,25 +220,4 @@ func (p *Primary) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(pending *p
 	}
 	opaque.Unwrap(p.state.line.byTS).Scan(visit)
 	opaque.Unwrap(p.inFlight.byTS).Scan(visit) // rule: InFlight
-}
-
-// rangeFingerprint returns a range's fingerprint in the proposed state at a timestamp, and its most recently written
-// key.
-func (p *Primary) rangeFingerprint(read *txn.RangeEntry, at txn.Timestamp) (fingerprint uint64, last string) {
-	newest, found := txn.Timestamp(0), 0
-	p.eachObject(Scan{Range: read.Range, At: at, NamesOnly: true}, true, func(v Found, _ int) bool {
-		if v.Version > newest {
-			newest, last = v.Version, v.OID
-		}
-		if !v.Present {
-			return true
-		}
-		if read.NamesOnly {
-			v.Print = 0
-		}
-		fingerprint += txn.KeyFingerprint(v.OID, v.Print)
-		found++
-		return found <= txn.TxnScannedKeysMax // no transaction can have read more
-	})
-	return fingerprint, last
 }

@@ -211,7 +211,7 @@ func rejectedIn(format uint32, reason string) string {
 
 // forEachReleasedFormat runs a test for each log format that was the newest of a release.
 func forEachReleasedFormat(t *testing.T, test func(*testing.T, uint32)) {
-	for _, format := range []uint32{1, 4, 7, 8} {
+	for _, format := range []uint32{1, 4, 7, 8, 9} {
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { test(t, format) })
 	}
 }

@@ -45,6 +45,7 @@ type validator struct {
 	// cannot depend on them.
 	dependencies []txn.Attempt
 	undecided    rejection
+	unfinished   *pausedWalk // see checkRanges
 }
 
 // conflictFinder collects the conflicts of an attempt. Its methods are the checks that need only the replicated state.
@@ -72,8 +73,8 @@ func (p *Primary) validate(t *txn.Transaction) (found rejection, dependencies []
 	for i := range t.Reads {
 		v.checkRead(&t.Reads[i])
 	}
-	for i := range t.Ranges {
-		v.checkRange(&t.Ranges[i])
+	if len(t.Ranges) > 0 {
+		v.checkRanges()
 	}
 	for i := range t.Conditions {
 		v.checkCondition(&t.Conditions[i])
@@ -85,6 +86,9 @@ func (p *Primary) validate(t *txn.Transaction) (found rejection, dependencies []
 		}
 	}
 	v.checkDependencies()
+	if v.unfinished != nil && v.found.reason == txn.ReasonNone {
+		return p.pause(v.unfinished), nil
+	}
 	return v.found, v.dependencies
 }
 
@@ -217,29 +221,6 @@ func (v *validator) writerAt(access *keyAccess, ts txn.Timestamp) txn.Attempt {
 	}
 	writer, _ := v.state.records.committedAt(ts)
 	return writer
-}
-
-// checkRange is check 3 for a range that T scanned. The scan is current if the range has the same fingerprint in the
-// proposed state at T's timestamp. This also detects phantoms: keys that were inserted or deleted.
-func (v *validator) checkRange(read *txn.RangeEntry) {
-	p, ts := v.primary, v.txn.TS
-	p.eachWriterIn(read.Range, ts, func(pending *pendingTxn, first int) {
-		if pending.txn.ID != v.txn.ID && p.mayGoEitherWay(pending) { // 3c, rule: ConflictWithPrepared
-			v.found.add(txn.ConflictWithPrepared, pending.txn.Writes[first].OID, pending.txn.Attempt)
-		}
-	})
-	fingerprint, oid := p.rangeFingerprint(read, ts)
-	if fingerprint == read.Print { // rule: RangeFingerprint (true)
-		return
-	}
-	reason := txn.StaleRead // 3b
-	if newest, lastWritten := p.rangeFingerprint(read, latest); newest == read.Print {
-		reason, oid = txn.NeedsNewerTimestamp, lastWritten // 3a
-	}
-	if oid == "" { // every key of the range was deleted and compacted away
-		oid = max(read.From, "\x00")
-	}
-	v.found.add(reason, oid[:min(len(oid), txn.OIDBytesMax)], txn.Attempt{})
 }
 
 // checkCondition compares a key's value in the proposed state at T's timestamp with the value that T requires. Like a

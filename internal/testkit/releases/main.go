@@ -5,6 +5,7 @@
 //	releases load NAME HISTORY         run transactions until SIGTERM, and write their history into a file
 //	releases check NODES HISTORY...    read all keys, check all histories as one, and compare the replicas' states
 //	releases buy                       sell a stock with bounded adds, the last items after standard input has ended
+//	releases large                     write 24,000 keys in one transaction
 //	releases ports COUNT               print free loopback ports, one per line
 //
 // NODES is a comma-separated list of the addresses of all nodes. VIEWLINE_COORDINATORS holds the coordinator's
@@ -28,7 +29,7 @@ import (
 // timeout limits each transaction. None may take longer while every group has a quorum.
 const timeout = 15 * time.Second
 
-var errUsage = errors.New("usage: releases load NAME HISTORY | check NODES HISTORY... | buy | ports COUNT")
+var errUsage = errors.New("usage: releases load NAME HISTORY | check NODES HISTORY... | buy | large | ports COUNT")
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -48,6 +49,8 @@ func run(ctx context.Context, arguments []string) error {
 		return verify(ctx, strings.Split(arguments[1], ","), arguments[2:])
 	case len(arguments) == 1 && arguments[0] == "buy":
 		return buy(ctx, os.Stdin)
+	case len(arguments) == 1 && arguments[0] == "large":
+		return writeLarge(ctx)
 	case len(arguments) == 2 && arguments[0] == "ports":
 		return printPorts(arguments[1])
 	default:
@@ -56,11 +59,15 @@ func run(ctx context.Context, arguments []string) error {
 }
 
 func dial(ctx context.Context, recorder *recorder) (*clerk.Clerk, error) {
+	return dialWith(ctx, clerk.Hooks{Committed: recorder.committed, Viewed: recorder.viewed})
+}
+
+func dialWith(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	options := clerk.Options{
 		Coordinators: strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","),
-		Hooks:        clerk.Hooks{Committed: recorder.committed, Viewed: recorder.viewed},
+		Hooks:        hooks,
 	}
 	if identity := os.Getenv("VIEWLINE_IDENTITY"); identity != "" {
 		reflect.ValueOf(&options).Elem().FieldByName("Identity").SetString(identity) // not every release has the field
