@@ -164,15 +164,15 @@ func TestUpdateOverAMillionDeletedKeys(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	inVirtualTime(t, func(t *testing.T) {
 		c := clustertest.Clerk(t, startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}))
-		writeFiles(t, c, 1_010_000, func(tx *clerk.Txn, i int) error {
-			if i%101 == 0 {
+		writeFiles(t, c, 1_200_000, func(tx *clerk.Txn, i int) error {
+			if i%6 == 0 {
 				return tx.Put(fileKey(i), nil)
 			}
 			return tx.Delete(fileKey(i))
 		})
 		for _, writes := range []bool{false, true} {
 			tx := c.Begin()
-			require.NoError(t, countFiles(within(t), tx, "d", 10_000))
+			require.NoError(t, countFiles(within(t), tx, "d", 200_000))
 			if writes {
 				require.NoError(t, tx.Put(fileKey(1), nil))
 			}

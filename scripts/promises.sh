@@ -13,6 +13,7 @@
 #   rolling  A rolling upgrade and a rollback, under load from clients of both. No transaction fails or is lost, the history is strictly
 #            serializable, and the replicas' states are equal.
 #   upgrade  The same, with `viewline upgrade` after all nodes were replaced. The release then refuses each directory whose format changed.
+#            A large transaction is refused until then, whichever release is primary. Afterwards the release's clients can read it.
 #   moves    Clients of the release work as before until `viewline upgrade --moves`, which their scans block without --force. Afterwards, while
 #            slots move, their transactions are correct, and their scans, watches and backups fail with an error that says to upgrade them.
 #   joined   Nodes of `start --join` with a token and hash tags are killed with a move unfinished, and then upgraded and rolled back under
@@ -253,6 +254,7 @@ upgrade() { # upgrade RELEASE OLD-BINARY NEW-BINARY BACKEND
   for machine in 1 2 3; do start "$2" "$machine"; done
   whole
   load "$2" "$3"
+  old_limits
   replace "$3" 1
   if [ "$before" != "$newest" ]; then
     if "$3" upgrade 2>"$directory/upgrade"; then exit 1; fi
@@ -260,10 +262,12 @@ upgrade() { # upgrade RELEASE OLD-BINARY NEW-BINARY BACKEND
     diff <(formats "$directory") - <<<"$before"
   fi
   for machine in 2 3; do replace "$3" "$machine"; done
+  old_limits
   settled "$3" upgrade
   "$3" upgrade | grep 'nothing to do'
   for machine in 1 2 3; do replace "$3" "$machine"; done
   check_histories
+  new_limits "$1" "$2"
   stop
   diff <(formats "$directory") - <<<"$newest"
   for replica in $(comm -13 <(echo "$before") <(echo "$newest") | cut -d/ -f1); do
@@ -272,6 +276,24 @@ upgrade() { # upgrade RELEASE OLD-BINARY NEW-BINARY BACKEND
     grep -E 'format [0-9]+, (only 1 is known|the newest that this program knows)' "$directory/refused"
   done
   echo "a cluster of $1 was upgraded to the newest formats under load on $4"
+}
+
+old_limits() {
+  if "$work/today-load" large 2>"$directory/refused"; then return 1; fi
+  cat "$directory/refused"
+  grep -q 'the limit is 10000.*viewline upgrade' "$directory/refused"
+}
+
+new_limits() { # new_limits RELEASE OLD-BINARY
+  local at
+  at=$("$work/today-load" large)
+  "$2" get large/23999
+  if [ "$1" != "$latest" ]; then return; fi
+  test "$("$2" scan large/ | grep -c large/)" = 24000
+  "$2" watch --from $((at - 1)) large/ >"$directory/changes" &
+  timeout 60 bash -c 'until [ "$(grep -c large/ "$0")" = 24000 ]; do sleep 0.1; done' "$directory/changes"
+  kill $!
+  "$2" backup "$directory/backups"
 }
 
 moves() { # moves RELEASE OLD-BINARY NEW-BINARY BACKEND

@@ -8,9 +8,11 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// writeLarge writes more keys to each of two shards in one transaction than release 1.2.0 allows.
+// writeLarge writes more keys to each of two shards in one transaction than release 1.2.0 allows. It prints the
+// timestamp.
 func writeLarge(ctx context.Context) error {
-	c, err := dialWith(ctx, clerk.Hooks{})
+	report := func(committed clerk.Committed) { fmt.Println(uint64(committed.Attempt.TS)) }
+	c, err := dialWith(ctx, clerk.Hooks{Committed: report})
 	if err != nil {
 		return err
 	}
