@@ -61,9 +61,9 @@ type Object struct {
 // An error ends the iteration. It is ErrScan or a *txn.LimitError for an invalid range or option, ErrUpgrade if the
 // cluster does not support scans yet, or one of the errors of Get.
 //
-// Results are fetched from all shards of the range in parallel, in pages of about 1 MiB, one page ahead. The loop body
-// may use the snapshot and may stop at any time. Set Limit if the loop may stop early, so that the shards send no more
-// than needed.
+// Results are fetched from all shards of the range in parallel, in pages of up to about 1 MiB, one page ahead. The loop
+// body may use the snapshot and may stop at any time. Without a Limit, each shard sends only 128 keys until the loop
+// needs more. Set Limit if you know it, so that the shards send neither more nor less than needed.
 func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		if err := options.check(within); err != nil {
@@ -209,11 +209,17 @@ func (m *scanMerger) start(ctx context.Context) {
 	}
 }
 
+// unlimitedQuota is the quota of a scan without a limit, whose loop often stops at one of the first keys.
+const unlimitedQuota = 128
+
 // quotaOf returns how many results to ask of a shard at first. With hash placement, that is its expected share and a
 // margin of over three standard deviations. With ranges or hash tags, one shard often has all results.
 func (m *scanMerger) quotaOf(shard txn.ShardID) int {
+	if m.wanted > math.MaxInt32/2 {
+		return unlimitedQuota
+	}
 	plan := m.layout.Plan()
-	if len(plan.Splits) > 0 || plan.Tags || len(m.layout.Shards()) == 1 || m.wanted > math.MaxInt32/2 {
+	if len(plan.Splits) > 0 || plan.Tags || len(m.layout.Shards()) == 1 {
 		return math.MaxInt
 	}
 	share := float64(m.wanted) * float64(len(m.layout.Slots(shard))) / txn.SlotCount
@@ -267,24 +273,41 @@ func (m *scanMerger) next(ctx context.Context) (*scanResult, error) {
 	return object, nil
 }
 
-// awaitFirst returns the shard with the next result, or nil at the end. It needs a buffered result or the end of the range
-// from every shard.
-func (m *scanMerger) awaitFirst(ctx context.Context) (first *shardScan, _ error) {
-	for _, s := range m.shards {
-		for len(s.found) == 0 && s.more {
+// awaitFirst returns the shard with the next result, or nil at the end. It takes one page at a time from each shard
+// that may have an earlier key, so that all shards pass a run of deleted keys together.
+func (m *scanMerger) awaitFirst(ctx context.Context) (*shardScan, error) {
+	for {
+		first, waited := m.firstBuffered(), false
+		for _, s := range m.shards {
+			if len(s.found) > 0 || !s.more || (first != nil && s.hasPassed(first.found[0].OID)) {
+				continue
+			}
 			if s.next == nil {
 				m.liftQuotas(ctx)
 			}
 			if err := s.awaitPage(ctx); err != nil {
 				return nil, err
 			}
+			waited = true
 		}
+		if !waited {
+			return first, nil
+		}
+	}
+}
+
+// firstBuffered returns the shard with the first of the results that have arrived, or nil.
+func (m *scanMerger) firstBuffered() (first *shardScan) {
+	for _, s := range m.shards {
 		if len(s.found) > 0 && (first == nil || (s.found[0].OID < first.found[0].OID) != m.options.Reverse) {
 			first = s
 		}
 	}
-	return first, nil
+	return first
 }
+
+// hasPassed reports whether the shard's pages have covered the scan up to and including a key of its range.
+func (s *shardScan) hasPassed(oid string) bool { return !s.rest.Contains(oid) }
 
 // covered returns the part of the range up to the last result, if any.
 func (m *scanMerger) covered() []Range {

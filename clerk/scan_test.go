@@ -186,6 +186,50 @@ func TestCostOfALimitedScan(t *testing.T) {
 	}
 }
 
+// scanFarShards scans two distant shards without a limit, stops after count keys, and returns the round trips.
+func scanFarShards(t *testing.T, count int, shard func(*pb.Request) *pb.Response) (trips int) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fake{maps: make(chan *pb.ShardMap, 1), far: time.Millisecond, farShards: true, shard: shard}
+		f.maps <- halves()
+		c := dialFake(t, f)
+		time.Sleep(time.Second)
+		tx, began := c.Begin(), time.Now()
+		defer tx.Abort()
+		for _, err := range tx.Scan(t.Context(), Range{}, ScanOptions{KeysOnly: true}) {
+			require.NoError(t, err)
+			count--
+			if count == 0 {
+				break
+			}
+		}
+		require.Zero(t, count)
+		trips = int(time.Since(began) / f.far)
+		time.Sleep(time.Second)
+	})
+	return trips
+}
+
+func TestCostOfAnUnlimitedScan(t *testing.T) {
+	var sent atomic.Int64
+	shard := fullPages(func(i int) int { return 1 + i%2 }, &sent)
+	require.Equal(t, 1, scanFarShards(t, 1, shard))
+	require.EqualValues(t, 2*unlimitedQuota, sent.Load())
+	require.Equal(t, 2, scanFarShards(t, 2000, shard))
+}
+
+// Each shard has a key in its first and in its last page, and only deleted keys between them.
+func TestShardsPassDeletedKeysTogether(t *testing.T) {
+	const pages = 10
+	require.Equal(t, pages, scanFarShards(t, 4, func(request *pb.Request) *pb.Response {
+		number := len(request.GetScan().GetFrom())
+		page := &pb.ScanResponse{More: number < pages-1, Next: []byte(strings.Repeat("x", number+1))}
+		if number == 0 || !page.GetMore() {
+			page.Oids = [][]byte{fmt.Append(nil, strings.Repeat("x", number), request.GetGroup())}
+		}
+		return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
+	}))
+}
+
 // TestScanAsksTheShardsOfItsRange: with range placement, a key can only be on the shard of its range or the shard that
 // it is pinned to. With hash placement it can be on any shard. The transaction commits on no other shard either.
 func TestScanAsksTheShardsOfItsRange(t *testing.T) {
