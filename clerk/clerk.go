@@ -37,8 +37,10 @@ type Clerk struct {
 	turnTimers       chan *turnTimer   // idle ones; a sync.Pool would make simulations depend on the garbage collector
 	placeholders     placeholderRefresher
 	boundsRefused    atomic.Pointer[time.Time] // see fallBackFromBounds
-	watches          watchCounts
-	closed           atomic.Bool
+	// currentDeclined is when a shard last declined to fetch the timestamp of a read, or nil.
+	currentDeclined atomic.Pointer[time.Time]
+	watches         watchCounts
+	closed          atomic.Bool
 }
 
 // routerHolder gives the other packages of this module the clerk's router; see route.Of.

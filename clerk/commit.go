@@ -230,6 +230,7 @@ type commitCall struct {
 	timestampErr   error                 // set if the context ended while fetching a timestamp
 	lastErr        error                 // the error of the last request that got no verdict
 	rejection      *txn.Verdict          // the last rejection of any attempt
+	offered        txn.Timestamp         // piggybacked on that rejection, or 0
 	prefetched     bool                  // the current attempt's timestamp was issued before Commit was called
 	queued         time.Duration         // time in wait queues that wait has not recorded yet
 	done           bool                  // the machine has nothing left to send
@@ -436,6 +437,7 @@ func (call *commitCall) handleResponse(send commit.Send, response *pb.Response, 
 			if verdict.Status == txn.StatusRefused || verdict.Status == txn.StatusAborted {
 				rejection := verdict // copied, so that only rejections escape to the heap
 				call.rejection = &rejection
+				call.offered = txn.Timestamp(response.GetNewest().GetTimestamp())
 			}
 			call.queued += queuedAtShard(response)
 			call.reservations.record(send.Shard, response)

@@ -17,8 +17,9 @@ import (
 
 // Snapshot is a consistent, read-only view of all keys at one timestamp. It must be used by one goroutine.
 type Snapshot struct {
-	clerk     *Clerk
-	watch     *stopwatch
+	clerk *Clerk
+	watch *stopwatch
+	// timestamp is 0 until the read of a snapshot from viewKeys.
 	timestamp txn.Timestamp
 	anywhere  bool   // any replica may serve the reads; see ViewAgo
 	admitted  bool   // the call has sent a request to a shard
@@ -180,11 +181,7 @@ func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid strin
 	}
 	var longestWait time.Duration
 	defer func() { s.watch.recordQueued(longestWait) }()
-	return s.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
-		return &pb.Request{Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{
-			Timestamp: uint64(s.timestamp), Oids: wire.OIDs(part), Anywhere: s.anywhere, Estimated: s.estimated,
-		}}}
-	}, func(p *readPart) error {
+	return s.read(ctx, oids, func(p *readPart) error {
 		longestWait = max(longestWait, p.queued())
 		part, values := p.oids, p.response.GetSnapshot().GetValues()
 		if len(values) != len(part) {
@@ -202,7 +199,25 @@ func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid strin
 	})
 }
 
-// Get reads one key. It is a View, and therefore strictly serializable.
+// read passes the response of each shard of the keys to take.
+func (s *Snapshot) read(ctx context.Context, oids []string, take func(*readPart) error) error {
+	if s.timestamp == 0 {
+		switch part, err := s.readCurrent(ctx, oids); {
+		case err != nil:
+			return err
+		case part != nil:
+			return take(part)
+		}
+	}
+	return s.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
+		return &pb.Request{Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{
+			Timestamp: uint64(s.timestamp), Oids: wire.OIDs(part), Anywhere: s.anywhere, Estimated: s.estimated,
+		}}}
+	}, take)
+}
+
+// Get reads one key. Like View, it is strictly serializable. It takes one round trip if the primaries of the key's
+// shard and of the coordinator are on the same node, and otherwise two.
 func (c *Clerk) Get(ctx context.Context, oid string) ([]byte, error) {
 	values, err := c.GetMulti(ctx, oid)
 	return onlyValue(oid, values, err)
@@ -212,7 +227,7 @@ func (c *Clerk) Get(ctx context.Context, oid string) ([]byte, error) {
 // Snapshot.GetMulti allows, use View.
 func (c *Clerk) GetMulti(ctx context.Context, oids ...string) (values []Value, err error) {
 	for {
-		err = c.View(ctx, func(s *Snapshot) (err error) {
+		err = c.viewKeys(ctx, oids, func(s *Snapshot) (err error) {
 			values, err = s.GetMulti(ctx, oids...)
 			return err
 		})

@@ -47,7 +47,7 @@ const (
 	// sourcePrefetched: the clerk requested it together with the first read, after the function had started.
 	sourcePrefetched
 	// sourcePiggybacked: a shard returned it with a read that had been queued behind other writers. The shard
-	// requested it after the read had arrived.
+	// requested it after the read had arrived. The rejection of a prefetched timestamp can carry a later one too.
 	sourcePiggybacked
 	// sourceShard: the shard requests it after the commit has arrived. Several shards request one common
 	// timestamp. This saves a round trip if the coordinator is nearer to the shards than to the clerk. Until the
@@ -130,6 +130,9 @@ func (call *commitCall) timestampState(t *Txn) timestampState {
 		shard = multiShard
 	}
 	onDemand := !call.prefetched && !call.lastSent.IsZero()
+	if call.prefetched && call.offered > call.machine.Attempt().TS {
+		t.piggybacked = call.offered
+	}
 	call.mu.Unlock()
 
 	c, now := call.clerk, call.clerk.env.Now()

@@ -399,7 +399,7 @@ func (r *readCall) awaitTimestamp() {
 		r.finish()
 		return
 	}
-	s.timestamps.fetch(func(ts txn.Timestamp, _ error) {
+	s.timestamps.refill(func(ts txn.Timestamp) {
 		if err := r.checkDeadline(); err != nil {
 			r.fail(err)
 			return
@@ -497,6 +497,25 @@ func (p *prepareCall) reserveForRetry(reason txn.Reason, response *pb.Response) 
 	response.Reserved = p.renew()
 	if response.GetReserved() && conflict && p.onePhase && !q.TakeRetryTurn(p.reservation()).Found() {
 		response.Newest = p.newest()
+	}
+	if response.GetReserved() && reason == txn.ReadByLater {
+		p.offerTimestamp(response)
+	}
+}
+
+// offerTimestamp adds a timestamp of the block to the rejection of a first attempt that a read has overtaken. Otherwise
+// the transaction would hold its keys while it fetches one. The timestamp is above the attempt's own, so it too was
+// issued after the function had begun.
+func (p *prepareCall) offerTimestamp(response *pb.Response) {
+	if !p.prefetched || !p.onePhase || p.txn.Number > 1 {
+		return
+	}
+	s, above := p.server, p.txn.TS
+	for i := range p.txn.Writes {
+		above = max(above, s.primary.LastWrite(p.txn.Writes[i].OID), s.primary.LastRead(p.txn.Writes[i].OID))
+	}
+	if ts := s.timestamps.takePrefetched(above, time.Time{}); ts != 0 {
+		response.Newest = &pb.ReadResponse{Timestamp: uint64(ts)}
 	}
 }
 

@@ -62,6 +62,7 @@ type readCall struct {
 	anyReplica     bool          // the client allows any replica to respond
 	resolved       bool          // ts is resolved here, so this replica needs no term
 	estimated      bool          // the clerk estimated ts, which may not have been issued
+	current        bool          // the shard fetches ts
 	waitStart      time.Time     // when the read began to wait for undecided transactions
 	maxObserved    txn.Timestamp // the largest timestamp that the primary had observed when the read began
 	settled        bool          // the read has become a snapshot at ts; see settle
@@ -88,7 +89,11 @@ func (c *call) parseRead(request *pb.ReadRequest) (*readCall, error) {
 func (c *call) parseSnapshot(request *pb.SnapshotRequest) (*readCall, error) {
 	r := &readCall{contender: contender{call: c}, kind: asOf, ts: txn.Timestamp(request.GetTimestamp())}
 	r.anyReplica, r.estimated = request.GetAnywhere(), request.GetEstimated()
-	if r.ts == 0 {
+	r.current = request.GetCurrent()
+	if r.current && (r.ts != 0 || r.anyReplica) {
+		return nil, fmt.Errorf("%w: a current snapshot excludes `timestamp` and `anywhere`", wire.ErrMalformed)
+	}
+	if r.ts == 0 && !r.current {
 		return nil, fmt.Errorf("%w: a snapshot has no timestamp", wire.ErrMalformed)
 	}
 	return r, r.parseOIDs(request.GetOids())
@@ -115,11 +120,45 @@ func (r *readCall) parseOIDs(messages [][]byte) error {
 
 func (r *readCall) begin() {
 	r.server.counters.reads[r.kind]++
-	if r.anyReplica {
+	switch {
+	case r.anyReplica:
 		r.beginAtAnyReplica()
-	} else {
+	case r.current:
+		r.beginCurrent()
+	default:
 		r.beginAtPrimary()
 	}
+}
+
+// beginCurrent fetches the timestamp of a snapshot read, and continues at resumeCurrent.
+func (r *readCall) beginCurrent() {
+	if err := r.checkServable(); err != nil {
+		r.fail(err)
+		return
+	}
+	r.server.timestamps.assignRead(r) // rule: FreshSnapshot
+}
+
+// resumeCurrent serves the read as if it had just arrived with this timestamp. If that is 0, it leaves the timestamp to
+// the clerk, which may still reach the coordinator.
+func (r *readCall) resumeCurrent(ts txn.Timestamp) {
+	r.ts = ts
+	switch err := r.checkDeadline(); {
+	case err != nil:
+		r.fail(err)
+	case ts == 0:
+		r.replySnapshot(nil)
+	default:
+		r.bindTerm()
+	}
+}
+
+func (r *readCall) replySnapshot(values []*pb.Value) {
+	response := &pb.SnapshotResponse{Values: values}
+	if r.current {
+		response.Timestamp = uint64(r.ts)
+	}
+	r.reply(&pb.Response{Body: &pb.Response_Snapshot{Snapshot: response}})
 }
 
 func (r *readCall) beginAtPrimary() {
@@ -275,6 +314,10 @@ func (r *readCall) awaitOrReturn(blockers []txn.Attempt, resume func()) {
 	// could block all its other requests to the shard.
 	giveUp := func() {
 		s.counters.readsReturned++
+		if r.current { // the retry keeps the timestamp, or it could wait for ever newer writers
+			r.replySnapshot(nil)
+			return
+		}
 		r.failf(pb.Code_CODE_DEADLINE, "the read is blocked by undecided transaction %v", blockers[0])
 	}
 	timeout := s.options.HandBackAfter
@@ -340,7 +383,7 @@ func (r *readCall) finish() {
 		return
 	}
 	if r.kind == asOf {
-		r.reply(&pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: values}}})
+		r.replySnapshot(values)
 		return
 	}
 	at := s.state.Applied()

@@ -45,6 +45,8 @@ const (
 	RuleNoLateBlocked
 	// ruleHigherBlockStays: a late block of timestamps does not replace a higher one, whose freshness it would inherit.
 	ruleHigherBlockStays
+	// ruleFreshSnapshot: the timestamp that a shard fetches for a snapshot read was requested after the read arrived.
+	ruleFreshSnapshot
 	// ruleLockOutlastsCommit: a lock is not released while a commit of its owner is in progress. Like the next rule, it
 	// keeps the next holder from reading a stale value, for which validation would abort it.
 	ruleLockOutlastsCommit

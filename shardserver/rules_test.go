@@ -41,6 +41,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"slots move only once moves are enabled", RuleMovesEnabled, releaseWithoutEnablingMoves},
 		{"no request is blocked just before its wait ends", RuleNoLateBlocked, idleBehindAnOverdueWaiter},
 		{"a late block of timestamps is ignored", ruleHigherBlockStays, takeFromALateBlock},
+		{"a current snapshot has a new timestamp", ruleFreshSnapshot, readCurrentAfterAnotherShard},
 		{"a lock lasts as long as its commit", ruleLockOutlastsCommit, unlockDuringACommit},
 		{"a lock waits for prepared writers", ruleLockAwaitsDecision, unlockBeforeTheDecision},
 		{"a forced shard first raises its horizon", ruleResetBeforeServing, failOverToAnOlderRelease},

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -21,24 +22,28 @@ const (
 	blockAgeMax = 100 * time.Millisecond
 	// prefetchesMax limits the prefetches in flight.
 	prefetchesMax = 32
+	// readTimestampTimeout lets the shard decline a read before its clerk sends it again, even after two batches.
+	readTimestampTimeout = timeouts.RequestMin / 3
 )
 
 // timestamps makes all of the server's requests for timestamps to the coordinator:
 //
 //   - awaitIssued verifies that a client's timestamp was issued.
 //   - assign fetches the timestamp of a commit that arrived without one.
+//   - assignRead does the same for a snapshot read.
 //   - awaitCurrent fetches a timestamp for a read that has found a key whose TTL may have passed.
-//   - prefetch fetches a block of timestamps for transactions in a wait queue.
+//   - prefetch and refill fetch a block of timestamps for transactions in a wait queue.
 //   - fetch serves the primary's own work: floors, resolved timestamps and horizons.
 //
 // Invariant: a waiter joins the next request, never the one in flight. The response to that one may predate a
-// transaction that finished before the waiter arrived. The two uses that can have a waiter for every client request go
+// transaction that finished before the waiter arrived. The uses that can have a waiter for every client request go
 // through a batcher, so that they need one goroutine per batch. The others call the Router directly, which gives the
 // same guarantee.
 type timestamps struct {
 	server  *Server
 	bounds  batcher[boundWaiter]
 	commits batcher[commitWaiter]
+	reads   batcher[*readCall]
 	// waiting counts the waiters of each reason against Options.WaitsMax. The batch in flight is not counted.
 	waiting [waitReasonCount]int
 
@@ -89,6 +94,7 @@ func newTimestamps(s *Server) *timestamps {
 	t := &timestamps{server: s}
 	t.bounds = batcher[boundWaiter]{limit: math.MaxInt, send: t.refreshBound}
 	t.commits = batcher[commitWaiter]{limit: timestampBatchMax, send: t.assignBatch}
+	t.reads = batcher[*readCall]{limit: math.MaxInt, send: t.assignReads}
 	return t
 }
 
@@ -126,6 +132,9 @@ func (w *waiter) afterFetch(err error) {
 
 // close fails the waiters for which no request was sent.
 func (t *timestamps) close() {
+	for _, r := range t.reads.drain() {
+		r.failNotServing()
+	}
 	for _, w := range t.bounds.drain() {
 		t.waiting[w.reason]--
 		w.failNotServing()
@@ -264,6 +273,32 @@ func (t *timestamps) finishCommon(w commitWaiter, ts txn.Timestamp, err error) {
 	}
 }
 
+// assignRead fetches the timestamp of a snapshot read, unless too many reads wait for one.
+func (t *timestamps) assignRead(r *readCall) {
+	if len(t.reads.queue) >= t.server.options.WaitsMax {
+		r.resumeCurrent(0)
+		return
+	}
+	t.reads.add(r)
+}
+
+// assignReads fetches one timestamp for all reads of a batch.
+func (t *timestamps) assignReads(batch []*readCall) {
+	s := t.server
+	s.loop.Call(readTimestampTimeout, func(ctx context.Context) func() {
+		ts, err := s.options.Router.Timestamp(ctx)
+		if err != nil {
+			ts = 0
+		}
+		return func() {
+			for _, r := range batch {
+				r.resumeCurrent(ts)
+			}
+			t.reads.done()
+		}
+	})
+}
+
 // awaitCurrent suspends a read until it has a new timestamp.
 func (t *timestamps) awaitCurrent(c *call, resume func(txn.Timestamp)) {
 	w := &waiter{call: c, reason: waitExpiryCheck}
@@ -280,20 +315,40 @@ func (t *timestamps) awaitCurrent(c *call, resume func(txn.Timestamp)) {
 
 // prefetch replaces the block, so that a queued transaction does not hold a hot key during a coordinator round trip.
 func (t *timestamps) prefetch() {
-	s, requested := t.server, t.server.loop.Now()
 	if t.prefetches >= prefetchesMax {
 		return
 	}
 	t.prefetches++
+	t.requestBlock(func(block timestampBlock, err error) {
+		t.prefetches--
+		if err == nil {
+			t.block.replace(block)
+		}
+	})
+}
+
+// refill replaces a block that a transaction could not use, and passes its first timestamp to done, or 0 after an
+// error. With a single timestamp, that transaction would commit above the block, and the next one would miss it too.
+func (t *timestamps) refill(done func(txn.Timestamp)) {
+	t.requestBlock(func(block timestampBlock, err error) {
+		if err != nil {
+			done(0)
+			return
+		}
+		first := block.next
+		block.next++
+		t.block.replace(block)
+		done(first)
+	})
+}
+
+// requestBlock requests a block, and calls done in a later step.
+func (t *timestamps) requestBlock(done func(timestampBlock, error)) {
+	s, requested := t.server, t.server.loop.Now()
 	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
 		block, err := fetchBlock(ctx, s.options.Router)
-		return func() {
-			t.prefetches--
-			if err == nil {
-				block.requested = requested
-				t.block.replace(block)
-			}
-		}
+		block.requested = requested
+		return func() { done(block, err) }
 	})
 }
 

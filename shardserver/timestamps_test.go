@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -240,4 +241,139 @@ func TestBatcherAddsWaitersToTheNextRequest(t *testing.T) {
 	require.Len(t, sent, 2, "no request without waiters")
 	b.add(5)
 	require.Equal(t, [][]int{{0}, {1, 2}, {5}}, sent)
+}
+
+func currentRequest(oid string) *pb.Request {
+	request := snapshotRequest(0, oid)
+	request.GetSnapshot().Current = true
+	return request
+}
+
+func readCurrentAfterAnotherShard(t *testing.T, c *cluster) (wrong string) {
+	finished := (&sequence{}).put(t, c, 2, c.key(2, 0), "new")
+	response := ask(t, c.shards[1].primary(), currentRequest(c.key(1, 0)))
+	requireValue(t, "old", response)
+	if txn.Timestamp(response.GetSnapshot().GetTimestamp()) < finished {
+		return "a snapshot precedes a commit that had finished before it"
+	}
+	return ""
+}
+
+// A read at the shard's timestamp rejects earlier writers, and a replaced primary does not serve it.
+func TestCurrentReadIsASnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, nil)
+		defer c.close()
+		server, group, s, oid := c.shards[1].servers[0], c.shards[1].group, &sequence{}, c.key(1, 0)
+		s.put(t, c, 1, oid, "old")
+		slow := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "slow", oid)
+		requireValue(t, "old", ask(t, server, currentRequest(oid)))
+		requireStatus(t, txn.StatusRefused, txn.ReadByLater, ask(t, server, onePhaseRequest(slow)))
+		ambiguous := currentRequest(oid)
+		ambiguous.GetSnapshot().Timestamp = uint64(slow.TS)
+		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, server, ambiguous))
+
+		group.members[0].lag()
+		group.elect(group.members[1], group.members[0])
+		s.put(t, c, 1, oid, "new")
+		stale := begin(server, currentRequest(oid), time.Time{})
+		require.True(t, !stale.done() || stale.await(t).GetError() != nil)
+	})
+}
+
+func TestCurrentReadIsDeclinedWithoutCoordinator(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1, func(o *Options) { o.WaitsMax = 1 })
+		defer c.close()
+		server, oid := c.shards[1].primary(), c.key(1, 0)
+		requireDeclined := func() {
+			response := ask(t, server, currentRequest(oid)).GetSnapshot()
+			require.NotNil(t, response)
+			require.Empty(t, response.GetValues())
+			require.Zero(t, response.GetTimestamp())
+		}
+		c.setCoordinatorErr(errors.New("no primary"))
+		requireDeclined()
+		server.loop.Step(func() { server.timestamps.reads.inFlight = true }) // as if the coordinator did not respond
+		waiting := begin(server, currentRequest(oid), time.Time{})
+		requireDeclined()
+		require.NoError(t, server.Close())
+		require.NotNil(t, waiting.await(t).GetError())
+	})
+}
+
+// After a commit above the block, the next turn fetches a block, from which the turn after it gets its timestamp.
+func TestAMissedBlockIsReplaced(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		server, runs := c.shards[1].primary(), newRuns(t, c, 3)
+		server.loop.Step(func() { server.options.Router = blockRouter{server.options.Router} })
+		runs[0].mustRead(t)
+		second := runs[1].read()
+		require.False(t, second.done())
+		third := runs[2].read()
+		require.False(t, third.done())
+		runs[0].mustCommit(t, "a")
+		runs[1].got(second.await(t).GetRead())
+		later := c.newTimestamp()
+		runs[1].mustCommit(t, "b")
+		runs[2].got(third.await(t).GetRead())
+		require.NotZero(t, runs[2].ts)
+		require.Less(t, runs[2].ts, later)
+		runs[2].mustCommit(t, "c")
+	})
+}
+
+func TestAnOvertakenCommitIsOfferedATimestamp(t *testing.T) {
+	for _, blockIsLater := range []bool{false, true} {
+		withCluster(t, func(t *testing.T, c *cluster) {
+			server, runs := c.shards[1].primary(), newRuns(t, c, 2)
+			runs[0].mustRead(t)
+			commit := runs[0].request("a")
+			commit.GetCommitOnePhase().Prefetched = true
+			readAt := c.newTimestamp()
+			require.False(t, runs[1].read().done()) // it prefetches the block
+			if !blockIsLater {
+				readAt = c.newTimestamp()
+			}
+			requireValue(t, "0", ask(t, server, snapshotRequest(readAt, runs[0].oid)))
+			response := runs[0].send(commit).await(t)
+			requireStatus(t, txn.StatusRefused, txn.ReadByLater, response)
+			runs[0].ts = txn.Timestamp(response.GetNewest().GetTimestamp())
+			require.Equal(t, blockIsLater, runs[0].ts != 0)
+			runs[0].mustCommit(t, "a")
+		})
+	}
+}
+
+func TestBlockedCurrentReadReturnsItsTimestamp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, 1, func(o *Options) {
+			keepInDoubt(o)
+			o.HandBackAfter = time.Millisecond
+		})
+		defer c.close()
+		writer := prepared(t, c, &sequence{}, 0)
+		response := ask(t, c.shards[1].primary(), currentRequest(c.key(1, 0))).GetSnapshot()
+		require.Empty(t, response.GetValues())
+		require.Greater(t, txn.Timestamp(response.GetTimestamp()), writer.TS)
+	})
+}
+
+// hungRouter issues no timestamps.
+type hungRouter struct{ Router }
+
+func (hungRouter) Timestamp(ctx context.Context) (txn.Timestamp, error) {
+	<-ctx.Done()
+	return 0, ctx.Err()
+}
+
+func TestCurrentReadIsDeclinedBeforeItsClerkRetries(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		server, deadline := c.shards[1].primary(), time.Now().Add(timeouts.RequestMin)
+		server.loop.Step(func() { server.options.Router = hungRouter{server.options.Router} })
+		first := begin(server, currentRequest(c.key(1, 0)), deadline)
+		second := begin(server, currentRequest(c.key(1, 0)), deadline)
+		require.NotNil(t, first.await(t).GetSnapshot())
+		require.NotNil(t, second.await(t).GetSnapshot())
+	})
 }

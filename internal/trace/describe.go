@@ -63,7 +63,9 @@ func (c *call) event(sample uint32) Event {
 	case *pb.Request_Read:
 		r.Reads, r.ReadCount = keyTexts(body.Read.GetOids()), len(body.Read.GetOids())
 	case *pb.Request_Snapshot:
-		r.Reads, r.ReadCount, r.Timestamp = keyTexts(body.Snapshot.GetOids()), len(body.Snapshot.GetOids()), body.Snapshot.GetTimestamp()
+		r.Reads = keyTexts(body.Snapshot.GetOids())
+		r.ReadCount = len(body.Snapshot.GetOids())
+		r.Timestamp = max(c.timestamp, body.Snapshot.GetTimestamp())
 	case *pb.Request_Scan:
 		r.Timestamp = body.Scan.GetTimestamp()
 		r.addRange(string(body.Scan.GetFrom()), string(body.Scan.GetTo()))

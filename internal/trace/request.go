@@ -37,7 +37,7 @@ type call struct {
 	took      time.Duration
 	wait      requestWait
 	verdict   *pb.Verdict
-	timestamp uint64 // issued by the coordinator
+	timestamp uint64 // issued by the coordinator, or fetched by a shard for a snapshot read
 }
 
 // Respond reports a request. Call it before the response is sent, so that a cause precedes its effects. It allocates only for
@@ -45,7 +45,8 @@ type call struct {
 func (p *Probe) Respond(arrival *Arrival, request *pb.Request, response *pb.Response) {
 	c := call{
 		probe: p, arrival: arrival, body: request.GetBody(), took: p.tap.now().Sub(arrival.at),
-		code: response.GetError().GetCode(), verdict: response.GetVerdict(), timestamp: response.GetTimestamps().GetFirst(),
+		code: response.GetError().GetCode(), verdict: response.GetVerdict(),
+		timestamp: max(response.GetTimestamps().GetFirst(), response.GetSnapshot().GetTimestamp()),
 	}
 	c.identify()
 	c.wait = p.waitOf(response)

@@ -52,6 +52,7 @@ const (
 	snapshotOIDs          protowire.Number = 2
 	snapshotAnywhere      protowire.Number = 3
 	snapshotEstimated     protowire.Number = 4
+	snapshotCurrent       protowire.Number = 5
 	prepareTransaction    protowire.Number = 1
 	prepareWholeBytes     protowire.Number = 2
 	preparePatienceMillis protowire.Number = 3
@@ -87,6 +88,7 @@ const (
 	resultValues    protowire.Number = 1
 	resultAt        protowire.Number = 2
 	resultTimestamp protowire.Number = 3
+	snapshotReadAt  protowire.Number = 2
 	valuePresent    protowire.Number = 1
 	valueValue      protowire.Number = 2
 	valueVersion    protowire.Number = 3

@@ -113,6 +113,7 @@ func (w *writer) request(request *pb.Request) {
 		w.header(requestRead, end)
 	case *pb.Request_Snapshot:
 		w.unknown(body.Snapshot)
+		w.number(snapshotCurrent, protowire.EncodeBool(body.Snapshot.GetCurrent()))
 		w.number(snapshotEstimated, protowire.EncodeBool(body.Snapshot.GetEstimated()))
 		w.number(snapshotAnywhere, protowire.EncodeBool(body.Snapshot.GetAnywhere()))
 		w.values(snapshotOIDs, body.Snapshot.GetOids())
@@ -191,6 +192,7 @@ func (w *writer) response(response *pb.Response) {
 	case *pb.Response_Snapshot:
 		end := w.size()
 		w.unknown(body.Snapshot)
+		w.number(snapshotReadAt, body.Snapshot.GetTimestamp())
 		w.readValues(body.Snapshot.GetValues())
 		w.header(responseSnapshot, end)
 	case *pb.Response_Verdict:

@@ -816,10 +816,12 @@ func (*Request_JoinTokens) isRequest_Body() {}
 func (*Request_JoinKey) isRequest_Body() {}
 
 type Response struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Id       uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Newest   *ReadResponse          `protobuf:"bytes,3,opt,name=newest,proto3" json:"newest,omitempty"`      // if a transaction with a claim is rejected: the current values of the keys that it read
-	Reserved bool                   `protobuf:"varint,4,opt,name=reserved,proto3" json:"reserved,omitempty"` // the shard holds a reservation for the request's claim
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// If a transaction with a claim is rejected: the current values of the keys that it read or, if a read has overtaken
+	// its prefetched timestamp, only a later one for its next attempt.
+	Newest   *ReadResponse `protobuf:"bytes,3,opt,name=newest,proto3" json:"newest,omitempty"`
+	Reserved bool          `protobuf:"varint,4,opt,name=reserved,proto3" json:"reserved,omitempty"` // the shard holds a reservation for the request's claim
 	// A read or reserve request with a priority has waited for an older transaction, and has no result. The client renews its
 	// reservations at other shards and sends the request again.
 	Blocked         bool   `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`

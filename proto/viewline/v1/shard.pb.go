@@ -426,7 +426,11 @@ type SnapshotRequest struct {
 	Anywhere  bool                   `protobuf:"varint,3,opt,name=anywhere,proto3" json:"anywhere,omitempty"` // any replica may serve the read if the timestamp is at or below its resolved timestamp
 	// With `anywhere`: the timestamp was estimated from a clock and may not have been issued, so even the primary serves
 	// the read only at or below its resolved timestamp.
-	Estimated     bool `protobuf:"varint,4,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	Estimated bool `protobuf:"varint,4,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	// Instead of `timestamp`: the primary fetches one after the request has arrived. If it cannot, the response is empty.
+	// If the read stays blocked, the response has only the timestamp, for the retry.
+	// Releases up to 1.2.0 respond with CODE_INVALID_ARGUMENT.
+	Current       bool `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -489,9 +493,17 @@ func (x *SnapshotRequest) GetEstimated() bool {
 	return false
 }
 
+func (x *SnapshotRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
 type SnapshotResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Values        []*Value               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	Timestamp     uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // of a request with `current`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -531,6 +543,13 @@ func (x *SnapshotResponse) GetValues() []*Value {
 		return x.Values
 	}
 	return nil
+}
+
+func (x *SnapshotResponse) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
 }
 
 // ScanRequest reads one page of a key range, in byte order. It requires log format 4 or later.
@@ -3979,14 +3998,16 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\fReadResponse\x12*\n" +
 	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x1c\n" +
-	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\"}\n" +
+	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\"\x97\x01\n" +
 	"\x0fSnapshotRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04oids\x18\x02 \x03(\fR\x04oids\x12\x1a\n" +
 	"\banywhere\x18\x03 \x01(\bR\banywhere\x12\x1c\n" +
-	"\testimated\x18\x04 \x01(\bR\testimated\">\n" +
+	"\testimated\x18\x04 \x01(\bR\testimated\x12\x18\n" +
+	"\acurrent\x18\x05 \x01(\bR\acurrent\"\\\n" +
 	"\x10SnapshotResponse\x12*\n" +
-	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\"\xa9\x02\n" +
+	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x1c\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xa9\x02\n" +
 	"\vScanRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x0e\n" +

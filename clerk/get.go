@@ -1,0 +1,75 @@
+package clerk
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/wire"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+// viewKeys is View for a function whose only read is that of these keys. If their shard can fetch the timestamp in its
+// process, the snapshot gets it with that read, which saves a round trip.
+func (c *Clerk) viewKeys(ctx context.Context, oids []string, read func(*Snapshot) error) error {
+	if c.timestampingShard(oids) == 0 {
+		return c.View(ctx, read)
+	}
+	began, watch := c.beginView()
+	defer c.reportTiming(watch)
+	return c.viewAt(ctx, began, &Snapshot{clerk: c, watch: watch}, read)
+}
+
+// timestampingShard returns the shard that has all the keys, if it should fetch the timestamp of their read, or else 0.
+func (c *Clerk) timestampingShard(oids []string) txn.ShardID {
+	if len(oids) == 0 || len(oids) > txn.KeysMax || c.closed.Load() {
+		return 0
+	}
+	current := c.router.Map()
+	shard := current.Locate(oids[0])
+	isElsewhere := func(oid string) bool { return current.Locate(oid) != shard }
+	if slices.ContainsFunc(oids[1:], isElsewhere) || !c.router.BesideCoordinator(uint32(shard)) {
+		return 0
+	}
+	if declined := c.currentDeclined.Load(); declined != nil && c.env.Now().Sub(*declined) < unsupportedRetryDelay {
+		return 0
+	}
+	return shard
+}
+
+// readCurrent gives the snapshot its timestamp. It returns the read of the keys if their shard has served that too.
+// After a failure the clerk fetches the timestamp itself, because a move may have divided the keys.
+func (s *Snapshot) readCurrent(ctx context.Context, oids []string) (_ *readPart, err error) {
+	c := s.clerk
+	if shard := c.timestampingShard(oids); shard != 0 {
+		sent := c.env.Now()
+		round := &readRound{}
+		round.parts = append(round.first[:0], readPart{shard: shard, oids: oids})
+		c.sendAll(ctx, round, currentRequest)
+		part := &round.parts[0]
+		s.timestamp = txn.Timestamp(part.response.GetSnapshot().GetTimestamp())
+		switch err := part.err; {
+		case s.timestamp != 0:
+			c.router.ObserveTimestamp(s.timestamp, sent)
+			if len(part.response.GetSnapshot().GetValues()) == 0 { // an undecided writer blocks it
+				return nil, nil
+			}
+			return part, nil
+		case err == nil, errors.Is(err, route.ErrInvalidArgument): // the latter from release 1.2.0 or earlier
+			c.currentDeclined.Store(new(c.env.Now()))
+		case !retryable(err):
+			return nil, c.clientError(err)
+		case c.backoff(ctx, c.options.BackoffMin) != nil:
+			return nil, c.unavailable(ctx, err)
+		}
+	}
+	defer s.watch.start(stageTimestamp).end()
+	s.timestamp, err = c.timestamp(ctx)
+	return nil, err
+}
+
+func currentRequest(oids []string) *pb.Request {
+	return &pb.Request{Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{Oids: wire.OIDs(oids), Current: true}}}
+}
