@@ -27,8 +27,6 @@ func (s *shard) admitInSteps(b *txnBuilder, between func(pause int)) (result str
 	}
 }
 
-func numberedKey(i int) string { return fmt.Sprintf("%07d", i) }
-
 // writeMany replaces the writes with those of the first numbered keys.
 func (b *txnBuilder) writeMany(count int, w txn.WriteEntry) *txnBuilder {
 	b.Writes = make([]txn.WriteEntry, count)
