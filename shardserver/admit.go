@@ -71,13 +71,14 @@ type admission struct {
 type admitAction uint8
 
 const (
-	actionPropose      admitAction = iota + 1 // log the transaction
-	actionReject                              // respond with verdict
-	actionFail                                // respond with err
-	actionWaitInQueue                         // wait for blocker
-	actionAwaitWriters                        // wait for the decisions of the earlier writers of oids
-	actionAwaitVote                           // wait for the vote of the same attempt, which is already prepared
-	actionPause                               // serve other requests, and then continue the validation
+	actionPropose        admitAction = iota + 1 // log the transaction
+	actionReject                                // respond with verdict
+	actionFail                                  // respond with err
+	actionWaitInQueue                           // wait for blocker
+	actionAwaitWriters                          // wait for the decisions of the earlier writers of oids
+	actionAwaitVote                             // wait for the vote of the same attempt, which is already prepared
+	actionPause                                 // serve other requests, and then continue the validation
+	actionCommitReadOnly                        // validate it without a log entry
 )
 
 // decide chooses the action for a commit. It neither responds nor suspends the request. Validation counts a transaction
@@ -86,6 +87,9 @@ func (p *prepareCall) decide() admission {
 	s := p.server
 	if blocker := p.queueBlocker(); blocker.Found() {
 		return p.decideBlocked(blocker)
+	}
+	if p.isUnlogged() {
+		return admission{action: actionCommitReadOnly}
 	}
 	if p.avoidsDependencies() {
 		if oids := p.undecidedReads(); len(oids) > 0 {
@@ -159,6 +163,8 @@ func (p *prepareCall) act(decision admission) {
 	case actionAwaitWriters:
 		p.reserve()
 		p.awaitWriters(decision.oids)
+	case actionCommitReadOnly:
+		p.commitReadOnly()
 	case actionAwaitVote:
 		s.votes.await(p, decision.verdict.Attempt)
 	case actionPause:
@@ -183,7 +189,11 @@ func (p *prepareCall) continueValidation() {
 		return
 	}
 	p.resumeValidation()
-	p.admit()
+	if p.isUnlogged() { // it must stay in its term
+		p.commitReadOnly()
+	} else {
+		p.admit()
+	}
 }
 
 // validate runs the optimistic validation of history.Primary that matches the origin of the timestamp.

@@ -38,6 +38,8 @@ type prepareCall struct {
 	deletes bool
 	// noDependencies is set if the clerk has disabled commit dependencies.
 	noDependencies bool
+	// unlogged is set if the clerk needs no record of the outcome; see readonly.go.
+	unlogged bool
 }
 
 // parsePrepare parses this shard's part of a multi-shard commit.
@@ -54,6 +56,7 @@ func (c *call) parsePrepare(request *pb.PrepareTxnRequest, shardAssigned bool) (
 func (c *call) parseOnePhase(request *pb.CommitOnePhaseRequest, shardAssigned bool) (*prepareCall, error) {
 	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}, onePhase: true}
 	p.prefetched = request.GetPrefetched()
+	p.unlogged = request.GetUnlogged()
 	return p, p.parse(request.GetTransaction(), onePhaseOperation, shardAssigned)
 }
 

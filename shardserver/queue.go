@@ -528,8 +528,11 @@ func (p *prepareCall) awaitWriters(oids []string) {
 	s := p.server
 	p.awaitedDecisions = true
 	s.hot.waits(s.loop.Now(), oids)
-	timeout := max(s.options.ReadWait, min(p.reservationTimeout()/2, 2*timeouts.Blocked))
-	p.awaitNewest(s.primary.UndecidedBelow(oids, p.txn.TS), timeout, p.proceed)
+	p.awaitNewest(s.primary.UndecidedBelow(oids, p.txn.TS), p.writersTimeout(), p.proceed)
+}
+
+func (p *prepareCall) writersTimeout() time.Duration {
+	return max(p.server.options.ReadWait, min(p.reservationTimeout()/2, 2*timeouts.Blocked))
 }
 
 // newest returns the current values of the keys that the transaction read, or nil if they are too large.

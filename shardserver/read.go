@@ -244,16 +244,22 @@ func (r *readCall) confirmPrimary() {
 		return
 	}
 	r.server.loop.ReadBarrier(r.term.view, func(err error) {
-		switch {
-		case err == nil:
-			r.term.confirmed = max(r.term.confirmed, r.ts)
-			r.awaitWriters()
-		case errors.Is(err, replication.ErrOverloaded):
-			r.failReplication(err)
-		default:
-			r.failNotServing()
+		if err != nil {
+			r.failBarrier(err)
+			return
 		}
+		r.term.confirmed = max(r.term.confirmed, r.ts)
+		r.awaitWriters()
 	})
+}
+
+// failBarrier fails a request with the error of its read barrier.
+func (c *call) failBarrier(err error) {
+	if errors.Is(err, replication.ErrOverloaded) {
+		c.failReplication(err)
+	} else {
+		c.failNotServing()
+	}
 }
 
 // awaitWriters waits for the undecided transactions that write the keys and may commit before the read, and then reads.

@@ -55,6 +55,8 @@ const (
 	// ruleResetBeforeServing: a forced shard raises its version horizon before it serves, for the replicas of older
 	// releases.
 	ruleResetBeforeServing
+	// ruleReadOnlyBarrier: a commit without a log entry responds only after a read barrier.
+	ruleReadOnlyBarrier
 
 	ruleCount
 )

@@ -45,6 +45,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"a lock lasts as long as its commit", ruleLockOutlastsCommit, unlockDuringACommit},
 		{"a lock waits for prepared writers", ruleLockAwaitsDecision, unlockBeforeTheDecision},
 		{"a forced shard first raises its horizon", ruleResetBeforeServing, failOverToAnOlderRelease},
+		{"a commit without writes has a barrier", ruleReadOnlyBarrier, validateAtAReplacedPrimary},
 	}
 	require.Len(t, scenarios, int(ruleCount))
 	for _, scenario := range scenarios {

@@ -24,6 +24,7 @@ type counters struct {
 	boundRefreshes, futureTimestamps, terms, terminations, contradictions                     uint64
 	dependents, deferredVotes, cascaded, dependentTimeouts                                    uint64
 
+	readOnly     uint64 // commits without a log entry
 	callsRefused uint64 // as reported by the clerks; see pb.Request
 	queuedMicros uint64 // the total time of requests in the wait queues
 	// The number and total time of the waits that have ended; see recordWait.
@@ -146,6 +147,7 @@ var reasonCounters = func() (names [txn.ReasonMax + 1]struct{ aborted, rejected 
 func (c *counters) describe(into map[string]uint64) {
 	into["txn_prepared"] = c.prepared
 	into["txn_committed"] = c.committed
+	into["txn_read_only"] = c.readOnly
 	into["txn_aborted"] = c.aborted
 	into["txn_dependent"] = c.dependents
 	into["txn_cascaded"] = c.cascaded

@@ -63,6 +63,7 @@ const (
 	onePhaseTransaction   protowire.Number = 1
 	onePhaseClaim         protowire.Number = 2
 	onePhasePrefetched    protowire.Number = 3
+	onePhaseUnlogged      protowire.Number = 4
 	commitAttempt         protowire.Number = 1
 	commitDeferrable      protowire.Number = 2
 	endIDs                protowire.Number = 1
@@ -223,6 +224,7 @@ func readPrepare(body *Fields, prepare *pb.PrepareTxnRequest) {
 func readOnePhase(body *Fields, commit *pb.CommitOnePhaseRequest) {
 	*commit = pb.CommitOnePhaseRequest{
 		Transaction: wrapEncoded(body.Bytes(onePhaseTransaction)), Claim: body.Number(onePhaseClaim), Prefetched: body.boolean(onePhasePrefetched),
+		Unlogged: body.boolean(onePhaseUnlogged),
 	}
 }
 

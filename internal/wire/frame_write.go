@@ -176,6 +176,7 @@ func (w *writer) prepare(prepare *pb.PrepareTxnRequest) {
 
 func (w *writer) onePhase(commit *pb.CommitOnePhaseRequest) {
 	w.unknown(commit)
+	w.number(onePhaseUnlogged, protowire.EncodeBool(commit.GetUnlogged()))
 	w.number(onePhasePrefetched, protowire.EncodeBool(commit.GetPrefetched()))
 	w.number(onePhaseClaim, commit.GetClaim())
 	w.transaction(onePhaseTransaction, commit.GetTransaction())

@@ -113,6 +113,12 @@ func (p *Primary) newOperation(t *txn.Transaction) PrepareTxn {
 	if !p.state.primaryValidates() {
 		return PrepareTxn{Lead: p.term, Txn: t}
 	}
+	p.raiseReadTimestamps(t)
+	p.rememberBounds(t) // rule: RememberBounds
+	return PrepareTxn{Lead: p.term, Txn: withoutReads(t), Decided: true, After: p.commits}
+}
+
+func (p *Primary) raiseReadTimestamps(t *txn.Transaction) {
 	for i := range t.Reads {
 		p.keyReads.raise(t.Reads[i].OID, t.TS) // rule: ReadTimestampAtAdmission
 	}
@@ -122,8 +128,6 @@ func (p *Primary) newOperation(t *txn.Transaction) PrepareTxn {
 	for i := range t.Ranges {
 		p.rangeReads.raise(t.Ranges[i].Range, t.TS) // rule: ReadTimestampAtAdmission
 	}
-	p.rememberBounds(t) // rule: RememberBounds
-	return PrepareTxn{Lead: p.term, Txn: withoutReads(t), Decided: true, After: p.commits}
 }
 
 // Operation returns the log entry for the attempt that was admitted last.

@@ -294,6 +294,15 @@ const (
 	// ruleWalkRestarts: a paused validation starts again if a write that it may have seen is lost.
 	ruleWalkRestarts
 
+	// ruleReadOnlyRaisesReadTimestamps: a commit without a log entry raises the read timestamps of its keys and ranges.
+	ruleReadOnlyRaisesReadTimestamps
+	// ruleReadOnlyAwaitsWriters: it waits until the writes that it has read are certain to commit.
+	ruleReadOnlyAwaitsWriters
+	// ruleReadOnlyHorizon: it is validated only at a timestamp whose versions are retained.
+	ruleReadOnlyHorizon
+	// ruleReadOnlyGuards: with a prefetched timestamp, it is rejected if a later transaction writes what it has read.
+	ruleReadOnlyGuards
+
 	ruleCount
 )
 

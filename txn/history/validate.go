@@ -69,6 +69,12 @@ func (p *Primary) validate(t *txn.Transaction) (found rejection, dependencies []
 	if other, found := s.findSameTimestamp(t, &s.line, &p.inFlight); found {
 		return rejection{reason: txn.NeedsNewerTimestamp, other: other}, nil
 	}
+	return p.validateKeys(t)
+}
+
+// validateKeys runs checks 3 and 4.
+func (p *Primary) validateKeys(t *txn.Transaction) (found rejection, dependencies []txn.Attempt) {
+	s := p.state
 	v := validator{conflictFinder: conflictFinder{state: s, txn: t}, primary: p}
 	for i := range t.Reads {
 		v.checkRead(&t.Reads[i])

@@ -154,6 +154,8 @@ func shardMetrics() []metric {
 		counter("txn_dependency_timeouts_total", "txn_dependency_timeouts", "Prepared transactions aborted because one whose writes they had read stayed undecided."),
 		counter("shard_votes_deferred_total", "votes_deferred", "Prepare requests whose response waited for another transaction to commit."),
 		counter("txn_committed_total", "txn_committed", "Transactions committed by this replica's state machine."),
+		counter("txn_read_only_total", "txn_read_only",
+			"Commits without writes that this primary has validated instead of logging."),
 		counters("txn_aborted_total", "reason", "txn_aborted.", "Transactions aborted by this replica's state machine, by reason."),
 		counters("txn_refused_total", "reason", "txn_refused.", "Transactions rejected by validation at the primary, by reason."),
 		counters("shard_reads_total", "kind", "reads_", "Read requests, by kind."),

@@ -1269,7 +1269,10 @@ type CommitOnePhaseRequest struct {
 	Claim uint64 `protobuf:"varint,2,opt,name=claim,proto3" json:"claim,omitempty"`
 	// The timestamp was issued before the caller asked to commit. The shard rejects the attempt if another transaction
 	// writes one of its keys with a later timestamp. Not logged.
-	Prefetched    bool `protobuf:"varint,3,opt,name=prefetched,proto3" json:"prefetched,omitempty"`
+	Prefetched bool `protobuf:"varint,3,opt,name=prefetched,proto3" json:"prefetched,omitempty"`
+	// The sender never asks for the outcome of this transaction, so the shard need not log it if it has no writes. Older
+	// servers log it.
+	Unlogged      bool `protobuf:"varint,4,opt,name=unlogged,proto3" json:"unlogged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1321,6 +1324,13 @@ func (x *CommitOnePhaseRequest) GetClaim() uint64 {
 func (x *CommitOnePhaseRequest) GetPrefetched() bool {
 	if x != nil {
 		return x.Prefetched
+	}
+	return false
+}
+
+func (x *CommitOnePhaseRequest) GetUnlogged() bool {
+	if x != nil {
+		return x.Unlogged
 	}
 	return false
 }
@@ -4067,13 +4077,14 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"prefetched\x18\x05 \x01(\bR\n" +
 	"prefetched\x12'\n" +
 	"\x0fno_dependencies\x18\x06 \x01(\bR\x0enoDependencies\x12\x18\n" +
-	"\adeletes\x18\x0f \x01(\bR\adeletes\"\x89\x01\n" +
+	"\adeletes\x18\x0f \x01(\bR\adeletes\"\xa5\x01\n" +
 	"\x15CommitOnePhaseRequest\x12:\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x18.viewline.v1.TransactionR\vtransaction\x12\x14\n" +
 	"\x05claim\x18\x02 \x01(\x04R\x05claim\x12\x1e\n" +
 	"\n" +
 	"prefetched\x18\x03 \x01(\bR\n" +
-	"prefetched\"Z\n" +
+	"prefetched\x12\x1a\n" +
+	"\bunlogged\x18\x04 \x01(\bR\bunlogged\"Z\n" +
 	"\x0eReserveRequest\x12\x14\n" +
 	"\x05claim\x18\x01 \x01(\x04R\x05claim\x122\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1a.viewline.v1.ReserveActionR\x06action\"\x11\n" +
