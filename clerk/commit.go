@@ -32,7 +32,11 @@ func (t *Txn) Commit(ctx context.Context) (txn.Timestamp, error) {
 	defer t.prefetch.discard()
 	t.done, t.commitCalled = true, true
 	t.reportSnapshots()
+	scans := t.scans // a refresh replaces them
 	t.committed, t.result = t.commitDespiteRenewals(ctx)
+	if t.result != nil {
+		t.reportView(scans)
+	}
 	return t.committed, t.result
 }
 
@@ -47,6 +51,9 @@ func (t *Txn) commitWith(ctx context.Context, guess foldGuess) (txn.Timestamp, e
 	if err := t.lockWrites(ctx, all); err != nil {
 		return 0, err
 	}
+	if len(all.writes) == 0 {
+		return t.commitReadOnly(ctx, all)
+	}
 	if err := t.skipCommit(all); err != nil {
 		return 0, err
 	}
@@ -56,28 +63,16 @@ func (t *Txn) commitWith(ctx context.Context, guess foldGuess) (txn.Timestamp, e
 		return 0, err
 	}
 	cause, last := call.failure(ctx, outcome)
-	hooks := t.clerk.options.Hooks
 	switch outcome.Kind {
 	case commit.Committed:
 		call.recordLatency(outcome.Attempt)
-		writes := txn.WritesAt(all.writes, outcome.Attempt.TS)
-		t.clerk.cache.recordValid(&t.reads)
-		t.clerk.cache.addWrites(outcome.Attempt.TS, writes)
-		if hooks.Committed != nil {
-			all.writes = writes
-			hooks.Committed(t.describeCommit(outcome.Attempt, all))
-		}
-		return outcome.Attempt.TS, nil
+		return t.finishCommit(outcome.Attempt, all), nil
 	case commit.Aborted:
 		if t.clerk.fallBackFromBounds(all.writes, cause) {
 			call.awaitAborts(ctx)
 			return t.commit(ctx)
 		}
-		t.keepForRetry(t.knownForRetry(call))
-		t.clerk.cache.recordStale(&t.reads, outcome.Verdict)
-		if hooks.Aborted != nil {
-			hooks.Aborted(outcome.Verdict)
-		}
+		t.recordAbort(outcome.Verdict, call.newestValues())
 		aborted := &AbortedError{Attempt: outcome.Attempt, Verdict: outcome.Verdict, Cause: cause, Last: last}
 		if cause == nil && t.refutesGuess(outcome.Verdict) {
 			call.awaitAborts(ctx)
@@ -94,6 +89,26 @@ func (t *Txn) commitWith(ctx context.Context, guess foldGuess) (txn.Timestamp, e
 			*content = t.describeCommit(outcome.Attempt, all)
 		}
 		return 0, &UnknownError{Attempt: outcome.Attempt, Cause: cause, Last: last}
+	}
+}
+
+// finishCommit updates the cache and calls the hook after a commit, and returns its timestamp.
+func (t *Txn) finishCommit(attempt txn.Attempt, all content) txn.Timestamp {
+	all.writes = txn.WritesAt(all.writes, attempt.TS)
+	t.clerk.cache.recordValid(&t.reads)
+	t.clerk.cache.addWrites(attempt.TS, all.writes)
+	if hook := t.clerk.options.Hooks.Committed; hook != nil {
+		hook(t.describeCommit(attempt, all))
+	}
+	return attempt.TS
+}
+
+// recordAbort prepares the retry, updates the cache and calls the hook.
+func (t *Txn) recordAbort(verdict txn.Verdict, newest newestValues) {
+	t.keepForRetry(t.knownForRetry(newest))
+	t.clerk.cache.recordStale(&t.reads, verdict)
+	if hook := t.clerk.options.Hooks.Aborted; hook != nil {
+		hook(verdict)
 	}
 }
 
@@ -142,7 +157,7 @@ func (t *Txn) startCommit(ctx context.Context, all content) (*commitCall, error)
 	if err := t.admitCommit(ctx, call.shards); err != nil {
 		return nil, &AbortedError{Cause: wrapOverload(err)}
 	}
-	id := txn.TxnID{Clerk: c.id, Sequence: c.sequence.Add(1), Home: call.shards[0]}
+	id := c.newID(call.shards[0])
 	var err error
 	if call.machine, err = commit.New(commit.Options{}, id, parts, current.Version); err != nil {
 		return nil, err
@@ -157,6 +172,10 @@ func (t *Txn) startCommit(ctx context.Context, all content) (*commitCall, error)
 	defer call.mu.Unlock()
 	call.perform(call.machine.Start())
 	return call, nil
+}
+
+func (c *Clerk) newID(home txn.ShardID) txn.TxnID {
+	return txn.TxnID{Clerk: c.id, Sequence: c.sequence.Add(1), Home: home}
 }
 
 // splitParts splits a transaction by shard, in ascending order.
@@ -222,18 +241,18 @@ type commitCall struct {
 	machine        *commit.Machine
 	parts          []commit.Part
 	permit         *permit
-	needsTimestamp bool                  // the caller must fetch a timestamp for the machine
-	newest         map[string]*readValue // see recordNewest
-	outcome        commit.Outcome        // its Kind is 0 until the outcome is known
-	prepares       []*shardRequest       // the PrepareTxn and CommitOnePhase requests in flight
-	permanentErr   error                 // an error that every retry would get too
-	timestampErr   error                 // set if the context ended while fetching a timestamp
-	lastErr        error                 // the error of the last request that got no verdict
-	rejection      *txn.Verdict          // the last rejection of any attempt
-	offered        txn.Timestamp         // piggybacked on that rejection, or 0
-	prefetched     bool                  // the current attempt's timestamp was issued before Commit was called
-	queued         time.Duration         // time in wait queues that wait has not recorded yet
-	done           bool                  // the machine has nothing left to send
+	needsTimestamp bool            // the caller must fetch a timestamp for the machine
+	newest         newestValues    // see recordNewest
+	outcome        commit.Outcome  // its Kind is 0 until the outcome is known
+	prepares       []*shardRequest // the PrepareTxn and CommitOnePhase requests in flight
+	permanentErr   error           // an error that every retry would get too
+	timestampErr   error           // set if the context ended while fetching a timestamp
+	lastErr        error           // the error of the last request that got no verdict
+	rejection      *txn.Verdict    // the last rejection of any attempt
+	offered        txn.Timestamp   // piggybacked on that rejection, or 0
+	prefetched     bool            // the current attempt's timestamp was issued before Commit was called
+	queued         time.Duration   // time in wait queues that wait has not recorded yet
+	done           bool            // the machine has nothing left to send
 
 	// The initial storage of shards and prepares.
 	firstShards   [2]txn.ShardID

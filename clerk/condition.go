@@ -76,6 +76,11 @@ func (c *Clerk) checkFeatures(ctx context.Context, all content) error {
 			oids = append(oids, oid)
 		}
 	}
+	if c.options.ConsistentReads && len(all.writes)+len(all.conditions) > 0 {
+		for i := range all.reads { // a value from a snapshot can be validated only by its fingerprint
+			probe(all.reads[i].OID)
+		}
+	}
 	for i := range all.conditions {
 		probe(all.conditions[i].OID)
 	}

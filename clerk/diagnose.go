@@ -133,9 +133,6 @@ func (t *Txn) explainRejection(ctx context.Context, rejection *AbortedError) err
 	if conflict, _ := splitConflict(err); conflict != nil {
 		return conflict
 	}
-	if unknown, ok := errors.AsType[*UnknownError](err); ok { // only the validation of the reads is unknown
-		err = unknown.Cause
-	}
 	rejection.Cause = err
 	return rejection
 }

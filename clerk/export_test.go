@@ -15,6 +15,21 @@ const (
 	RuleStaleRunIsRetried      = ruleStaleRunIsRetried
 	RuleCheckToleratesRenewals = ruleCheckToleratesRenewals
 
+	RuleSnapshotIsFresh           = ruleSnapshotIsFresh
+	RuleOnlySnapshotValues        = ruleOnlySnapshotValues
+	RuleAdvanceKeepsReads         = ruleAdvanceKeepsReads
+	RuleAdvanceDropsReadAhead     = ruleAdvanceDropsReadAhead
+	RuleScanFollowsSnapshot       = ruleScanFollowsSnapshot
+	RuleSharedSnapshotStays       = ruleSharedSnapshotStays
+	RuleConditionsAreValidated    = ruleConditionsAreValidated
+	RuleConsistentRetryTakesTurns = ruleConsistentRetryTakesTurns
+	RuleHotKeysTakeTurns          = ruleHotKeysTakeTurns
+	RuleScanTakesTurn             = ruleScanTakesTurn
+	RuleSharedSnapshotFollowsTurn = ruleSharedSnapshotFollowsTurn
+	RuleTurnAdvancesSnapshot      = ruleTurnAdvancesSnapshot
+	RuleAdvancesAreLimited        = ruleAdvancesAreLimited
+	RuleSnapshotIsReadAhead       = ruleSnapshotIsReadAhead
+
 	RuleTurnEnds                     = ruleTurnEnds
 	RuleTurnAllowsVariation          = ruleTurnAllowsVariation
 	RuleTurnAllowsPause              = ruleTurnAllowsPause

@@ -2,6 +2,7 @@ package clerk
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -58,7 +59,7 @@ func (t *Txn) isGuarded() bool { return t.call == nil || !t.call.reservations.is
 // guardRead is called before a read. It returns an error if the transaction cannot commit.
 func (t *Txn) guardRead(ctx context.Context) error {
 	err := t.checkAlive(ctx)
-	if err != nil || !t.isGuarded() || !t.checks.isDue(t.keys+len(t.scanned), t.age) {
+	if err != nil || !t.isGuarded() || t.view.isEnabled || !t.checks.isDue(t.keys+len(t.scanned), t.age) {
 		return err
 	}
 	began := t.age()
@@ -113,60 +114,68 @@ func (t *Txn) findStaleRead(ctx context.Context) string {
 		return ""
 	}
 	t.snapshotted = true
-	snapshot := &Snapshot{clerk: t.clerk, timestamp: timestamp, admitted: true}
-	oid := t.findStaleKey(ctx, snapshot, t.footprint().reads)
-	for i := 0; oid == "" && i < len(t.scans) && ctx.Err() == nil; i++ {
-		oid = t.findStaleInScan(ctx, snapshot, t.scans[i])
-	}
+	oid, _ := t.findChangedRead(ctx, timestamp)
 	return oid
 }
 
-func (t *Txn) findStaleKey(ctx context.Context, snapshot *Snapshot, oids []string) string {
-	values, err := snapshot.GetMulti(ctx, oids...)
-	if half := len(oids) / 2; half > 0 && errors.Is(err, txn.ErrLimit) { // the values exceed one response
-		if oid := t.findStaleKey(ctx, snapshot, oids[:half]); oid != "" {
-			return oid
-		}
-		return t.findStaleKey(ctx, snapshot, oids[half:])
+// findChangedRead returns a key that differs between the transaction's reads and a snapshot, or "".
+func (t *Txn) findChangedRead(ctx context.Context, at txn.Timestamp) (oid string, err error) {
+	oid, err = t.findStaleKey(ctx, at, t.footprint().reads)
+	for i := 0; oid == "" && err == nil && i < len(t.scans); i++ {
+		oid, err = t.findStaleInScan(ctx, at, t.scans[i])
 	}
-	for i, value := range values {
-		read, _ := t.reads.get(oids[i])
-		if read.present == value.Present && bytes.Equal(read.value, value.Bytes) {
-			continue
-		}
-		if _, tolerant := t.tolerant.keys[oids[i]]; !tolerant || !t.isRenewal(oids[i], read.value, value.Bytes) {
-			return oids[i]
-		}
-	}
-	return ""
+	return oid, err
 }
 
-func (t *Txn) findStaleInScan(ctx context.Context, snapshot *Snapshot, scan *rangeRead) string {
+func (t *Txn) findStaleKey(ctx context.Context, at txn.Timestamp, oids []string) (stale string, err error) {
+	err = t.readSnapshot(ctx, at, oids, func(after readValue) {
+		oid := after.entry.OID
+		before, _ := t.reads.get(oid)
+		isEqual := before.present == after.present && bytes.Equal(before.value, after.value)
+		if isEqual && (!t.view.isEnabled || before.entry.Print == after.entry.Print) {
+			return
+		}
+		if _, tolerant := t.tolerant.keys[oid]; !tolerant || !t.isRenewal(oid, before.value, after.value) {
+			stale = cmp.Or(stale, oid)
+		}
+	})
+	if half := len(oids) / 2; half > 0 && errors.Is(err, txn.ErrLimit) { // the values exceed one response
+		if stale, err = t.findStaleKey(ctx, at, oids[:half]); stale != "" || err != nil {
+			return stale, err
+		}
+		return t.findStaleKey(ctx, at, oids[half:])
+	}
+	return stale, err
+}
+
+func (t *Txn) findStaleInScan(ctx context.Context, at txn.Timestamp, scan *rangeRead) (string, error) {
 	options := ScanOptions{KeysOnly: scan.namesOnly, Reverse: scan.reverse, Limit: len(scan.found) + 1}
-	current := t.clerk.newScanMerger(ctx, snapshot, nil, scan.covers, options)
+	current := t.clerk.newScanMerger(ctx, t.snapshotAt(at), nil, scan.covers, options)
 	defer current.stop()
 	for _, before := range scan.found {
 		after, err := current.next(ctx)
 		switch {
 		case err != nil:
-			return ""
+			return "", err
 		case after == nil || options.compare(before.oid, after.OID) < 0:
-			return before.oid
+			return before.oid, nil
 		case before.oid != after.OID:
-			return after.OID
+			return after.OID, nil
 		case before.fingerprint == txn.KeyFingerprint(after.OID, after.fingerprint):
 		case before.renewable == nil || !t.isRenewal(before.oid, before.renewable, after.Value):
-			return before.oid
+			return before.oid, nil
 		}
 	}
-	if inserted, _ := current.next(ctx); inserted != nil {
-		return inserted.OID
+	inserted, err := current.next(ctx)
+	if inserted != nil {
+		return inserted.OID, nil
 	}
-	return ""
+	return "", err
 }
 
-// isRenewal reports whether only renewals have changed the value of a read that tolerates them.
+// isRenewal reports whether only renewals have changed the value of a read that tolerates them. A snapshot
+// tolerates no change.
 func (t *Txn) isRenewal(oid string, before, after []byte) bool {
 	_, renewed := t.tolerant.format.Renewed(oid, before, after)
-	return renewed // rule: CheckToleratesRenewals
+	return renewed && !t.view.isEnabled // rule: CheckToleratesRenewals
 }

@@ -68,6 +68,17 @@ type Options struct {
 	// Cached bytes are shared, so a function that modifies a value it has read, which is never allowed, corrupts other
 	// transactions.
 	CacheBytes int
+	// ConsistentReads makes every transaction, and every run of a function of Update, read one state that existed after
+	// it began. By default only a run that commits is certain to have seen such a state.
+	//
+	// A run without writes and conditions is then ordered at that state and not validated. So it is not retried, and
+	// its reads are no guard: their keys may have changed by the time that it returns. The same applies if the function
+	// returns an error. Transactions remain strictly serializable.
+	//
+	// A transaction that reads and writes needs one more round trip, and hot keys have a lower throughput. CacheBytes
+	// has no effect, because only a shard knows whether a cached value is current. If a run outlasts the shards'
+	// history and one of its reads has changed, it fails with a conflict.
+	ConsistentReads bool
 	// Hooks are called after each transaction.
 	Hooks Hooks
 
@@ -82,6 +93,7 @@ type Hooks struct {
 	// Aborted is called with the verdict of every aborted run, whether or not the function is retried.
 	Aborted func(txn.Verdict)
 	// Viewed is called after every successful View, ViewAt and ViewAgo, and for each Txn.Snapshot at the end of its transaction.
+	// With ConsistentReads, it also reports the reads of each run that does not commit.
 	Viewed func(Viewed)
 	// Timed is called at the end of every Update, View, ViewAt and ViewAgo, whatever the result. That includes the
 	// methods that use them, such as Put and Get.
@@ -210,6 +222,9 @@ func (o *Options) setDefaults() {
 	o.Token = grants.TrimToken(o.Token)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.ConsistentReads {
+		o.CacheBytes = 0
 	}
 	o.SlowUpdate = cmp.Or(o.SlowUpdate, time.Second)
 	o.BackoffMin = cmp.Or(o.BackoffMin, time.Millisecond)

@@ -14,11 +14,12 @@ import (
 
 // readRound is a set of requests to different shards, for which a caller waits together.
 type readRound struct {
-	parts    []readPart
-	first    [2]readPart // initial storage of parts
-	missing  atomic.Int64
-	answered chan struct{} // receives a value when no response is missing
-	onHeld   func()        // see route.Call
+	parts      []readPart
+	first      [2]readPart // initial storage of parts
+	missing    atomic.Int64
+	answered   chan struct{}   // receives a value when no response is missing
+	onHeld     func()          // see route.Call
+	onResponse func(*readPart) // if set, it is called on the goroutine that completes a part
 }
 
 // readPart is the request and response of one read at one shard.
@@ -34,6 +35,9 @@ type readPart struct {
 // Complete implements route.Receiver.
 func (p *readPart) Complete(response *pb.Response, err error) {
 	p.response, p.err = response, err
+	if p.round.onResponse != nil {
+		p.round.onResponse(p)
+	}
 	if p.round.missing.Add(-1) == 0 {
 		p.round.answered <- struct{}{}
 	}

@@ -32,6 +32,9 @@ type footprint struct {
 func (t *Txn) footprint() footprint {
 	f := footprint{reads: make([]string, 0, t.reads.len()), writes: make(map[string]bool, t.writes.len())}
 	f.onlyGets = t.reads.len() > 0 && len(t.scans)+len(t.conditions) == 0
+	if t.view.isShared { // the retry needs its turn before it chooses a snapshot; rule: SharedSnapshotFollowsTurn
+		f.onlyGets = false
+	}
 	for oid := range t.reads.all {
 		f.reads = append(f.reads, oid)
 	}
@@ -122,7 +125,7 @@ func (t *Txn) readAhead(ctx context.Context, oids []string) error {
 	ahead := t.beginAuxiliary()
 	ahead.local.previous = t.local.previous
 	err := ahead.fetch(ctx, keys, plainRead)
-	t.prefetch, t.piggybacked, t.piggybackedAt = ahead.prefetch, ahead.piggybacked, ahead.piggybackedAt
+	t.takeTimestampsOf(ahead)
 	// rule: OptionalKeyRefusesNothing, NeededKeyRefuses
 	if refusal, refused := errors.AsType[refusalError](err); refused && slices.Contains(oids, refusal.hotKey) {
 		return err
@@ -170,9 +173,7 @@ func (t *Txn) readLocally(oids []string, intent readIntent) (others []string) {
 			others = append(others, oid)
 			continue
 		}
-		t.keys += t.newKeys(oid)
-		t.bytes += len(oid)
-		t.reads.set(oid, read)
+		t.addRead(read)
 	}
 	return others
 }
@@ -183,17 +184,31 @@ func (call *commitCall) recordNewest(send commit.Send, verdict txn.Verdict, newe
 	if send.Txn == nil || !rejected || verdict.Reason.Retimeable() {
 		return
 	}
-	if call.newest == nil {
-		call.newest = map[string]*readValue{}
+	call.newest.add(call.clerk.cache, send.Shard, send.Txn.Reads, newest)
+}
+
+// newestValues returns a copy, because more responses may arrive.
+func (call *commitCall) newestValues() newestValues {
+	call.mu.Lock()
+	defer call.mu.Unlock()
+	return maps.Clone(call.newest)
+}
+
+// newestValues has the keys of rejected parts. A key without a value must be read again.
+type newestValues map[string]*readValue
+
+func (n *newestValues) add(cache *cache, shard txn.ShardID, reads []txn.ReadEntry, newest *pb.ReadResponse) {
+	if *n == nil {
+		*n = newestValues{}
 	}
-	for i, read := range send.Txn.Reads {
-		call.newest[read.OID] = nil // must be read again
-		if len(newest.GetValues()) == len(send.Txn.Reads) {
-			value := readOf(read.OID, send.Shard, newest.GetValues()[i], newest.GetAt())
-			call.newest[read.OID] = &value
-			call.clerk.cache.addRead(value)
+	for i, read := range reads {
+		(*n)[read.OID] = nil
+		if len(newest.GetValues()) == len(reads) {
+			value := readOf(read.OID, shard, newest.GetValues()[i], newest.GetAt())
+			(*n)[read.OID] = &value
+			cache.addRead(value)
 		} else {
-			call.clerk.cache.drop(read.OID)
+			cache.drop(read.OID)
 		}
 	}
 }
@@ -210,12 +225,10 @@ func readOf(oid string, shard txn.ShardID, value *pb.Value, at uint64) readValue
 
 // knownForRetry returns the values that the retry need not read again, or nil if the shard sent no newer ones. It
 // sends none to a multi-shard transaction, which may be behind older transactions at another shard.
-func (t *Txn) knownForRetry(call *commitCall) map[string]readValue {
-	call.mu.Lock()
-	defer call.mu.Unlock()
+func (t *Txn) knownForRetry(newest newestValues) map[string]readValue {
 	known, changed := map[string]readValue{}, false
 	for oid, read := range t.reads.all {
-		newer, rejected := call.newest[oid]
+		newer, rejected := newest[oid]
 		if newer != nil {
 			read, changed = *newer, true
 		}

@@ -28,6 +28,37 @@ const (
 	// ruleCheckToleratesRenewals: a renewal that the commit would tolerate does not end a run.
 	ruleCheckToleratesRenewals
 
+	// Consistent reads. Their scenarios are in cluster_consistent_test.go.
+
+	// ruleSnapshotIsFresh: the snapshot of a run is issued after the run has begun.
+	ruleSnapshotIsFresh
+	// ruleOnlySnapshotValues: a run does not use the values that came with the rejection of the previous one.
+	ruleOnlySnapshotValues
+	// ruleAdvanceKeepsReads: the snapshot advances only if no read of the run has changed.
+	ruleAdvanceKeepsReads
+	// ruleAdvanceDropsReadAhead: values that were read ahead do not outlast their snapshot.
+	ruleAdvanceDropsReadAhead
+	// ruleScanFollowsSnapshot: a scan in progress continues at the advanced snapshot.
+	ruleScanFollowsSnapshot
+	// ruleSharedSnapshotStays: a snapshot that Txn.Snapshot has returned does not advance.
+	ruleSharedSnapshotStays
+	// ruleConditionsAreValidated: a run with a condition is validated, even if it writes nothing.
+	ruleConditionsAreValidated
+	// ruleConsistentRetryTakesTurns: a retry takes its turn before it reads from a snapshot.
+	ruleConsistentRetryTakesTurns
+	// ruleHotKeysTakeTurns: so does a first run, at a contended key that calls usually write.
+	ruleHotKeysTakeTurns
+	// ruleScanTakesTurn: so does a scan of a range in which the call has had a conflict.
+	ruleScanTakesTurn
+	// ruleSharedSnapshotFollowsTurn: the retry of a run that has called Txn.Snapshot begins with its turn.
+	ruleSharedSnapshotFollowsTurn
+	// ruleTurnAdvancesSnapshot: a turn advances the snapshot, so that a function can read a hot key late.
+	ruleTurnAdvancesSnapshot
+	// ruleAdvancesAreLimited: the reads of a run are linear in its keys.
+	ruleAdvancesAreLimited
+	// ruleSnapshotIsReadAhead: a retry reads the keys of the previous run from its snapshot in one round.
+	ruleSnapshotIsReadAhead
+
 	// When a turn ends.
 
 	// ruleTurnEnds: a run that takes much longer than usual loses its turn.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
@@ -65,7 +66,8 @@ func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*
 
 // Snapshot returns a current snapshot whose reads are not validated at commit and so cause no conflicts. Use it for
 // data that may change before the commit, such as a list of candidates. It does not see the transaction's own writes,
-// and precedes the transaction in the serial order.
+// and precedes the transaction in the serial order. With Options.ConsistentReads, it has the same state as the
+// transaction's other reads.
 func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if err := t.enter(); err != nil {
 		return nil, err
@@ -75,17 +77,28 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 		return nil, err
 	}
 	defer t.watch().start(stageTimestamp).end()
-	began := t.clerk.env.Now()
-	timestamp, err := t.clerk.timestamp(ctx)
+	timestamp, began, err := t.snapshotTimestamp(ctx)
 	if err != nil {
 		return nil, err
 	}
-	t.snapshotted = true
 	s := &Snapshot{clerk: t.clerk, watch: t.watch(), timestamp: timestamp, admitted: t.admitted}
 	if t.clerk.options.Hooks.Viewed != nil {
 		t.snapshots = append(t.snapshots, func() { s.report(began) })
 	}
 	return s, nil
+}
+
+// snapshotTimestamp returns the timestamp for Txn.Snapshot, and a time before it was issued.
+func (t *Txn) snapshotTimestamp(ctx context.Context) (timestamp txn.Timestamp, began time.Time, err error) {
+	if t.view.isEnabled && !callopt.NeedsCurrentTime(ctx) {
+		err = t.openView(ctx)
+		t.view.isShared = err == nil
+		return t.view.at, t.began, err
+	}
+	t.snapshotted = true
+	began = t.clerk.env.Now()
+	timestamp, err = t.clerk.timestamp(ctx)
+	return timestamp, began, err
 }
 
 // beginView returns the start of a view and, for Hooks.Timed, a stopwatch that measures the wait for its timestamp.

@@ -183,6 +183,27 @@ func (t *Txn) timestampFrom(ctx context.Context, source timestampSource) (timest
 	return timestamp, false, err
 }
 
+// takeTimestamp is timestampFrom for a request that no shard can date.
+func (t *Txn) takeTimestamp(ctx context.Context) (timestamp txn.Timestamp, prefetched bool, err error) {
+	defer t.watch().start(stageTimestamp).end()
+	state := timestampState{piggybacked: t.piggybacked != 0, prefetchRequested: t.prefetch.requested()}
+	timestamp, prefetched, err = t.timestampFrom(ctx, chooseTimestamp(state))
+	if err != nil || t.clerk.closed.Load() {
+		return 0, false, t.clerk.unavailable(ctx, err)
+	}
+	return timestamp, prefetched, nil
+}
+
+// takeTimestampsOf moves the prefetched and piggybacked timestamps of another transaction of the same run to t.
+func (t *Txn) takeTimestampsOf(other *Txn) {
+	t.prefetch.discard()
+	t.prefetch = other.prefetch
+	t.piggybacked = other.piggybacked
+	t.piggybackedAt = other.piggybackedAt
+	other.prefetch = timestampPrefetch{}
+	other.piggybacked = 0
+}
+
 // timestampPrefetch is the state of sourcePrefetched in one transaction.
 type timestampPrefetch struct {
 	pending route.PendingTimestamp
@@ -256,7 +277,7 @@ func (t *Txn) readBelow(timestamp txn.Timestamp) bool {
 			return false
 		}
 	}
-	return true
+	return t.view.at < timestamp
 }
 
 // multiShard is the key in Clerk.latencies for all commits with several shards.

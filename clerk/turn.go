@@ -105,7 +105,7 @@ func (r *reservations) mustLearn() bool {
 // overload, the calls that are later refused would waste most turns that way.
 func (t *Txn) skipCommit(all content) error {
 	r := t.reservations()
-	if r == nil || len(all.writes) == 0 {
+	if r == nil {
 		return nil
 	}
 	key := r.keyLostAcrossShards()

@@ -15,7 +15,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Txn is a read-write transaction. Its reads are guaranteed to be mutually consistent only if it commits.
+// Txn is a read-write transaction. Unless Options.ConsistentReads is set, its reads are guaranteed to be mutually
+// consistent only if it commits.
 //
 // Every read fails with ErrUnavailable once its context or that of Update has ended, even if it needs no request. If a
 // transaction keeps repeating reads, the clerk checks periodically whether they are still valid. Once they are not,
@@ -29,6 +30,7 @@ type Txn struct {
 	call          *updateCall // nil for a transaction from Begin
 	locks         *runLocks   // nil unless the benchmark has selected two-phase locking
 	local         localValues
+	view          runView
 	began         time.Time
 	prefetch      timestampPrefetch
 	piggybacked   txn.Timestamp // sent by a shard with a read response, or 0
@@ -72,11 +74,12 @@ type Txn struct {
 type runKind = callopt.Run
 
 type readValue struct {
-	entry   txn.ReadEntry
-	present bool
-	cached  bool // served from the cache
-	value   []byte
-	expires txn.Timestamp // 0: never
+	entry      txn.ReadEntry
+	present    bool
+	cached     bool // served from the cache
+	inSnapshot bool // see runView
+	value      []byte
+	expires    txn.Timestamp // 0: never
 }
 
 // Value is the result of reading one key.
@@ -99,6 +102,7 @@ func valueOf(present bool, bytes []byte) Value {
 // retries after a conflict.
 func (c *Clerk) Begin() *Txn {
 	t := &Txn{clerk: c, began: c.env.Now()}
+	t.view.isEnabled = c.options.ConsistentReads
 	t.reads.items, t.writes.items = t.firstReads[:0], t.firstWrites[:0]
 	return t
 }
@@ -107,6 +111,7 @@ func (c *Clerk) Begin() *Txn {
 func (t *Txn) beginAuxiliary() *Txn {
 	auxiliary := t.clerk.Begin()
 	auxiliary.call, auxiliary.locks, auxiliary.admitted = t.call, t.locks, true
+	auxiliary.view.isEnabled = false
 	return auxiliary
 }
 
@@ -208,10 +213,13 @@ func (t *Txn) getMulti(ctx context.Context, oids []string, intent readIntent) ([
 			missing = append(missing, oid)
 		}
 	}
-	if err := t.readAhead(ctx, missing); err != nil {
-		return nil, err
+	var err error
+	if t.view.isEnabled {
+		err = t.readConsistently(ctx, missing, intent)
+	} else {
+		err = t.readNewest(ctx, missing, intent)
 	}
-	if err := t.fetch(ctx, t.readLocally(missing, intent), intent); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	values := make([]Value, len(oids))
@@ -229,25 +237,52 @@ func (t *Txn) getMulti(ctx context.Context, oids []string, intent readIntent) ([
 	return values, nil
 }
 
-func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error {
-	if len(oids) == 0 {
-		return nil
+// readNewest adds keys to the reads, with values that only the commit validates.
+func (t *Txn) readNewest(ctx context.Context, oids []string, intent readIntent) error {
+	if err := t.readAhead(ctx, oids); err != nil {
+		return err
 	}
+	return t.fetch(ctx, t.readLocally(oids, intent), intent)
+}
+
+// admitReads checks the limits and waits at the gate. It returns the distinct keys, sorted in place.
+func (t *Txn) admitReads(ctx context.Context, oids []string) ([]string, error) {
 	slices.Sort(oids)
 	oids = slices.Compact(oids)
-	keys, size := 0, 0
+	var keys, size int
 	for _, oid := range oids {
 		keys += t.newKeys(oid)
 		size += len(oid)
 	}
 	if err := t.checkLimits(keys, size); err != nil {
-		return t.poison(err)
+		return nil, t.poison(err)
 	}
-	defer t.watch().start(stageReads).end()
 	if !t.admitted {
 		if err := t.admit(ctx, t.clerk.shardsOf(oids, make([]txn.ShardID, 0, 4))); err != nil {
-			return t.clerk.readError(ctx, err)
+			return nil, t.clerk.readError(ctx, err)
 		}
+	}
+	return oids, nil
+}
+
+// addRead adds or replaces a read. The caller has checked the limits.
+func (t *Txn) addRead(read readValue) {
+	oid := read.entry.OID
+	if !t.reads.has(oid) {
+		t.keys += t.newKeys(oid)
+		t.bytes += len(oid)
+	}
+	t.reads.set(oid, read)
+}
+
+func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error {
+	if len(oids) == 0 {
+		return nil
+	}
+	defer t.watch().start(stageReads).end()
+	oids, err := t.admitReads(ctx, oids)
+	if err != nil {
+		return err
 	}
 	if t.locks != nil {
 		return t.lockAndRead(ctx, oids, intent)
@@ -303,12 +338,8 @@ func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (b
 			t.piggybacked, t.piggybackedAt, queued = given, t.clerk.env.Now(), true
 		}
 		for i, value := range response.GetValues() {
-			if !t.reads.has(p.oids[i]) {
-				t.keys += t.newKeys(p.oids[i])
-				t.bytes += len(p.oids[i])
-			}
 			read := readOf(p.oids[i], p.shard, value, response.GetAt())
-			t.reads.set(p.oids[i], read)
+			t.addRead(read)
 			t.clerk.cache.addRead(read)
 		}
 		return nil
@@ -459,6 +490,7 @@ func (t *Txn) Abort() {
 	if t.enter() == nil {
 		t.done = true
 		t.reportSnapshots()
+		t.reportView(t.scans)
 		t.prefetch.discard()
 		t.leave()
 	}

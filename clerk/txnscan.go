@@ -16,7 +16,7 @@ type rangeRead struct {
 	found     []scannedKey
 	namesOnly bool
 	reverse   bool   // the order of found
-	reads     []Read // only for Hooks.Committed
+	reads     []Read // only for Hooks
 }
 
 type scannedKey struct {
@@ -52,7 +52,7 @@ func (t *Txn) Scan(ctx context.Context, within Range, options ScanOptions) iter.
 			yield(Object{}, err)
 			return
 		}
-		defer s.shards.stop()
+		defer func() { s.shards.stop() }() // followView may replace it
 		for n := 0; options.Limit == 0 || n < options.Limit; n++ {
 			object, err := s.next(ctx)
 			if err != nil {
@@ -118,7 +118,12 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 			options.Limit++ // the delete may hide one result
 		}
 	}
-	s.shards = t.clerk.newScanMerger(ctx, nil, t.reservations(), within, options)
+	options.ChangedSince = 0
+	at, err := t.openScan(ctx, within, options)
+	if err != nil {
+		return nil, err
+	}
+	s.shards = t.clerk.newScanMerger(ctx, at, t.reservations(), within, options)
 	s.shards.watch = t.watch()
 	return s, nil
 }
@@ -141,11 +146,8 @@ func (s *txnScan) next(ctx context.Context) (*Object, error) {
 		return nil, err
 	}
 	for {
-		if s.ahead == nil && !s.shards.ended {
-			var err error
-			if s.ahead, err = s.shards.next(ctx); err != nil {
-				return nil, err
-			}
+		if err := s.fetchAhead(ctx); err != nil {
+			return nil, err
 		}
 		found, own := s.ahead, len(s.writes) > 0
 		stored := txn.WriteEntry{Kind: txn.Delete}
@@ -213,7 +215,7 @@ func (s *txnScan) recordRead(found *scanResult) error {
 		key.renewable = found.Value
 	}
 	s.read.found = append(s.read.found, key)
-	if t.clerk.options.Hooks.Committed != nil {
+	if hooks := &t.clerk.options.Hooks; hooks.Committed != nil || (hooks.Viewed != nil && t.view.isEnabled) {
 		s.read.reads = append(s.read.reads, Read{OID: found.OID, Version: found.Version, Value: Value{Present: true, Bytes: found.Value}})
 	}
 	s.coverTo(found.OID)

@@ -28,6 +28,9 @@ const selfConflictRuns = 2
 // takes much longer than is usual for its keys loses its turn. Its retry gets a longer one, so it is not starved. A
 // function that only reads a busy key can need four runs.
 //
+// Options.ConsistentReads gives every run a consistent state. With or without it, a transaction that writes nothing is
+// not logged, and never has an unknown outcome.
+//
 // The function must write through its Txn. Clerk.Put is a separate transaction, so calling it on a key that the
 // function has read causes a conflict in every run.
 //
@@ -94,8 +97,9 @@ type updateCall struct {
 	// refusal has a hotKey if it has been postponed; see postponeRefusal.
 	refusal refusalError
 	// backoffMax limits backoff.
-	backoffMax time.Duration
-	lockAge    locktable.Age // see beginLocking
+	backoffMax   time.Duration
+	lockAge      locktable.Age // see beginLocking
+	conflictKeys []string      // see runView.conflicts
 }
 
 func (c *Clerk) newUpdateCall(ctx context.Context) *updateCall {
@@ -133,6 +137,7 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 			return conflict
 		}
 		previous, local = conflict, u.retryValues()
+		u.rememberConflict(conflict.Verdict)
 		u.reservations.beginRetry(conflict.Verdict.OIDs)
 		u.reservations.resumeFunction()
 	}
@@ -144,6 +149,7 @@ func (u *updateCall) begin(local localValues, isRetry bool) *Txn {
 	t := u.clerk.Begin()
 	t.call, t.local, t.admitted, t.runKind = u, local, isRetry, callopt.RunOfUpdate()
 	u.beginLocking(t)
+	u.beginView(t, isRetry)
 	return t
 }
 
@@ -300,6 +306,12 @@ func (t *Txn) validateReads(ctx context.Context, failure error) (fault, err erro
 func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
 	check := t.beginAuxiliary()
 	check.began, check.reads, check.scans, check.tolerant = t.began, t.reads, t.scans, t.tolerant
+	t.dropUnusableTimestamps()
+	check.takeTimestampsOf(t)
+	// The commit of a transaction may have read outside its snapshot, and conditions refer to the present.
+	if !t.commitCalled && len(t.conditions) == 0 && t.staleKey == "" {
+		check.view = t.view
+	}
 	t.keepForRetry(nil) // the result of this commit supersedes an earlier rejection
 	t.reservations().recordEarlyEnd()
 	defer t.guessWrites()
@@ -313,13 +325,8 @@ func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
 // writes nothing.
 func unvalidatedError(failure, why error) error {
 	result := &AbortedError{Cause: why}
-	var aborted *AbortedError
-	var unknown *UnknownError
-	switch {
-	case errors.As(why, &aborted):
+	if aborted, ok := errors.AsType[*AbortedError](why); ok {
 		*result = *aborted
-	case errors.As(why, &unknown):
-		*result = AbortedError{Attempt: unknown.Attempt, Cause: unknown.Cause, Last: unknown.Last}
 	}
 	result.Cause = fmt.Errorf("%w before the function's reads were validated; the function's error was: %v", result.Cause, failure) //nolint:errorlint // it may be wrong
 	return result
@@ -327,7 +334,7 @@ func unvalidatedError(failure, why error) error {
 
 // needsValidation reports whether the function's error may be caused by inconsistent reads, or a false condition.
 func (t *Txn) needsValidation(ctx context.Context, failure error) bool {
-	if t.reads.len()+len(t.scans) == 0 && len(t.checksBefore(failure)) == 0 {
+	if t.reads.len()+len(t.scans) == 0 && len(t.checksBefore(failure)) == 0 && t.staleKey == "" {
 		return false
 	}
 	if ctxerr.Caused(ctx, failure) {

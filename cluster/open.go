@@ -33,6 +33,8 @@ type OpenOptions struct {
 	// Logger receives the log messages of the node and the clerk. By default they are discarded. Its handler is
 	// called from a separate goroutine, and misses the oldest messages if it is too slow.
 	Logger *slog.Logger
+	// ConsistentReads sets clerk.Options.ConsistentReads for the store's clerk.
+	ConsistentReads bool
 	// Network replaces TCP, for tests.
 	Network Network
 }
@@ -82,6 +84,7 @@ func Open(ctx context.Context, directory string, options OpenOptions) (*Store, e
 	}
 	connected, err := clerk.Dial(ctx, clerk.Options{
 		Coordinators: []string{node.Address}, Logger: logger, DialOptions: node.DialOptions(),
+		ConsistentReads: options.ConsistentReads,
 	})
 	if err != nil {
 		return nil, errors.Join(err, stopNode())

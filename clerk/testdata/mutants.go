@@ -1,10 +1,12 @@
 package clerk
 
 import (
+	"context"
 	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/txn"
 )
 
 func (c *Clerk) SetOmitted(rules omit.Set) { c.omitted, c.profiles.omitted = rules, rules }
@@ -81,4 +83,12 @@ func (p *profile) mutatedRun(trimmed *[profileCalls]time.Duration) time.Duration
 		return p.mutatedEstimate(&p.runs)
 	}
 	return p.mutatedEstimate(trimmed)
+}
+
+// mutatedSnapshot reuses the clerk's last timestamp.
+func (t *Txn) mutatedSnapshot(ctx context.Context) (txn.Timestamp, bool, error) {
+	if last, _ := t.clerk.router.LastTimestamp(); last != 0 && t.omits(ruleSnapshotIsFresh) {
+		return last, false, nil
+	}
+	return t.takeTimestamp(ctx)
 }

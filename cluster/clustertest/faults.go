@@ -73,7 +73,7 @@ func (f *Faults) Options() clerk.Options {
 
 // NextCommitConflicts makes the next commit abort as if another transaction had overwritten its reads, so that Update retries
 // the function. If other is not nil, it is committed first; it must use only its Txn. Commits without reads cannot conflict,
-// and are skipped.
+// and are skipped. With clerk.Options.ConsistentReads, so are those without writes and conditions.
 func (f *Faults) NextCommitConflicts(other func(*clerk.Txn) error) {
 	f.add(&fault{conflicts: true, other: other})
 }
@@ -81,7 +81,7 @@ func (f *Faults) NextCommitConflicts(other func(*clerk.Txn) error) {
 // NextOutcomeUnknown hides the outcome of the next commit from the program's clerk until the program calls Outcome. If
 // committed is set, the commit succeeds and its responses are dropped; otherwise its requests are dropped. Once the outcome is
 // certain, then is called, unless it is nil. Use it to cancel the commit's context: the commit returns clerk.ErrOutcomeUnknown
-// only when its context ends.
+// only when its context ends. Commits without writes always have a known outcome, and are skipped.
 func (f *Faults) NextOutcomeUnknown(committed bool, then func()) {
 	f.add(&fault{committed: committed, then: then})
 }
@@ -92,14 +92,22 @@ func (f *Faults) add(next *fault) {
 	f.pending = append(f.pending, next)
 }
 
+// withoutHome returns the part of an id that all shards share. Each shard of a commit without writes is its own home.
+func withoutHome(id txn.TxnID) txn.TxnID {
+	id.Home = 0
+	return id
+}
+
 // faultFor returns the fault for one shard's part of a commit, or nil. The caller holds the lock.
 func (f *Faults) faultFor(part *txn.Transaction) *fault {
-	assigned := f.assigned[part.ID]
+	assigned := f.assigned[withoutHome(part.ID)]
 	switch {
 	case assigned != nil && part.Number <= assigned.attempt:
 		return assigned
 	case assigned != nil && !assigned.finished: // the clerk retries with a new timestamp
 	case len(f.pending) == 0 || f.pending[0].conflicts && len(part.Reads)+len(part.Ranges) == 0:
+		return nil
+	case !f.pending[0].conflicts && part.OnePhase() && len(part.Writes) == 0:
 		return nil
 	default:
 		assigned, f.pending = f.pending[0], f.pending[1:]
@@ -108,7 +116,7 @@ func (f *Faults) faultFor(part *txn.Transaction) *fault {
 	for _, shard := range part.Participants {
 		assigned.unsettled[uint32(shard)] = struct{}{}
 	}
-	f.assigned[part.ID] = assigned
+	f.assigned[withoutHome(part.ID)] = assigned
 	return assigned
 }
 
@@ -157,6 +165,7 @@ func withStaleRead(request *pb.Request, part *txn.Transaction) *pb.Request {
 		}
 		stale.Body = &pb.Request_CommitOnePhase{CommitOnePhase: &pb.CommitOnePhaseRequest{
 			Transaction: message, Claim: request.GetCommitOnePhase().GetClaim(),
+			Unlogged: request.GetCommitOnePhase().GetUnlogged(),
 		}}
 		return stale
 	}
@@ -261,7 +270,7 @@ func (s *faultyStream) filterFollowUp(request *pb.Request, message *pb.Attempt, 
 	}
 	s.faults.mu.Lock()
 	defer s.faults.mu.Unlock()
-	assigned := s.faults.assigned[attempt.ID]
+	assigned := s.faults.assigned[withoutHome(attempt.ID)]
 	if last && assigned != nil {
 		assigned.finished = true
 	}

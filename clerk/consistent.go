@@ -1,0 +1,296 @@
+package clerk
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/viewline/viewline/internal/env"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+// With Options.ConsistentReads, a run gets every value from a snapshot. Its timestamp is issued during the run, so a
+// run without writes can be ordered there. Any other run is validated at a later timestamp, as usual.
+//
+// A snapshot of a hot key is stale at once. So a run that expects a conflict first takes its turn with an ordinary
+// read, whose values the function never sees. If those are newer than the snapshot, the run advances it.
+//
+// Invariant: all values that the function has seen are those at runView.at. The snapshot therefore advances only if
+// none of them has changed. Otherwise the run continues in the past, and fails at its commit if it writes.
+
+const (
+	// advancesMax limits how often turns advance one run, because each advance repeats all its reads. The retry takes
+	// those turns together.
+	advancesMax = 16
+	// conflictKeysMax is the number of keys of its conflicts that a call remembers.
+	conflictKeysMax = 64
+	// readAheadTimeout limits a snapshot read of keys that the function may not need.
+	readAheadTimeout = time.Second
+)
+
+// runView is the snapshot of one run.
+type runView struct {
+	isEnabled bool
+	// isPinned is set once a read has changed, and isShared once Txn.Snapshot has returned the snapshot.
+	isPinned, isShared bool
+	advances           int32
+	at                 txn.Timestamp // 0 before the first read
+	// retry is what the run's first turn can use from the previous run, and conflicts are the keys on which earlier
+	// runs have failed. Txn.local has only values of the snapshot.
+	retry     *localValues
+	conflicts []string
+}
+
+// beginView adapts a new run to consistent reads.
+func (u *updateCall) beginView(t *Txn, isRetry bool) {
+	if t.locks != nil { // locks keep the reads consistent
+		t.view.isEnabled = false
+	}
+	if !t.view.isEnabled {
+		return
+	}
+	if isRetry {
+		t.view.retry = new(t.local)
+		t.view.conflicts = u.conflictKeys
+	}
+	t.local = localValues{previous: t.local.previous, refusal: t.local.refusal} // rule: OnlySnapshotValues
+}
+
+func (u *updateCall) rememberConflict(verdict txn.Verdict) {
+	if u.clerk.options.ConsistentReads {
+		keys := slices.Concat(verdict.OIDs, u.conflictKeys)
+		u.conflictKeys = keys[:min(len(keys), conflictKeysMax)]
+	}
+}
+
+func (t *Txn) snapshotAt(at txn.Timestamp) *Snapshot {
+	return &Snapshot{clerk: t.clerk, watch: t.watch(), timestamp: at, admitted: true}
+}
+
+// openView chooses the snapshot, unless the run has one. The commit timestamp shares the request.
+func (t *Txn) openView(ctx context.Context) (err error) {
+	if t.view.at != 0 {
+		return nil
+	}
+	var next timestampPrefetch
+	t.prefetch.discard()
+	t.prefetch.request(t.clerk)
+	next.request(t.clerk)
+	t.view.at, _, err = t.takeTimestamp(ctx) // rule: SnapshotIsFresh
+	t.prefetch = next
+	return err
+}
+
+// readConsistently adds keys to the reads, with their values in the snapshot.
+func (t *Txn) readConsistently(ctx context.Context, oids []string, intent readIntent) error {
+	oids = t.readLocally(oids, intent)
+	if len(oids) == 0 {
+		return nil
+	}
+	defer t.watch().start(stageReads).end()
+	oids, err := t.admitReads(ctx, oids)
+	if err != nil {
+		return err
+	}
+	if t.expectsConflict(oids, intent) {
+		if err := t.takeTurn(ctx, oids, intent); err != nil {
+			return err
+		}
+		oids = t.readLocally(oids, intent)
+	}
+	if err := t.openView(ctx); err != nil {
+		return err
+	}
+	t.reservations().renew()
+	for {
+		err := t.readSnapshot(ctx, t.view.at, oids, t.addRead)
+		if !errors.Is(err, ErrSnapshotTooOld) {
+			return err
+		}
+		if err := t.replaceSnapshot(ctx, oids[0]); err != nil {
+			return err
+		}
+	}
+}
+
+func (t *Txn) readSnapshot(ctx context.Context, at txn.Timestamp, oids []string, take func(readValue)) error {
+	current := t.clerk.router.Map()
+	return t.snapshotAt(at).fetch(ctx, oids, func(oid string, value *pb.Value) {
+		read := readOf(oid, current.Locate(oid), value, 0)
+		read.inSnapshot = true
+		take(read)
+	})
+}
+
+// expectsConflict reports whether a read should take its turn first.
+func (t *Txn) expectsConflict(oids []string, intent readIntent) bool {
+	if t.reservations() == nil {
+		return false
+	}
+	if intent == writeIntent || t.local.previous.writes != nil { // rule: ConsistentRetryTakesTurns
+		return true
+	}
+	return len(oids) <= profiledKeysMax && slices.ContainsFunc(oids, func(oid string) bool {
+		usual := t.clerk.profiles.estimateFor(oid)
+		return usual.calls >= rareWritesCallsMin && !usual.isRarelyWritten() // rule: HotKeysTakeTurns
+	})
+}
+
+// takeTurn waits for the turn at some keys, and tries to advance the snapshot to their newest values.
+func (t *Txn) takeTurn(ctx context.Context, oids []string, intent readIntent) error {
+	turn := t.beginAuxiliary()
+	defer turn.Abort()
+	turn.local = localValues{previous: t.local.previous, refusal: t.local.refusal, known: map[string]readValue{}}
+	var expected []string
+	if t.view.retry != nil {
+		turn.local = *t.view.retry
+		t.view.retry = nil
+		expected = t.local.previous.reads
+	}
+	if err := turn.readNewest(ctx, slices.Clone(oids), intent); err != nil {
+		return err
+	}
+	for _, oid := range expected {
+		if read, known := turn.local.known[oid]; known {
+			turn.reads.set(oid, read)
+		}
+	}
+	if !turn.readBelow(t.view.at) {
+		if err := t.advanceForTurn(ctx, turn); err != nil {
+			return err
+		}
+	}
+	if turn.reads.len() > len(oids) { // rule: SnapshotIsReadAhead
+		t.readSnapshotAhead(ctx, turn.footprint().reads)
+	}
+	return nil
+}
+
+// readSnapshotAhead reads all keys of a turn in one round. After an error, the function's own reads may still succeed.
+func (t *Txn) readSnapshotAhead(ctx context.Context, oids []string) {
+	ctx, cancel := env.WithTimeout(ctx, t.clerk.env, readAheadTimeout)
+	defer cancel()
+	t.local.known = make(map[string]readValue, len(oids))
+	_ = t.readSnapshot(ctx, t.view.at, oids, func(read readValue) { t.local.known[read.entry.OID] = read })
+	t.local.knownAt = t.clerk.env.Now()
+}
+
+// openScan returns the snapshot for a scan, or nil without consistent reads. If an earlier run has failed on a key of
+// the range, an ordinary scan reserves its first page beforehand.
+func (t *Txn) openScan(ctx context.Context, within Range, options ScanOptions) (at *Snapshot, err error) {
+	if !t.view.isEnabled {
+		return at, nil
+	}
+	if t.reservations() != nil && slices.ContainsFunc(t.view.conflicts, within.Contains) { // rule: ScanTakesTurn
+		turn := t.clerk.newScanMerger(ctx, nil, t.reservations(), within, options)
+		_, err = turn.next(ctx)
+		turn.stop()
+		if err == nil {
+			err = t.advanceForTurn(ctx, t.beginAuxiliary())
+		}
+	}
+	if err == nil {
+		err = t.openView(ctx)
+	}
+	return t.snapshotAt(t.view.at), err
+}
+
+func (t *Txn) advanceForTurn(ctx context.Context, turn *Txn) error {
+	if t.view.at != 0 && t.view.advances >= advancesMax { // rule: TurnAdvancesSnapshot, AdvancesAreLimited
+		return nil
+	}
+	t.view.advances++
+	return t.advance(ctx, turn)
+}
+
+// advance moves the snapshot to a timestamp after the reads of an auxiliary transaction, or pins it.
+func (t *Txn) advance(ctx context.Context, after *Txn) error {
+	if t.view.isPinned || t.view.isShared { // rule: SharedSnapshotStays
+		return nil
+	}
+	after.dropUnusableTimestamps()
+	to, _, err := after.takeTimestamp(ctx)
+	if err != nil {
+		return err
+	}
+	changed, err := t.findChangedRead(ctx, to)
+	if changed != "" || errors.Is(err, ErrSnapshotTooOld) { // rule: AdvanceKeepsReads
+		t.view.isPinned = true
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	t.view.at = to
+	clear(t.local.known) // rule: AdvanceDropsReadAhead
+	t.prefetch.discard()
+	t.prefetch.request(t.clerk)
+	return nil
+}
+
+// replaceSnapshot is called when a shard no longer has the snapshot for a read of a key. If the snapshot cannot
+// advance, the run ends with a conflict.
+func (t *Txn) replaceSnapshot(ctx context.Context, oid string) error {
+	expired := t.view.at
+	if err := t.advance(ctx, t.beginAuxiliary()); err != nil || t.view.at != expired {
+		return err
+	}
+	t.staleKey = oid
+	return t.poison(t.staleError())
+}
+
+// followView continues a scan at the run's snapshot, if that has advanced.
+func (s *txnScan) followView(ctx context.Context) {
+	t := s.txn
+	if s.shards.timestamp == t.view.at { // rule: ScanFollowsSnapshot
+		return
+	}
+	rest := s.within
+	switch {
+	case !s.recorded:
+	case s.read.reverse:
+		rest.To = s.read.covers.From
+	default:
+		rest.From = s.read.covers.To
+	}
+	s.shards.stop()
+	s.shards = t.clerk.newScanMerger(ctx, t.snapshotAt(t.view.at), t.reservations(), rest, s.shards.options)
+	s.ahead = nil
+}
+
+// fetchAhead gets the next result of the shards, unless the scan has it.
+func (s *txnScan) fetchAhead(ctx context.Context) (err error) {
+	for {
+		s.followView(ctx)
+		if s.ahead == nil && !s.shards.ended {
+			s.ahead, err = s.shards.next(ctx)
+		}
+		if !s.txn.view.isEnabled || !errors.Is(err, ErrSnapshotTooOld) {
+			return err
+		}
+		if err = s.txn.replaceSnapshot(ctx, max(s.within.From, "\x00")); err != nil {
+			return err
+		}
+	}
+}
+
+// reportView passes what the function has seen to Hooks.Viewed, for a run that Hooks.Committed does not report.
+func (t *Txn) reportView(scans []*rangeRead) {
+	viewed := t.clerk.options.Hooks.Viewed
+	if viewed == nil || t.view.at == 0 {
+		return
+	}
+	var entries []txn.ReadEntry
+	for _, read := range t.reads.all {
+		if read.inSnapshot { // the commit may have read more
+			entries = append(entries, read.entry)
+		}
+	}
+	run := &Txn{scans: scans}
+	report := Viewed{Timestamp: t.view.at, Began: t.began, Answered: t.clerk.env.Now()}
+	report.Reads, report.Ranges = run.scansForHooks(t.readsForHooks(entries))
+	report.KeyRanges, report.Keys = run.keyScansForHooks()
+	viewed(report)
+}
