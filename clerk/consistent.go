@@ -249,7 +249,7 @@ func (s *txnScan) followView(ctx context.Context) {
 	}
 	rest := s.within
 	switch {
-	case !s.recorded:
+	case s.read.covers == Range{}: // it has returned nothing
 	case s.read.reverse:
 		rest.To = s.read.covers.From
 	default:

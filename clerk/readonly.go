@@ -20,8 +20,8 @@ type readOnlyResult uint8
 
 const (
 	readsValid      readOnlyResult = iota
-	needsTimestamp                 // repeat the round at once
 	needsPause                     // repeat the round after a backoff
+	needsTimestamp                 // repeat the round at once
 	readsConflict                  // retry the function
 	validationFails                // every retry would fail too
 )
@@ -144,7 +144,7 @@ func (t *Txn) validateRound(ctx context.Context, all content) (readOnlyRound, er
 	return round, nil
 }
 
-// sendValidations sends a request to each shard. It returns when all have responded, or one has ended the run.
+// sendValidations sends a request to each shard. It returns when all have responded, or one has rejected its part.
 func (t *Txn) sendValidations(ctx context.Context, shards []txn.ShardID, request func(int) *pb.Request) []readPart {
 	requests := &readRound{parts: make([]readPart, len(shards))}
 	for i, shard := range shards {
@@ -155,7 +155,7 @@ func (t *Txn) sendValidations(ctx context.Context, shards []txn.ShardID, request
 		ctx, stop = context.WithCancel(ctx)
 		defer stop()
 		requests.onResponse = func(p *readPart) {
-			if classifyResponse(p.verdict(txn.TxnID{})) >= readsConflict {
+			if classifyResponse(p.verdict(txn.TxnID{})) >= needsTimestamp {
 				stop()
 			}
 		}

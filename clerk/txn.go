@@ -70,7 +70,7 @@ type Txn struct {
 	firstWrites [2]keyedItem[txn.WriteEntry]
 }
 
-// runKind tells the other packages of this module whether Update runs the transaction.
+// runKind describes the transaction to the other packages of this module.
 type runKind = callopt.Run
 
 type readValue struct {
@@ -102,6 +102,7 @@ func valueOf(present bool, bytes []byte) Value {
 // retries after a conflict.
 func (c *Clerk) Begin() *Txn {
 	t := &Txn{clerk: c, began: c.env.Now()}
+	t.runKind = callopt.NewRun(&t.view.at)
 	t.view.isEnabled = c.options.ConsistentReads
 	t.reads.items, t.writes.items = t.firstReads[:0], t.firstWrites[:0]
 	return t

@@ -147,7 +147,7 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 func (u *updateCall) begin(local localValues, isRetry bool) *Txn {
 	u.newest = nil
 	t := u.clerk.Begin()
-	t.call, t.local, t.admitted, t.runKind = u, local, isRetry, callopt.RunOfUpdate()
+	t.call, t.local, t.admitted, t.runKind = u, local, isRetry, callopt.RunOfUpdate(t.runKind)
 	u.beginLocking(t)
 	u.beginView(t, isRetry)
 	return t

@@ -1,12 +1,24 @@
 package callopt
 
-// Run tells the layers above the clerk whether a transaction is a run of Update. Embedding it adds no exported name.
-type Run struct{ retried bool }
+import "github.com/viewline/viewline/txn"
+
+// Run describes a transaction to the layers above the clerk. Embedding it adds no exported name.
+type Run struct {
+	retried  bool
+	snapshot *txn.Timestamp
+}
+
+// NewRun returns the Run of a transaction from Begin, which keeps the timestamp of its consistent reads in snapshot.
+func NewRun(snapshot *txn.Timestamp) Run { return Run{snapshot: snapshot} }
 
 // RunOfUpdate returns the Run of a transaction that is retried after a conflict.
-func RunOfUpdate() Run { return Run{retried: true} }
+func RunOfUpdate(r Run) Run { return Run{retried: true, snapshot: r.snapshot} }
 
-func (r Run) isRetried() bool { return r.retried }
+func (r Run) embedded() Run { return r }
 
 // IsRetried reports whether a transaction, which embeds a Run, is retried after a conflict.
-func IsRetried(tx interface{ isRetried() bool }) bool { return tx.isRetried() }
+func IsRetried(tx interface{ embedded() Run }) bool { return tx.embedded().retried }
+
+// SnapshotOf returns the timestamp at which a transaction claims that its reads so far are consistent, or 0. Checkers
+// need it for the runs that do not commit.
+func SnapshotOf(tx interface{ embedded() Run }) txn.Timestamp { return *tx.embedded().snapshot }

@@ -1,0 +1,397 @@
+package clerk_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/txn"
+)
+
+// readerStage has a clerk with consistent reads, and a default one.
+type readerStage struct {
+	*testing.T
+	cluster       *cluster.Cluster
+	reader, other *clerk.Clerk
+}
+
+func newReaderStage(t *testing.T, c *cluster.Cluster) *readerStage {
+	options := clerk.Options{ConsistentReads: true, CacheBytes: 1 << 20}
+	return &readerStage{T: t, cluster: c, reader: clustertest.ClerkWith(t, c, options), other: clustertest.Clerk(t, c)}
+}
+
+// bump adds 1 to several keys in one transaction of the default clerk.
+func (s *readerStage) bump(keys ...string) {
+	assert.NoError(s, s.other.Update(s.Context(), func(tx *clerk.Txn) (err error) {
+		for _, key := range keys {
+			err = errors.Join(err, tx.Add(key, 1))
+		}
+		return err
+	}))
+}
+
+// keepBumping changes keys every 10 ms, until stop is called.
+func (s *readerStage) keepBumping(keys ...string) (stop func()) {
+	var stopped atomic.Bool
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for ; !stopped.Load(); time.Sleep(10 * time.Millisecond) {
+			s.bump(keys...)
+		}
+	})
+	return func() {
+		stopped.Store(true)
+		writer.Wait()
+	}
+}
+
+func (s *readerStage) number(get func(context.Context, ...string) ([]clerk.Value, error), key string) int {
+	values, err := get(s.Context(), key)
+	require.NoError(s, err)
+	if !values[0].Present {
+		return 0
+	}
+	return number(values[0])
+}
+
+const readerRunsMax = 8
+
+// update calls Update, and returns the number of runs. It gives up at readerRunsMax.
+func (s *readerStage) update(function func(tx *clerk.Txn, run int)) (runs int) {
+	require.NoError(s, s.reader.Update(s.Context(), func(tx *clerk.Txn) error {
+		runs++
+		if runs < readerRunsMax {
+			function(tx, runs)
+		}
+		return nil
+	}))
+	return runs
+}
+
+func (s *readerStage) write(tx *clerk.Txn, key string) { require.NoError(s, tx.Add(key, 1)) }
+
+// counter returns the sum of a counter over all replicas.
+func (s *readerStage) counter(name string) (sum uint64) {
+	for _, replica := range s.cluster.Survey(s.Context()) {
+		sum += replica.Counters[name]
+	}
+	return sum
+}
+
+func TestRulesOfConsistentReads(t *testing.T) {
+	for _, test := range []struct {
+		name  string
+		rule  omit.Rule
+		holds func(*readerStage) bool
+	}{
+		{"fresh", clerk.RuleSnapshotIsFresh, seesEarlierWrite},
+		{"rejection", clerk.RuleOnlySnapshotValues, retrySeesOneState},
+		{"advance", clerk.RuleAdvanceKeepsReads, intentSeesOneState},
+		{"read ahead", clerk.RuleAdvanceDropsReadAhead, readAheadSeesOneState},
+		{"open scan", clerk.RuleScanFollowsSnapshot, openScanSeesOneState},
+		{"shared", clerk.RuleSharedSnapshotStays, snapshotSeesTheSameState},
+		{"condition", clerk.RuleConditionsAreValidated, conditionStillGuards},
+		{"slow", clerk.RuleConsistentRetryTakesTurns, commitsOnChangingKeys},
+		{"late", clerk.RuleTurnAdvancesSnapshot, commitsOnChangingKeys},
+		{"slow scan", clerk.RuleScanTakesTurn, commitsOnGrowingRange},
+		{"snapshot first", clerk.RuleSharedSnapshotFollowsTurn, snapshotFirstNeedsOneRetry},
+		{"hot key", clerk.RuleHotKeysTakeTurns, hotKeyWastesFewRuns},
+		{"linear", clerk.RuleAdvancesAreLimited, advancesStop},
+		{"one round", clerk.RuleSnapshotIsReadAhead, retryReadsOnce},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+				s := newReaderStage(t, c)
+				omit.Of(test.rule).Apply(s.reader)
+				require.Equal(t, !omit.Enabled, test.holds(s))
+			})
+		})
+	}
+}
+
+func seesEarlierWrite(s *readerStage) (holds bool) {
+	s.update(func(tx *clerk.Txn, _ int) { s.number(tx.GetMulti, "a") })
+	s.bump("a")
+	s.update(func(tx *clerk.Txn, _ int) { holds = s.number(tx.GetMulti, "a") == 1 })
+	return holds
+}
+
+// retrySeesOneState changes a key after a rejection has returned its value.
+func retrySeesOneState(s *readerStage) (holds bool) {
+	a := onShard(s.reader, 1, "a")
+	s.update(func(tx *clerk.Txn, run int) {
+		switch run {
+		case 1:
+			s.number(tx.GetMulti, a)
+			s.bump(a, "b")
+			s.write(tx, onShard(s.reader, 1, "result"))
+		case 2:
+			s.bump(a, "b")
+			holds = s.number(tx.GetMulti, "b") == s.number(tx.GetMulti, a)
+		}
+	})
+	return holds
+}
+
+func intentSeesOneState(s *readerStage) (holds bool) {
+	runs := s.update(func(tx *clerk.Txn, _ int) {
+		a := s.number(tx.GetMulti, "a")
+		s.bump("a", "b")
+		holds = a == s.number(tx.GetMultiForUpdate, "b")
+	})
+	return holds && runs == 1
+}
+
+func readAheadSeesOneState(s *readerStage) (holds bool) {
+	s.update(func(tx *clerk.Txn, run int) {
+		s.number(tx.GetMulti, "constant")
+		s.bump("a", "b")
+		if run == 1 {
+			s.number(tx.GetMulti, "a")
+			s.write(tx, "result")
+		} else {
+			holds = s.number(tx.GetMulti, "b") == s.number(tx.GetMulti, "a")
+		}
+	})
+	return holds
+}
+
+func openScanSeesOneState(s *readerStage) bool {
+	var seen []string
+	s.bump("k/1", "k/3")
+	for _, reverse := range []bool{false, true} {
+		s.update(func(tx *clerk.Txn, _ int) {
+			change := sync.OnceFunc(func() {
+				s.bump("k/2", "count")
+				seen = append(seen, fmt.Sprint(s.number(tx.GetMultiForUpdate, "count")))
+			})
+			for object, err := range tx.Scan(s.Context(), clerk.Prefix("k/"), clerk.ScanOptions{Reverse: reverse}) {
+				require.NoError(s, err)
+				change()
+				seen = append(seen, object.OID+"="+string(object.Value))
+			}
+		})
+	}
+	return fmt.Sprint(seen) == "[1 k/1=1 k/2=1 k/3=1 2 k/3=1 k/2=2 k/1=1]"
+}
+
+func snapshotSeesTheSameState(s *readerStage) (holds bool) {
+	s.update(func(tx *clerk.Txn, _ int) {
+		snapshot, err := tx.Snapshot(s.Context())
+		require.NoError(s, err)
+		s.bump("a", "b")
+		holds = s.number(snapshot.GetMulti, "a") == s.number(tx.GetMultiForUpdate, "b")
+	})
+	return holds
+}
+
+func conditionStillGuards(s *readerStage) bool {
+	tx := s.reader.Begin()
+	s.number(tx.GetMulti, "a")
+	require.NoError(s, tx.Expect("lock", nil))
+	s.bump("lock")
+	_, err := tx.Commit(s.Context())
+	return errors.Is(err, clerk.ErrCondition)
+}
+
+func numberedKeys(count int) (keys []string) {
+	for i := range count {
+		keys = append(keys, fmt.Sprint("k/", i))
+	}
+	return keys
+}
+
+// commitsOnChangingKeys has a slow function that ends with another hot key in each run.
+func commitsOnChangingKeys(s *readerStage) bool {
+	keys := numberedKeys(readerRunsMax)
+	return s.update(func(tx *clerk.Txn, run int) {
+		defer s.keepBumping(keys[run])()
+		s.number(tx.GetMulti, "constant")
+		time.Sleep(30 * time.Millisecond)
+		s.number(tx.GetMulti, keys[run])
+		s.write(tx, keys[run])
+		_, _ = tx.Commit(s.Context()) // before the writer stops; Update gets the result
+	}) < readerRunsMax
+}
+
+// commitsOnGrowingRange has a slow function whose scan ends with another hot key in each run.
+func commitsOnGrowingRange(s *readerStage) bool {
+	keys := numberedKeys(readerRunsMax + 1)
+	return s.update(func(tx *clerk.Txn, run int) {
+		defer s.keepBumping(keys[run])()
+		for _, err := range tx.Scan(s.Context(), clerk.Range{From: "k/", To: keys[run+1]}, clerk.ScanOptions{}) {
+			require.NoError(s, err)
+		}
+		time.Sleep(30 * time.Millisecond)
+		s.write(tx, "result")
+		_, _ = tx.Commit(s.Context()) // before the writer stops; Update gets the result
+	}) < readerRunsMax
+}
+
+// runsOnHotKey returns the runs per call of eight callers that increment one key.
+func (s *readerStage) runsOnHotKey(first func(*clerk.Txn)) float64 {
+	const callers, calls = 8, 8
+	var runs atomic.Int64
+	var group sync.WaitGroup
+	for range callers {
+		group.Go(func() {
+			for range calls {
+				assert.NoError(s, s.reader.Update(s.Context(), func(tx *clerk.Txn) error {
+					runs.Add(1)
+					first(tx)
+					return increment(s.Context(), tx, "hot")
+				}))
+			}
+		})
+	}
+	group.Wait()
+	require.Equal(s, callers*calls, s.number(s.other.GetMulti, "hot"))
+	s.Log(runs.Load(), "runs")
+	return float64(runs.Load()) / (callers * calls)
+}
+
+func hotKeyWastesFewRuns(s *readerStage) bool { return s.runsOnHotKey(func(*clerk.Txn) {}) < 1.6 }
+
+// snapshotFirstNeedsOneRetry has a first run that fails while an older call holds its key.
+func snapshotFirstNeedsOneRetry(s *readerStage) bool {
+	var older sync.WaitGroup
+	defer older.Wait()
+	older.Go(func() {
+		assert.NoError(s, s.other.Update(s.Context(), func(tx *clerk.Txn) error {
+			_, err := tx.GetMultiForUpdate(s.Context(), "hot")
+			time.Sleep(80 * time.Millisecond)
+			return errors.Join(err, tx.Add("hot", 1))
+		}))
+	})
+	time.Sleep(20 * time.Millisecond)
+	return s.update(func(tx *clerk.Txn, _ int) {
+		_, err := tx.Snapshot(s.Context())
+		require.NoError(s, err)
+		s.number(tx.GetMulti, "hot")
+		s.write(tx, "hot")
+	}) == 2
+}
+
+func advancesStop(s *readerStage) bool {
+	fresh := 0
+	s.update(func(tx *clerk.Txn, _ int) {
+		for _, key := range numberedKeys(20) {
+			s.bump(key)
+			fresh += s.number(tx.GetMultiForUpdate, key)
+		}
+	})
+	return fresh == 16
+}
+
+func retryReadsOnce(s *readerStage) (holds bool) {
+	s.update(func(tx *clerk.Txn, run int) {
+		s.number(tx.GetMulti, "a")
+		began := time.Now()
+		s.number(tx.GetMulti, "b")
+		holds = time.Since(began) == 0
+		if run == 1 {
+			s.bump("a")
+			s.write(tx, "a")
+		}
+	})
+	return holds
+}
+
+func TestConsistentRunWithoutWritesIsOrderedAtItsSnapshot(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		for before, result := range []error{nil, errors.New("declined")} {
+			var runs []*clerk.Txn
+			require.Equal(t, result, s.reader.Update(t.Context(), func(tx *clerk.Txn) error {
+				runs = append(runs, tx)
+				s.number(tx.GetMulti, "a")
+				s.bump("a", "b")
+				require.Equal(t, before, s.number(tx.GetMulti, "b"))
+				require.NoError(t, untilChecked(getter(t.Context(), tx, "a")))
+				return result
+			}))
+			require.Len(t, runs, 1)
+			if result == nil {
+				require.NoError(t, s.other.ViewAt(t.Context(), runs[0].Timestamp(), func(at *clerk.Snapshot) error {
+					require.Zero(t, s.number(at.GetMulti, "a"))
+					return nil
+				}))
+			}
+		}
+		require.Zero(t, s.counter("txn_read_only")+s.counter("commits_queued"))
+	})
+}
+
+func TestConsistentRunOutlastsTheHistory(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		var getters, scanners [2]*clerk.Txn
+		for i, key := range []string{"constant", "a"} {
+			getters[i] = s.reader.Begin()
+			scanners[i] = s.reader.Begin()
+			s.number(getters[i].GetMulti, key)
+			require.NoError(t, scanner(t.Context(), scanners[i], key, clerk.ScanOptions{})())
+		}
+		for range 15 {
+			s.bump("a", "b")
+			time.Sleep(10 * time.Second)
+		}
+		require.Equal(t, 15, s.number(getters[0].GetMulti, "b"))
+		require.NoError(t, scanner(t.Context(), scanners[0], "b", clerk.ScanOptions{})())
+		require.ErrorIs(t, getter(t.Context(), getters[1], "b")(), clerk.ErrAborted)
+		require.ErrorIs(t, scanner(t.Context(), scanners[1], "b", clerk.ScanOptions{})(), clerk.ErrAborted)
+		_, err := getters[1].Commit(t.Context())
+		require.ErrorIs(t, err, clerk.ErrAborted)
+	})
+}
+
+func TestCommitWithoutWritesIsNotLogged(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		ctx := t.Context()
+		tx := s.other.Begin()
+		require.NoError(t, scanner(ctx, tx, "a", clerk.ScanOptions{})())
+		timestamp, err := tx.Commit(ctx)
+		require.NoError(t, err)
+		require.NotZero(t, timestamp)
+		_, err = clerk.Do(ctx, s.other, func(tx *clerk.Txn) ([]byte, error) { return tx.Get(ctx, "a") })
+		require.ErrorIs(t, err, clerk.ErrNotFound)
+		require.NoError(t, s.other.Update(ctx, func(tx *clerk.Txn) error { return tx.Expect("a", nil) }))
+		require.EqualValues(t, 4, s.counter("txn_read_only"))
+		require.Zero(t, s.counter("txn_prepared")+s.counter("txn_committed"))
+	})
+}
+
+func TestCommitWithoutWritesBesideAHungShard(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		readers := map[string]*clerk.Txn{"a": s.other.Begin(), "b": s.other.Begin()}
+		for prefix, tx := range readers {
+			require.NoError(t, scanner(t.Context(), tx, prefix, clerk.ScanOptions{})())
+		}
+		s.bump(onShard(s.other, 1, "b"))
+		clustertest.Unreachable(t, c, 2)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		var conflict *clerk.AbortedError
+		_, err := readers["b"].Commit(ctx)
+		require.ErrorAs(t, err, &conflict)
+		require.Equal(t, txn.StaleRead, conflict.Verdict.Reason)
+		require.NoError(t, ctx.Err(), "a conflict needs no other response")
+		_, err = readers["a"].Commit(ctx)
+		require.ErrorIs(t, err, clerk.ErrAborted)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.NotErrorIs(t, err, clerk.ErrOutcomeUnknown)
+	})
+}
