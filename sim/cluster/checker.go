@@ -94,6 +94,7 @@ func (c *cluster) checkHistory() {
 		r.replay(g)
 	}
 	r.checkAttempts()
+	r.addReadOnlyRuns()
 	r.checkCalls()
 	r.checkInquiries()
 	c.checkTime()
@@ -298,7 +299,7 @@ func (chk *checker) sent(t *txn.Transaction) {
 }
 
 func (chk *checker) checkAttempts() {
-	c, reader := chk.cluster, chk.cluster.readOnlyRunFinder()
+	c := chk.cluster
 	for _, a := range chk.attempts {
 		switch {
 		case a.committed != 0 && a.aborted != 0:
@@ -326,11 +327,8 @@ func (chk *checker) checkAttempts() {
 		if slices.ContainsFunc(a.writes, func(w check.Write) bool { return w.Entry.Kind > txn.Delete }) {
 			c.covered[EventChange]++
 		}
-		if a.run == nil && len(a.writes) == 0 {
-			if a.run = reader(a.Attempt); a.run == nil { // no caller saw the outcome, or the attempt only validated reads
-				continue
-			}
-			c.covered[EventReadOnlyUpdate]++
+		if len(a.writes) == 0 { // see addReadOnlyRuns
+			continue
 		}
 		if a.run == nil {
 			c.problem("%v is committed, but no client sent it", a)
@@ -341,19 +339,23 @@ func (chk *checker) checkAttempts() {
 	}
 }
 
-// readOnlyRunFinder returns a function that finds the run of an attempt without writes, which has no value to identify
-// it.
-func (c *cluster) readOnlyRunFinder() func(txn.Attempt) *run {
-	committed, unknown := map[txn.Timestamp]*run{}, map[txn.TxnID]*run{}
-	for _, u := range c.calls {
-		if len(u.runs) > 0 {
-			last := u.runs[len(u.runs)-1]
-			committed[last.ts], unknown[u.attempt.ID] = last, last
+// addReadOnlyRuns adds the commits without writes, which only old log formats record.
+func (chk *checker) addReadOnlyRuns() {
+	c := chk.cluster
+	reported := map[txn.Timestamp]txn.Attempt{}
+	for attempt := range c.hookCommitted {
+		reported[attempt.TS] = attempt
+	}
+	for _, r := range c.runs {
+		if r.isReadOnly && r.call.reported == outcomeUnknown {
+			c.problem("run %d has no writes, but an unknown outcome", r.number)
+		}
+		if id, found := reported[r.ts]; found && r.isReadOnly {
+			chk.committed[r] = &attempt{Attempt: id, run: r, committed: 1}
+			chk.attempts = append(chk.attempts, chk.committed[r])
+			c.covered[EventReadOnlyUpdate]++
 		}
 	}
-	delete(committed, 0)
-	delete(unknown, txn.TxnID{})
-	return func(a txn.Attempt) *run { return cmp.Or(committed[a.TS], unknown[a.ID]) }
 }
 
 // checkCalls checks that every reported outcome is true, and that no update took effect twice.
@@ -457,6 +459,24 @@ func (chk *checker) history() (recorded []check.Transaction) {
 		t := check.Transaction{TS: v.timestamp, Snapshot: true, Start: v.start, End: v.end, Reads: chk.reads(v.seen)}
 		chk.addScans(&t, v.scans, false)
 		hook := c.hookViewed[v.timestamp]
+		addHookReads(&t, hook.Reads, hook.Ranges)
+		recorded = append(recorded, t)
+	}
+	return append(recorded, chk.consistentRuns()...)
+}
+
+// consistentRuns returns the reads of every run with consistent reads, whether or not it has committed.
+func (chk *checker) consistentRuns() (recorded []check.Transaction) {
+	for _, r := range chk.cluster.runs {
+		if r.snapshot == 0 {
+			continue
+		}
+		t := check.Transaction{
+			Name: fmt.Sprintf("of run %d", r.number), TS: r.snapshot, Snapshot: true,
+			Start: r.start, Reads: chk.reads(r.seen),
+		}
+		chk.addScans(&t, r.scans, false)
+		hook := chk.cluster.hookViewed[r.snapshot]
 		addHookReads(&t, hook.Reads, hook.Ranges)
 		recorded = append(recorded, t)
 	}

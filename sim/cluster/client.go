@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/sim/virtual"
 	"github.com/viewline/viewline/txn"
@@ -46,6 +47,8 @@ type run struct {
 	after         []observation // reads of its own writes
 	outOfBounds   observation   // the value for which AddWithin exceeded its bounds
 	ts            txn.Timestamp // the commit timestamp reported to the caller, or 0
+	isReadOnly    bool
+	snapshot      txn.Timestamp // of its consistent reads, or 0
 }
 
 // resultText describes the result of a call for the trace.
@@ -124,6 +127,7 @@ func (c *cluster) dial(p *virtual.Process) *clerk.Clerk {
 		Viewed:    func(v clerk.Viewed) { c.hookViewed[v.Timestamp] = v },
 	}
 	options := clerk.Options{Coordinators: []string{address(0, 1)}, DrainTimeout: 100 * time.Millisecond, Hooks: hooks, CacheBytes: c.params.CacheBytes}
+	options.ConsistentReads = c.params.consistent > 0 && c.random.Chance(c.params.consistent)
 	return clerk.Over(router, options, c.params.Omitted.Commit, c.params.Omitted.Terminator)
 }
 
@@ -232,11 +236,14 @@ func (c *client) update(ctx context.Context, k *clerk.Clerk) {
 	var last *clerk.Txn
 	err := k.Update(ctx, func(tx *clerk.Txn) error {
 		r := &run{call: u, number: len(w.runs) + 1, start: w.now(), deletedRanges: plan.deletedRanges}
+		r.isReadOnly = len(plan.writes) == 0
 		for i := range plan.writes {
 			r.own = append(r.own, plan.writes[i].oid)
 		}
 		w.runs, u.runs, last = append(w.runs, r), append(u.runs, r), tx
-		return w.execute(ctx, tx, r, &plan)
+		err := w.execute(ctx, tx, r, &plan)
+		r.snapshot = callopt.SnapshotOf(tx)
+		return err
 	})
 	if err == nil {
 		u.runs[len(u.runs)-1].ts = last.Timestamp()

@@ -33,6 +33,8 @@ type Params struct {
 	Within int
 	// bounded is the rate of numeric writes that use AddBounded.
 	bounded int
+	// consistent is the rate of clerks with consistent reads.
+	consistent int
 	// Limits is the rate of numeric writes that approach the 64-bit range or the size limit of a value.
 	Limits int
 	// Patience is the timeout of a call. Impatient is the rate of calls with a much shorter one.

@@ -59,6 +59,7 @@ func runOnlyCaller(t *testing.T, w *world, seed uint64) {
 	time.Sleep(time.Second)
 	c := w.clerk(t, "only", func(o *clerk.Options) {
 		o.CacheBytes = cacheBytes
+		o.ConsistentReads = seed%4 >= 2
 		if distance > 0 {
 			w.withLink(distance, 0)(o)
 		}

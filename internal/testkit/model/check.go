@@ -107,7 +107,7 @@ func Coverage() []string {
 		"get", "scan", "expect", "put", "put with a TTL", "delete", "delete a range", "set if absent", "append", "add",
 		"min", "max", "add within bounds", "add within bounds, rejected", "bounded add", "late writes",
 		"use a quota", "write an expiring key again", "failed bounds", "failed conditions",
-		"unknown outcomes that committed", "calls cancelled with a cause",
+		"unknown outcomes that committed", "calls cancelled with a cause", "runs with consistent reads",
 		"get a row", "get a row by index", "list rows", "put a row", "put a row, rejected", "insert a row",
 		"delete a row", "index builds",
 		"get a node", "stat a node", "list nodes", "walk nodes", "create a node", "create a sequential node",

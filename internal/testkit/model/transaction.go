@@ -104,6 +104,9 @@ type run struct {
 	// keySteps are the steps that use no library. expected has the values of each key's conditions, as text.
 	keySteps []step
 	expected map[string][]string
+	// readSteps counts the steps before the first call that may write, and mayHaveWritten is set by that call.
+	readSteps      int
+	mayHaveWritten bool
 	// plain restricts the writes to puts and deletes, which all log formats have.
 	plain bool
 	blind bool // see mix.blindCallers
@@ -132,6 +135,10 @@ func (r *run) perform(ctx context.Context, count int) error {
 func (r *run) call(ctx context.Context, c call) error {
 	first := len(r.steps)
 	err := c.do(r, ctx)
+	r.mayHaveWritten = r.mayHaveWritten || !c.readOnly
+	if !r.mayHaveWritten && err == nil {
+		r.readSteps = len(r.steps)
+	}
 	if !c.library {
 		r.keySteps = append(r.keySteps, r.steps[first:]...)
 	}
@@ -144,6 +151,9 @@ func (r *run) update(ctx context.Context, tx *clerk.Txn) error {
 	r.reader, r.tx, r.wrote, r.plain = tx, tx, map[string]bool{}, !r.w.options.Libraries && r.w.below(3) == 0
 	r.startsIfAbsent = map[string]bool{}
 	r.keySteps = nil
+	r.readSteps = 0
+	r.mayHaveWritten = false
+	defer r.keepReads()
 	r.expected = map[string][]string{}
 	if r.blind && r.mix.quotas {
 		return r.call(ctx, call{do: (*run).useQuota})

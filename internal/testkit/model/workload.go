@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Clerks is the number of clerks that run transactions. The odd ones have a cache.
+// Clerks is the number of clerks that run transactions. The odd ones have a cache, and any one has consistent reads.
 const Clerks = 4
 
 const callers = 3 * Clerks
@@ -147,6 +147,10 @@ func (w *Workload) connect(ctx context.Context, committed func(clerk.Committed))
 	number := len(w.clients)
 	c = &client{Clerk: w.options.Dial(number, func(o *clerk.Options) {
 		o.CacheBytes = number % 2 << 20
+		if uint64(number) == w.options.Seed%Clerks {
+			o.ConsistentReads = true
+			o.Hooks.Viewed = w.viewed
+		}
 		o.DialOptions = append(o.DialOptions, BeforeRequests(w.ledger.observe))
 		o.Hooks.Committed = func(commit clerk.Committed) {
 			w.ledger.commit(commit.Attempt)

@@ -72,5 +72,8 @@ func dialWith(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error) {
 	if identity := os.Getenv("VIEWLINE_IDENTITY"); identity != "" {
 		reflect.ValueOf(&options).Elem().FieldByName("Identity").SetString(identity) // not every release has the field
 	}
+	if os.Getenv("VIEWLINE_TEST_CONSISTENT_READS") != "" {
+		reflect.ValueOf(&options).Elem().FieldByName("ConsistentReads").SetBool(true)
+	}
 	return clerk.Dial(ctx, options)
 }

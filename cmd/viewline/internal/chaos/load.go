@@ -73,6 +73,7 @@ func (r *run) setUpLoad(ctx context.Context) error {
 	for _, isRemote := range []bool{false, true} {
 		options := r.clerkOptions()
 		options.Hooks = r.mixed.Hooks()
+		options.ConsistentReads = !isRemote
 		if isRemote {
 			options.DialOptions = r.network.remoteDialOptions()
 		}
