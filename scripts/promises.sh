@@ -11,7 +11,8 @@
 #   wire     Clients of the release and of this tree work with a cluster that has nodes of both, whichever is primary.
 #            Bounded adds sell exactly their stock while the primaries change.
 #   rolling  A rolling upgrade and a rollback, under load from clients of both. No transaction fails or is lost, the history is strictly
-#            serializable, and the replicas' states are equal.
+#            serializable, and the replicas' states are equal. With the latest release, a third client has consistent reads.
+#            ROLLING_SECONDS repeats the restarts for that long.
 #   upgrade  The same, with `viewline upgrade` after all nodes were replaced. The release then refuses each directory whose format changed.
 #            A large transaction is refused until then, whichever release is primary. Afterwards the release's clients can read it.
 #   moves    Clients of the release work as before until `viewline upgrade --moves`, which their scans block without --force. Afterwards, while
@@ -231,13 +232,18 @@ replace() { # replace BINARY MACHINE: runs the nodes of that machine with anothe
 }
 
 rolling() { # rolling RELEASE OLD-BINARY NEW-BINARY BACKEND [LOG]
-  local machine binary
+  local machine binary end
   set_up "$1" "$2" "${@:4}"
   for machine in 1 2 3; do start "$2" "$machine"; done
   whole
   for binary in "$3" "$2"; do
     load "$2" "$3"
-    for machine in 1 2 3; do replace "$binary" "$machine"; done
+    if [ "$1" = "$latest" ]; then VIEWLINE_TEST_CONSISTENT_READS=1 load "$3"; fi
+    end=$((SECONDS + ${ROLLING_SECONDS:-0} / 2))
+    while true; do
+      for machine in 1 2 3; do replace "$binary" "$machine"; done
+      if [ "$SECONDS" -ge "$end" ]; then break; fi
+    done
     check_histories
   done
   echo "nodes of $1 were replaced by today's, and back, under load on ${*:4}"

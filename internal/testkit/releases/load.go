@@ -99,7 +99,7 @@ func transact(ctx context.Context, c *clerk.Clerk, value string) error {
 	} else {
 		err = c.Update(ctx, func(tx *clerk.Txn) error {
 			_, err := tx.GetMulti(ctx, oids...)
-			for _, oid := range oids[:1+rand.IntN(len(oids))] {
+			for _, oid := range oids[:rand.IntN(len(oids)+1)] {
 				err = errors.Join(err, tx.Put(oid, []byte(value)))
 			}
 			return err
