@@ -30,7 +30,7 @@ type Clerk struct {
 	cache            *cache
 	slow             lograte.Limiter
 	upgraded         sync.Map // shards known to support scans; see checkFeatures
-	largeTxns        sync.Map // shards known to have the higher limits; see checkFormatLimits
+	largeTxns        sync.Map // shards known to have wire.FormatLargeTxns; see checkFormatLimits and scansAreGuards
 	latencies        sync.Map // *commitLatency by shard
 	profiles         *profileTable
 	rounds           [64]roundsAverage // see roundsAt

@@ -53,3 +53,30 @@ func TestAReadCostsAHotKeyAboutOneTurn(t *testing.T) {
 		require.LessOrEqual(t, alone-observed, int64(2*reads))
 	})
 }
+
+// The timestamp arrives with the pages, and an insert between the scan and the commit still causes a retry.
+func TestAListingWaitsForNoTimestamp(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		var timing clerk.Timing
+		hooks := clerk.Hooks{Timed: func(last clerk.Timing) { timing = last }}
+		ctx, lister := within(t), clustertest.ClerkWith(t, c, clerk.Options{Hooks: hooks})
+		list := func(then func()) (keys int) {
+			require.NoError(t, lister.Update(ctx, func(tx *clerk.Txn) error {
+				keys = 0
+				for _, err := range tx.Scan(ctx, clerk.Prefix("dir/"), clerk.ScanOptions{}) {
+					require.NoError(t, err)
+					keys++
+				}
+				then()
+				return nil
+			}))
+			return keys
+		}
+		require.Zero(t, list(func() {})) // connects to the shards
+		require.Equal(t, 1, list(sync.OnceFunc(func() { require.NoError(t, lister.Put(ctx, "dir/a", nil)) })))
+		time.Sleep(100 * time.Millisecond)
+		require.Equal(t, 1, list(func() {}))
+		require.Zero(t, timing.Timestamp)
+		require.LessOrEqual(t, timing.Commit, timing.Reads)
+	})
+}

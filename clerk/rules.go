@@ -7,6 +7,11 @@ import "github.com/viewline/viewline/internal/omit"
 const (
 	// ruleRescan: when slots have moved, a scan continues at all shards from its last result.
 	ruleRescan omit.Rule = iota
+	// rulePrefetchedScanNeedsFormat: a transaction with a scan uses a prefetched timestamp only at shards that check
+	// its ranges for later writes.
+	rulePrefetchedScanNeedsFormat
+	// rulePrefetchedScanKeepsMap: it does so only if those ranges cannot have moved to other shards.
+	rulePrefetchedScanKeepsMap
 	// ruleRewatch: when slots have moved, a watch continues at all shards from the last change that it has returned.
 	ruleRewatch
 	// ruleTolerantReadsOnly: a commit refreshes a read only if every read of that key has tolerated renewals.

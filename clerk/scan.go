@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -402,6 +403,9 @@ func (s *shardScan) addPage(response *pb.ScanResponse) error {
 	oids, values := response.GetOids(), response.GetValues()
 	if !s.options.KeysOnly && len(values) != len(oids) {
 		return fmt.Errorf("%w: %d values for %d keys", ErrRefused, len(values), len(oids))
+	}
+	if response.GetFormat() >= wire.FormatLargeTxns {
+		s.clerk.largeTxns.LoadOrStore(s.shard, true)
 	}
 	s.found = make([]scanResult, len(oids))
 	for i, oid := range oids {

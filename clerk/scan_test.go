@@ -17,6 +17,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -458,4 +460,52 @@ func TestPrefix(t *testing.T) {
 			require.Equal(t, strings.HasPrefix(name, prefix), Prefix(prefix).Contains(name), "%q in %q", name, prefix)
 		}
 	}
+}
+
+// commitsScanPrefetched reports whether a transaction uses a prefetched timestamp after shard 1 has sent this page. If
+// moves is set, the range moves to shard 2 before the commit.
+func commitsScanPrefetched(t *testing.T, omitted omit.Set, page *pb.ScanResponse, moves bool) (prefetched bool) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fake{maps: make(chan *pb.ShardMap, 1), last: 100, shard: func(request *pb.Request) *pb.Response {
+			if request.GetScan() != nil {
+				return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
+			}
+			prefetched = request.GetCommitOnePhase().GetPrefetched()
+			return found(nil)(request)
+		}}
+		c := dialFake(t, f)
+		omitted.Apply(c)
+		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
+			for _, err := range tx.Scan(t.Context(), Range{}, ScanOptions{}) {
+				require.NoError(t, err)
+			}
+			if moves {
+				f.maps <- mapOf(2, 2)
+			}
+			synctest.Wait()
+			return tx.Put("a", nil)
+		}))
+	})
+	return prefetched
+}
+
+func TestAScanUsesAPrefetchedTimestampWhereShardsCheckIt(t *testing.T) {
+	page := func(keys int, value *pb.Value) *pb.ScanResponse {
+		response := &pb.ScanResponse{Format: wire.FormatLargeTxns}
+		for i := range keys {
+			response.Oids = append(response.Oids, fmt.Appendf(nil, "%04d", i))
+			response.Values = append(response.Values, value)
+		}
+		return response
+	}
+	plain, older := &pb.Value{Version: 1}, &pb.ScanResponse{Format: wire.FormatLargeTxns - 1}
+	require.True(t, commitsScanPrefetched(t, 0, page(10, plain), false))
+	require.False(t, commitsScanPrefetched(t, 0, page(prefetchScannedMax, plain), false))
+	require.False(t, commitsScanPrefetched(t, 0, page(1, &pb.Value{Version: 101}), false))
+	require.False(t, commitsScanPrefetched(t, 0, page(1, &pb.Value{Version: 1, Expires: 1 << 40}), false))
+
+	require.False(t, commitsScanPrefetched(t, 0, older, false))
+	require.Equal(t, omit.Enabled, commitsScanPrefetched(t, omit.Of(rulePrefetchedScanNeedsFormat), older, false))
+	require.False(t, commitsScanPrefetched(t, 0, page(1, plain), true))
+	require.Equal(t, omit.Enabled, commitsScanPrefetched(t, omit.Of(rulePrefetchedScanKeepsMap), page(1, plain), true))
 }

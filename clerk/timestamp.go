@@ -3,6 +3,7 @@ package clerk
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,9 @@ import (
 const (
 	// prefetchAgeMax is the maximum age of a prefetched or piggybacked timestamp.
 	prefetchAgeMax = 100 * time.Millisecond
+	// prefetchScannedMax limits the scans and scanned keys of a transaction that uses such a timestamp. The shards read
+	// them once more for it, which should take less time than a round trip.
+	prefetchScannedMax = 1000
 	// placeholderAgeMax is the maximum age of a placeholder timestamp. It leaves time within txn.AttemptSpan for
 	// the request to reach the shard, and for another attempt.
 	placeholderAgeMax = 3 * time.Second
@@ -165,11 +169,14 @@ func (t *Txn) timestampFrom(ctx context.Context, source timestampSource) (timest
 	case sourcePiggybacked:
 		timestamp, t.piggybacked = t.piggybacked, 0
 		t.prefetch.discard()
-		return timestamp, true, nil
+		if t.scansAreGuards() {
+			return timestamp, true, nil
+		}
 	case sourcePrefetched:
 		pending := t.prefetch.pending
 		t.prefetch = timestampPrefetch{}
-		if timestamp, err = pending.Wait(ctx); err == nil && t.readBelow(timestamp) || ctx.Err() != nil {
+		timestamp, err = pending.Wait(ctx)
+		if (err == nil && t.readBelow(timestamp) && t.scansAreGuards()) || ctx.Err() != nil {
 			return timestamp, true, err
 		}
 	case sourceShard:
@@ -230,7 +237,7 @@ func (p *timestampPrefetch) discard() {
 	p.pending = route.PendingTimestamp{}
 }
 
-// prefetchTimestamp requests a timestamp at the transaction's first read.
+// prefetchTimestamp requests a timestamp at the transaction's first read or scan.
 func (t *Txn) prefetchTimestamp() {
 	if t.reads.len() == 0 && !t.prefetch.requested() {
 		t.prefetch.request(t.clerk)
@@ -240,19 +247,38 @@ func (t *Txn) prefetchTimestamp() {
 // dropUnusableTimestamps discards the prefetched and piggybacked timestamps that the commit cannot use.
 //
 // Such a timestamp predates the call of Commit. The caller cannot observe this, because the shards reject it if a
-// later transaction has written one of the keys that this one reads or writes. That check does not cover expiry,
-// scans, conditions or snapshots, so a transaction with any of these needs a new timestamp.
+// later transaction has written one of the keys that this one reads, scans or writes. That check does not cover
+// expiry, conditions or snapshots, so a transaction with any of these needs a new timestamp.
 func (t *Txn) dropUnusableTimestamps() {
 	if t.piggybacked == 0 && !t.prefetch.requested() {
 		return
 	}
-	now, plain := t.clerk.env.Now(), len(t.scans)+len(t.conditions) == 0 && !t.snapshotted && !t.expires()
+	now, plain := t.clerk.env.Now(), len(t.conditions) == 0 && !t.snapshotted && !t.expires() && t.scansAreGuards()
 	if !plain || now.Sub(t.prefetch.sent) > prefetchAgeMax {
 		t.prefetch.discard()
 	}
 	if !plain || now.Sub(t.piggybackedAt) > prefetchAgeMax || !t.readBelow(t.piggybacked) {
 		t.piggybacked = 0
 	}
+}
+
+// scansAreGuards reports whether the shards will check the transaction's ranges for writes above its timestamp. Older
+// releases do not, and only a shard's log format rules out a failover to one of them. A move may give a range to such a
+// shard, so the result is final only after the commit has chosen its participants.
+func (t *Txn) scansAreGuards() bool {
+	size := len(t.scans)
+	for _, scan := range t.scans {
+		size += len(scan.found)
+		if size > prefetchScannedMax || scan.layout != t.clerk.router.Map() { // rule: PrefetchedScanKeepsMap
+			return false
+		}
+		for _, shard := range scan.layout.Holding(scan.covers.From, scan.covers.To) {
+			if _, checks := t.clerk.largeTxns.Load(shard); !checks { // rule: PrefetchedScanNeedsFormat
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // expires reports whether the transaction reads or writes a value that expires.
@@ -267,11 +293,14 @@ func (t *Txn) expires() bool {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(t.scans, func(scan *rangeRead) bool { return scan.expires })
 }
 
 // readBelow reports whether all versions that were read are older than a timestamp, as validation requires.
 func (t *Txn) readBelow(timestamp txn.Timestamp) bool {
+	if slices.ContainsFunc(t.scans, func(scan *rangeRead) bool { return scan.newest >= timestamp }) {
+		return false
+	}
 	for _, read := range t.reads.all {
 		if read.entry.Version >= timestamp {
 			return false

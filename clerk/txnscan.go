@@ -14,6 +14,9 @@ import (
 type rangeRead struct {
 	covers    Range
 	found     []scannedKey
+	layout    *route.Map    // when the scan began
+	newest    txn.Timestamp // the highest version found; like expires, unknown with namesOnly
+	expires   bool          // a key that was found has a TTL
 	namesOnly bool
 	reverse   bool   // the order of found
 	reads     []Read // only for Hooks
@@ -105,7 +108,7 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	}
 	t.bytes += size
 	s := &txnScan{txn: t, within: within, writes: t.writesIn(within, options)}
-	s.read = &rangeRead{namesOnly: options.KeysOnly, reverse: options.Reverse}
+	s.read = &rangeRead{layout: t.clerk.router.Map(), namesOnly: options.KeysOnly, reverse: options.Reverse}
 	s.tolerant = t.noteTolerance(ctx)
 	for _, write := range s.writes {
 		if later := t.laterWrites[write.OID]; later != nil {
@@ -122,6 +125,9 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	at, err := t.openScan(ctx, within, options)
 	if err != nil {
 		return nil, err
+	}
+	if at == nil && t.locks == nil {
+		t.prefetchTimestamp()
 	}
 	s.shards = t.clerk.newScanMerger(ctx, at, t.reservations(), within, options)
 	s.shards.watch = t.watch()
@@ -214,6 +220,8 @@ func (s *txnScan) recordRead(found *scanResult) error {
 	if s.tolerant && found.Expires != 0 {
 		key.renewable = found.Value
 	}
+	s.read.newest = max(s.read.newest, found.Version)
+	s.read.expires = s.read.expires || found.Expires != 0
 	s.read.found = append(s.read.found, key)
 	if hooks := &t.clerk.options.Hooks; hooks.Committed != nil || (hooks.Viewed != nil && t.view.isEnabled) {
 		s.read.reads = append(s.read.reads, Read{OID: found.OID, Version: found.Version, Value: Value{Present: true, Bytes: found.Value}})

@@ -507,7 +507,7 @@ func (r *readCall) readResolved() {
 		s.recordShareless()
 	}
 	page := s.primary.PageAt(*r.scan)
-	r.replyWith(func() *pb.Response { return pageOf(page, r.scan) })
+	r.replyPage(page, false)
 }
 
 // Expiry. A read without a timestamp compares TTLs with the largest timestamp that the primary has observed, which can
@@ -572,7 +572,7 @@ func (r *readCall) readPage() {
 	case len(writers) > 0:
 		r.awaitOrReturn(writers, r.awaitWriters)
 	default:
-		r.replyWith(func() *pb.Response { return pageOf(page, r.scan) })
+		r.replyPage(page, false)
 	}
 }
 
@@ -593,14 +593,15 @@ func (r *readCall) readNewestPage(waited bool) {
 		r.readAtCurrentTime()
 		return
 	}
-	reserved := r.reserveRange(page.Covers)
-	format := s.state.Format()
+	r.replyPage(page, r.reserveRange(page.Covers))
+}
+
+func (r *readCall) replyPage(page history.Page, reserved bool) {
+	format := r.server.state.Format()
 	r.replyWith(func() *pb.Response {
 		response := pageOf(page, r.scan)
 		response.Reserved = reserved
-		if r.isFeatureProbe() {
-			response.GetScan().Format = format
-		}
+		response.GetScan().Format = format
 		return response
 	})
 }

@@ -247,7 +247,8 @@ const prefetchedMillisMax = 1000
 
 // AdmitPrefetched is Admit for an attempt whose timestamp was issued before the application asked to commit.
 // Transactions with later timestamps may have finished in between. If one of them writes a key that the attempt reads
-// or writes, the attempt is rejected. It therefore has the same effect as with a timestamp issued at the commit.
+// or writes, or changes a range that it has scanned, the attempt is rejected. It therefore has the same effect as with
+// a timestamp issued at the commit.
 func (p *Primary) AdmitPrefetched(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
 	return p.admit(t, onePhase, true)
 }
@@ -256,6 +257,9 @@ func (p *Primary) AdmitPrefetched(t *txn.Transaction, onePhase bool) (verdict tx
 // since t's timestamp. An Add, Max or Min commutes with operations of the same kind, so those do not count. A
 // bounded add commutes only if its bounds hold in any order.
 func (p *Primary) checkPrefetched(t *txn.Transaction) (found rejection) {
+	if len(t.Ranges) > 0 {
+		p.checkPrefetchedRanges(t, &found)
+	}
 	for i := range t.Reads {
 		if p.hasWriteAbove(t, t.Reads[i].OID, func(txn.WriteKind) bool { return true }) {
 			found.add(txn.NeedsNewerTimestamp, t.Reads[i].OID, txn.Attempt{})

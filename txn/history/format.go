@@ -48,7 +48,8 @@ const (
 	FormatSpill = 8
 	// FormatLineage is the first format in which terms have IDs; see State.TermsAt.
 	FormatLineage = 9
-	// FormatLargeTxns is the first format in which a transaction may exceed txn.KeysMax and txn.RangesMax.
+	// FormatLargeTxns is the first format in which a transaction may exceed txn.KeysMax and txn.RangesMax. It also
+	// tells clerks that every member checks the ranges of a prefetched timestamp.
 	FormatLargeTxns = 10
 )
 

@@ -286,6 +286,12 @@ const (
 	ruleSkipOnlyEarlierDeletes
 	// ruleSkippedKeyHidesRow: a deleted key that a scan has skipped in memory still hides its row in the base.
 	ruleSkippedKeyHidesRow
+	// rulePrefetchedRange: with a prefetched timestamp, a scanned range must be unchanged in the newest state too.
+	rulePrefetchedRange
+	// rulePrefetchedRangeWriters: it must have no later undecided writer, whose commit may have returned.
+	rulePrefetchedRangeWriters
+	// rulePrefetchedRangeExpiry: it must have no key that may have expired since that timestamp.
+	rulePrefetchedRangeExpiry
 
 	// ruleSizeOfFormat: a transaction exceeds the limits of older releases only from FormatLargeTxns on.
 	ruleSizeOfFormat

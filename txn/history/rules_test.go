@@ -60,7 +60,7 @@ func TestRules(t *testing.T) {
 			readRules(), writeRules(), primaryRules(), attemptRules(), recordRules(), sealRules(),
 			horizonRules(), spanRules(),
 		)),
-		keyWalkRules(),
+		keyWalkRules(), prefetchedRangeRules(),
 		largeTxnRules(),
 		formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(),
 		shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(),

@@ -306,3 +306,77 @@ func readableRules() []ruleTest {
 		with: "1, then not here", without: "1, then -",
 	}}
 }
+
+// commitPrefetchedScan scans the keys from "b" to "l", calls between, and describes the verdict at the prefetched
+// timestamp 20.
+func (s *shard) commitPrefetchedScan(between func()) string {
+	reader := s.txn(90, 20).scan(txn.Range{From: "b", To: "l"}).put("z", "")
+	between()
+	if verdict, admitted := s.primary.AdmitPrefetched(reader.Transaction, true); !admitted {
+		return describe(verdict)
+	}
+	return "passed"
+}
+
+func prefetchedRangeRules() []ruleTest {
+	return []ruleTest{{
+		rule: rulePrefetchedRange, name: "an insert above a prefetched timestamp",
+		run: func(s *shard) string {
+			return s.commitPrefetchedScan(func() { s.commit(s.txn(1, 30).put("c", "")) })
+		},
+		with: "refused: stale read", without: "passed",
+	}, {
+		rule: rulePrefetchedRangeWriters, name: "a prepared insert above a prefetched timestamp",
+		run: func(s *shard) string {
+			return s.commitPrefetchedScan(func() { s.prepared(s.txn(1, 30, 1, 2).put("c", "")) })
+		},
+		with: "refused: needs newer timestamp", without: "passed",
+	}, {
+		rule: rulePrefetchedRangeExpiry, name: "an expiry just above a prefetched timestamp",
+		run: func(s *shard) string {
+			s.commit(s.txn(1, 10).write(txn.WriteEntry{OID: "c", Kind: txn.Put, Lasts: 50}))
+			return s.commitPrefetchedScan(func() {})
+		},
+		with: "refused: needs newer timestamp", without: "passed",
+	}}
+}
+
+// TestPrefetchedScansAgainstANewTimestamp tries all histories of two writes around a prefetched timestamp. A scan that
+// passes with it must also pass with a new one, and the reverse holds if no write is in its range.
+func TestPrefetchedScansAgainstANewTimestamp(t *testing.T) {
+	const choices = 3 * 2 * 2 * 3 // of a write: key, kind, timestamp and progress
+	for history := range choices * choices {
+		s, outside := newShard(t), true
+		s.commit(s.txn(1, 5).put("b", ""))
+		late := s.txn(91, 50).scan(txn.Range{From: "b", To: "l"}).put("y", "")
+		result := s.commitPrefetchedScan(func() {
+			for i, n := range []int{history % choices, history / choices} {
+				write := txn.WriteEntry{OID: "abc"[n%3:][:1], Kind: []txn.WriteKind{txn.Put, txn.Delete}[n/3%2]}
+				outside = outside && write.OID == "a"
+				switch ts := txn.Timestamp(10 + 20*(n/6%2) + i); n / 12 {
+				case 0:
+					s.onePhase(s.txn(2+i, ts).write(write))
+				case 1:
+					s.prepare(s.txn(2+i, ts, 1, 2).write(write))
+				default:
+					s.mustAdmit(s.txn(2+i, ts).write(write))
+				}
+			}
+		})
+		_, passesLater := s.admit(late)
+		if result == "passed" || outside {
+			require.Equal(t, passesLater, result == "passed", "history %d", history)
+		}
+	}
+}
+
+func TestALongScanNeedsANewTimestamp(t *testing.T) {
+	s := newShard(t)
+	require.Equal(t, "refused: needs newer timestamp", s.commitPrefetchedScan(func() {
+		writer := s.txn(1, 30)
+		for i := range pageStepsMax + 1 {
+			writer.Writes = append(writer.Writes, txn.WriteEntry{OID: numberedKey(i), Kind: txn.Put})
+		}
+		s.commit(writer)
+	}))
+}

@@ -33,7 +33,8 @@ type rangeWalk struct {
 	next     int       // the first segment that is not complete
 	from     string    // the walk has passed all keys below it
 	sums     fingerprints
-	found    int // present keys
+	found    int        // present keys
+	expiring writtenKey // the one of them that expires first, with its expiry
 }
 
 // segment extends to the start of the next one.
@@ -132,6 +133,9 @@ func (w *rangeWalk) add(key *Found) {
 		w.sums.names += txn.KeyFingerprint(key.OID, 0)
 		w.sums.values += txn.KeyFingerprint(key.OID, key.Print)
 		w.found++
+	}
+	if key.Expires != 0 && (w.expiring.ts == 0 || key.Expires < w.expiring.ts) {
+		w.expiring = writtenKey{oid: key.OID, ts: key.Expires}
 	}
 }
 
@@ -246,6 +250,31 @@ func (v *validator) compareRanges(w *rangeWalk, steps int) {
 			v.found.add(txn.NeedsNewerTimestamp, newest.lastWritten(read.Range), txn.Attempt{})
 		} else {
 			v.found.add(txn.StaleRead, w.lastWritten(read.Range), txn.Attempt{})
+		}
+	}
+}
+
+// checkPrefetchedRanges rejects t unless its ranges would also be valid at a timestamp that is issued now. If it takes
+// more than a page to find out, t needs such a timestamp.
+func (p *Primary) checkPrefetchedRanges(t *txn.Transaction, found *rejection) {
+	w := newRangeWalk(t.Ranges, latest, nil)
+	p.eachWriterOf(&w, func(pending *pendingTxn, writes []txn.WriteEntry) {
+		if pending.txn.TS > t.TS { // rule: PrefetchedRangeWriters
+			found.add(txn.NeedsNewerTimestamp, writes[0].OID, txn.Attempt{})
+		}
+	})
+	p.advance(&w, pageStepsMax, func(*pendingTxn, string) {})
+	if !w.isComplete() {
+		found.add(txn.NeedsNewerTimestamp, w.from, txn.Attempt{})
+		return
+	}
+	if w.expiring.ts != 0 && w.expiring.ts.Before(prefetchedMillisMax) <= t.TS { // rule: PrefetchedRangeExpiry
+		found.add(txn.NeedsNewerTimestamp, w.expiring.oid, txn.Attempt{})
+	}
+	for i := range t.Ranges {
+		if !w.matches(&t.Ranges[i]) { // rule: PrefetchedRange
+			found.add(txn.StaleRead, w.lastWritten(t.Ranges[i].Range), txn.Attempt{})
+			return
 		}
 	}
 }

@@ -687,8 +687,8 @@ type ScanResponse struct {
 	Values []*Value               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"` // in the order of oids; empty with names_only
 	More   bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`    // the page ends before the range does
 	Next   []byte                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`     // the `from` of the next page, or in reverse its `to`
-	// The shard's log format, if the request is a probe: for the name of one key, with limit 1, and without a timestamp
-	// or a share. Releases up to 1.2.0 send none.
+	// The shard's log format. Releases up to 1.2.0 send none. A probe for it needs no share, if it asks for the name of
+	// one key, with limit 1 and without a timestamp.
 	Format        uint32 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
