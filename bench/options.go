@@ -104,6 +104,8 @@ type Options struct {
 	HashTags bool `json:"hash_tags,omitempty"`
 	// Concurrency selects the mechanisms for hot keys; empty means Dependencies.
 	Concurrency Concurrency `json:"concurrency,omitempty"`
+	// ConsistentReads sets clerk.Options.ConsistentReads. The Target must come from TargetOf or StartCluster.
+	ConsistentReads bool `json:"consistent_reads,omitempty"`
 	// Backoff is the limit of the random pause before the first retry that does not wait in a queue. The limit doubles
 	// with each retry, up to 100 times this. 0 selects the default of the mode.
 	Backoff time.Duration `json:"backoff_ns,omitempty"`
@@ -324,6 +326,7 @@ func (o Options) validateCombinations() error {
 		{o.Offered > 0 && o.Rate > 0, "an offered load cannot be combined with a rate"},
 		{o.Offered > 0 && o.Operations > 0, "an offered load needs a duration, not a number of operations"},
 		{o.Deadline > 0 && o.Kind == Queue, "kind queue supports neither a deadline nor an offered load"},
+		{o.Concurrency.UsesLocks() && o.ConsistentReads, "consistent reads cannot be combined with two-phase locking"},
 		{o.Concurrency.UsesLocks() && o.Kind == Queue, "kind queue scans, and two-phase locking has no range locks"},
 	} {
 		if rule.broken {

@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/testkit/benchload"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
@@ -121,6 +122,9 @@ func newRun(ctx context.Context, target Target, options Options) (_ *run, err er
 			r.close()
 		}
 	}()
+	if r.options.ConsistentReads {
+		target.Dial = benchload.WithConsistentReads(target.Dial)
+	}
 	for range r.options.Clerks {
 		c, err := target.Dial(ctx, r.timeline.withTiming(r.recorder.Hooks()))
 		if err != nil {

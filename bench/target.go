@@ -10,6 +10,7 @@ import (
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testkit/benchload"
 )
 
 // TargetOf returns a Target for a running cluster. options configure the clerks. The meter queries the replicas of
@@ -19,6 +20,9 @@ func TargetOf(options clerk.Options, groups []operator.Group, dial ...grpc.DialO
 		Dial: func(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error) {
 			options := options
 			options.Hooks = hooks
+			if benchload.AcceptConsistentReads(ctx) {
+				options.ConsistentReads = true
+			}
 			return clerk.Dial(ctx, options)
 		},
 		Meter: func(ctx context.Context) (Cost, error) { return MeterOf(operator.Survey(ctx, groups, dial...)) },

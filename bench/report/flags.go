@@ -21,7 +21,7 @@ const faultSeparator = "; "
 // String writes the flag as a shell and the command accept it.
 func (o option) String() string {
 	switch o.name {
-	case "leases", "together", "tls", "sequential", "bounded", "any-shards":
+	case "leases", "together", "tls", "sequential", "bounded", "any-shards", "consistent-reads":
 		return "--" + o.name + "=" + quoted(o.value)
 	case "fault":
 		var flags []string
@@ -81,6 +81,7 @@ func flagsOf(setting sweep.Setting) []option {
 		{"any-shards", given(load.AnyShards, true)},
 		{"one-shard", given(keyed && load.OneShard > 0, load.OneShard)},
 		{knobConcurrency, string(cmp.Or(load.Concurrency, bench.Dependencies))},
+		{"consistent-reads", given(load.ConsistentReads, true)},
 		{"backoff", given(load.Backoff > 0, load.Backoff)},
 		{knobCallers, given(load.Offered == 0, load.Callers)},
 		{"clerks", fmt.Sprint(load.Clerks)},

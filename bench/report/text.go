@@ -45,6 +45,8 @@ func describeValue(knob, value string) string {
 		return map[string]string{"true": "reads in sequence", "false": "reads in one round"}[value]
 	case "bounded":
 		return map[string]string{"true": "bounded adds", "false": "reads"}[value]
+	case "consistent-reads":
+		return map[string]string{"true": "consistent reads", "false": "default reads"}[value]
 	case "together":
 		return map[string]string{"true": "one process per machine", "false": "one process per replica"}[value]
 	case "placement":

@@ -17,7 +17,8 @@ type config struct {
 	cluster bench.OwnOptions
 	load    bench.Options
 	// The bench.Options of earlier releases lack the following.
-	mix metadata.Mix
+	mix             metadata.Mix
+	consistentReads bool
 }
 
 // parse reads a subset of the flags of `viewline bench`. The load's defaults are set here, and so equal in all builds.
@@ -33,6 +34,7 @@ func parse(arguments []string) (c config, err error) {
 	placement := flags.String("placement", "hash", "hash or range")
 	flags.StringVar((*string)(&c.load.Kind), "kind", "txn", "txn, put, get or metadata")
 	flags.StringVar((*string)(&c.mix), "mix", "", "operations of metadata: all, list or list-view")
+	flags.BoolVar(&c.consistentReads, "consistent-reads", false, "set clerk.Options.ConsistentReads")
 	flags.IntVar(&c.load.Callers, "callers", benchload.Callers, "concurrent operations")
 	flags.IntVar(&c.load.Clerks, "clerks", 4, "clerks that the callers share, at most one per caller")
 	flags.IntVar(&c.load.Keys, "keys", benchload.Keys, "number of keys")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
+	"github.com/viewline/viewline/internal/testkit/benchload"
 )
 
 func main() {
@@ -47,6 +48,9 @@ func serve(c config) (err error) {
 	cluster, err := bench.StartOwn(ctx, c.program, c.cluster) //nolint:staticcheck // 9fa2822 has no StartCluster
 	if err != nil {
 		return err
+	}
+	if c.consistentReads {
+		cluster.Dial = benchload.WithConsistentReads(cluster.Dial)
 	}
 	w := &workload{options: c.load, mix: c.mix}
 	defer func() { err = errors.Join(err, w.close(), cluster.Close()) }()

@@ -94,6 +94,8 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar((*string)(&f.Concurrency), "concurrency", string(bench.Dependencies), "handling of hot keys: "+
 		"occ (back off and retry), queues (adds wait queues), dependencies (adds commit dependencies), "+
 		"or two-phase locking as a baseline: no-wait or wait-die")
+	flags.BoolVar(&f.ConsistentReads, "consistent-reads", false,
+		"let every run of a read-write transaction see one consistent state (clerk.Options.ConsistentReads)")
 	flags.DurationVar(&f.Backoff, "backoff", 0, "limit of the random pause before the first retry that does not wait "+
 		"in a queue; it doubles with each retry, up to 100 times this (0: the default of --concurrency)")
 	flags.IntVar(&f.Clerks, "clerks", 1, "number of clients (clerks) that the callers share")

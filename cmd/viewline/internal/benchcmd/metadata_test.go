@@ -41,11 +41,14 @@ func runMetadata(t *testing.T, c *cluster.Cluster, flags string, adjust func(*be
 }
 
 func TestMetadata(t *testing.T) {
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+	layout := cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1}
+	clustertest.Run(t, layout, func(t *testing.T, c *cluster.Cluster) {
 		result := runMetadata(t, c, "--duration 1m", func(o *bench.Options) { o.Operations = 500 })
 		require.Len(t, result.Types, 7)
 		require.Equal(t, "Create", result.Types[0].Name)
 		require.Positive(t, result.Types[0].Rollbacks)
+		result = runMetadata(t, c, "--consistent-reads", func(o *bench.Options) { o.Operations = 300 })
+		require.True(t, result.Options.ConsistentReads)
 		for _, mix := range []string{"list", "list-view"} {
 			result := runMetadata(t, c, "--mix "+mix, func(o *bench.Options) { o.Operations = 20 })
 			require.Len(t, result.Types, 1)

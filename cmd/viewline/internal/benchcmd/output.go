@@ -288,6 +288,7 @@ func addLoadSettings(o bench.Options, setting func(name string, value any)) {
 		{"sequential", o.Sequential},
 		{"bounded", o.Bounded},
 		{"any-shards", o.AnyShards},
+		{"consistent-reads", o.ConsistentReads},
 		{"backoff", o.Backoff},
 		{"think", o.Think},
 		{"stall", o.Stall},

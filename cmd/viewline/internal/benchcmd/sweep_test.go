@@ -147,7 +147,7 @@ func TestReportedFlagsCanBePasted(t *testing.T) {
 	for _, line := range []string{
 		"", "--backend raft", "--leases=false --log bbolt --together=false --tls", "--kind put --theta 0.9", "--kind get", "--kind queue", "--kind counter",
 		"--concurrency occ --replicas 5", "--kind smallbank", "--kind tpcc --warehouses 2",
-		"--kind metadata", "--kind metadata --mix list-view --keys 10 --theta 0.9",
+		"--kind metadata", "--kind metadata --mix list-view --keys 10 --theta 0.9", "--consistent-reads",
 		"--kind retwis", "--kind add", "--placement hashtag", "--kind transfer", "--kind append", "--ycsb e --placement range", "--spread 2 --one-shard 0.5 --rate 100",
 		"--kind transfer --bounded --any-shards", "--offered 100 --deadline 50ms", "--ycsb a --theta 0", "--ycsb d --theta 1.2",
 		"--reads 8 --write-fraction 0.5 --sequential --think 1ms --stall 1s --stall-fraction 0.1",

@@ -126,7 +126,8 @@ func TestParentIsWrittenOnlyWhenStale(t *testing.T) {
 			remove("Unlink", used, now),
 			rename(used, unused, now),
 		} {
-			require.Len(t, slices.DeleteFunc(s.writesOf(t, o), func(w Write) bool { return w.Key != top }), want, o.Name)
+			ofParent := slices.DeleteFunc(s.writesOf(t, o), func(w Write) bool { return w.Key != top })
+			require.Len(t, ofParent, want, o.Name)
 		}
 	}
 }
