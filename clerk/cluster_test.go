@@ -66,7 +66,6 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		{"a lease", testLease},
 		{"mixed atomic operations", testMixedAtomicOps},
 		{"errors of atomic operations", testAtomicOpErrors},
-		{"deleting a range", testDeleteRange},
 		{"copies of keys", testCopyWithExpiry},
 		{"watches", testWatch},
 		{"an ended context", testEndedContext},
@@ -81,6 +80,7 @@ func TestLargeScansAndTransactions(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
 	clustertest.Run(t, cluster.Options{}, testManyPages)
 	clustertest.Run(t, cluster.Options{}, testLargest)
+	clustertest.Run(t, cluster.Options{}, testDeleteRange)
 }
 
 func testValues(t *testing.T, c *cluster.Cluster) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -37,6 +38,7 @@ func TestDeleteRange(t *testing.T) {
 
 // TestDeleteRangeHasTheLimitOfATransaction: each key counts once.
 func TestDeleteRangeHasTheLimitOfATransaction(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
 		for i := range txn.TxnKeysMax {

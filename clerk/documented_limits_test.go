@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -14,6 +15,7 @@ import (
 // in limits_e2e_test.go.
 
 func TestLimitOfScans(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
 		scan := func(tx *Txn, i int) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/env"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -61,6 +62,18 @@ func TestLimitOfBytes(t *testing.T) {
 	requireLimit(t, tx.Put("z", nil), "bytes of a transaction", txn.TxnBytesMax, txn.TxnBytesMax+1)
 	require.NoError(t, tx.Put("a", nil), "an overwritten value no longer counts")
 	require.NoError(t, tx.Put("z", nil))
+}
+
+// A shard waits longer for the other parts of a transaction with many keys, even if these need no bytes.
+func TestSizeHintsCountScannedKeys(t *testing.T) {
+	hint := func(keys int) uint64 {
+		all := content{scans: []*rangeRead{{found: make([]scannedKey, keys)}}}
+		prepare := &pb.PrepareTxnRequest{}
+		(&commitCall{workBytes: all.workBytes()}).addSizeHints(prepare)
+		return prepare.GetWholeBytes()
+	}
+	require.Zero(t, hint(100))
+	require.Greater(t, hint(50_000), uint64(8<<20))
 }
 
 func TestDoneTransactionsRefuseEverything(t *testing.T) {
