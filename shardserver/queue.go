@@ -498,18 +498,24 @@ func (p *prepareCall) reserveForRetry(reason txn.Reason, response *pb.Response) 
 	if response.GetReserved() && conflict && p.onePhase && !q.TakeRetryTurn(p.reservation()).Found() {
 		response.Newest = p.newest()
 	}
-	if response.GetReserved() && reason == txn.ReadByLater {
-		p.offerTimestamp(response)
-	}
 }
 
-// offerTimestamp adds a timestamp of the block to the rejection of a first attempt that a read has overtaken. Otherwise
-// the transaction would hold its keys while it fetches one. The timestamp is above the attempt's own, so it too was
-// issued after the function had begun.
-func (p *prepareCall) offerTimestamp(response *pb.Response) {
-	if !p.prefetched || !p.onePhase || p.txn.Number > 1 {
+// replyOvertaken rejects a prefetched timestamp that a read has overtaken, and offers a later one from the current or
+// the next block. Otherwise the transaction would hold its keys while it fetches one.
+func (p *prepareCall) replyOvertaken(response *pb.Response) {
+	if p.offerTimestamp(response) {
+		p.reply(response)
 		return
 	}
+	p.server.timestamps.awaitPrefetch(func() {
+		p.offerTimestamp(response)
+		p.reply(response)
+	})
+}
+
+// offerTimestamp adds a timestamp of the block to a rejection, and reports whether there was one. It is above the
+// attempt's own, so it too was issued after the function had begun.
+func (p *prepareCall) offerTimestamp(response *pb.Response) bool {
 	s, above := p.server, p.txn.TS
 	for i := range p.txn.Writes {
 		above = max(above, s.primary.LastWrite(p.txn.Writes[i].OID), s.primary.LastRead(p.txn.Writes[i].OID))
@@ -517,6 +523,7 @@ func (p *prepareCall) offerTimestamp(response *pb.Response) {
 	if ts := s.timestamps.takePrefetched(above, time.Time{}); ts != 0 {
 		response.Newest = &pb.ReadResponse{Timestamp: uint64(ts)}
 	}
+	return response.GetNewest() != nil
 }
 
 // mayAwaitWriters reports whether a commit may wait for undecided writers. One with a claim may do so once.

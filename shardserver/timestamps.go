@@ -22,6 +22,8 @@ const (
 	blockAgeMax = 100 * time.Millisecond
 	// prefetchesMax limits the prefetches in flight.
 	prefetchesMax = 32
+	// prefetchWaitMax limits how long a rejection waits for one of them.
+	prefetchWaitMax = 5 * time.Millisecond
 	// readTimestampTimeout lets the shard decline a read before its clerk sends it again, even after two batches.
 	readTimestampTimeout = timeouts.RequestMin / 3
 )
@@ -49,6 +51,8 @@ type timestamps struct {
 
 	block      timestampBlock
 	prefetches int // in flight
+	// prefetchWaits fire when the next prefetch ends, unless they have timed out.
+	prefetchWaits []*timer
 }
 
 // boundWaiter waits until the coordinator's bound has reached ts.
@@ -132,6 +136,7 @@ func (w *waiter) afterFetch(err error) {
 
 // close fails the waiters for which no request was sent.
 func (t *timestamps) close() {
+	t.endPrefetchWaits()
 	for _, r := range t.reads.drain() {
 		r.failNotServing()
 	}
@@ -324,7 +329,32 @@ func (t *timestamps) prefetch() {
 		if err == nil {
 			t.block.replace(block)
 		}
+		t.endPrefetchWaits()
 	})
+}
+
+// awaitPrefetch calls resume when the next prefetch ends, or after prefetchWaitMax. If none is in flight, it does so
+// at once.
+func (t *timestamps) awaitPrefetch(resume func()) {
+	s := t.server
+	if t.prefetches == 0 || len(t.prefetchWaits) >= s.options.WaitsMax {
+		resume()
+		return
+	}
+	wait := &timer{fire: resume}
+	s.setTimer(wait, s.loop.Now().Add(prefetchWaitMax))
+	t.prefetchWaits = append(t.prefetchWaits, wait)
+}
+
+func (t *timestamps) endPrefetchWaits() {
+	waits := t.prefetchWaits
+	t.prefetchWaits = nil
+	for _, wait := range waits {
+		if wait.isSet() {
+			t.server.stopTimer(wait)
+			wait.fire()
+		}
+	}
 }
 
 // refill replaces a block that a transaction could not use, and passes its first timestamp to done, or 0 after an

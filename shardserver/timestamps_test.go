@@ -323,23 +323,49 @@ func TestAMissedBlockIsReplaced(t *testing.T) {
 	})
 }
 
+// slowRouter issues each timestamp after a delay.
+type slowRouter struct {
+	Router
+	delay time.Duration
+}
+
+func (r slowRouter) Timestamp(ctx context.Context) (txn.Timestamp, error) {
+	select {
+	case <-time.After(r.delay):
+		return r.Router.Timestamp(ctx)
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+}
+
 func TestAnOvertakenCommitIsOfferedATimestamp(t *testing.T) {
-	for _, blockIsLater := range []bool{false, true} {
+	for name, test := range map[string]struct {
+		delay                time.Duration
+		readIsLater, offered bool
+	}{
+		"the block is above the read": {0, false, true},
+		"the block is below the read": {0, true, false},
+		"the block is in flight":      {prefetchWaitMax / 2, true, true},
+		"the coordinator hangs":       {time.Hour, true, false},
+	} {
 		withCluster(t, func(t *testing.T, c *cluster) {
 			server, runs := c.shards[1].primary(), newRuns(t, c, 2)
+			server.loop.Step(func() { server.options.Router = slowRouter{server.options.Router, test.delay} })
 			runs[0].mustRead(t)
 			commit := runs[0].request("a")
 			commit.GetCommitOnePhase().Prefetched = true
 			readAt := c.newTimestamp()
 			require.False(t, runs[1].read().done()) // it prefetches the block
-			if !blockIsLater {
+			if test.readIsLater {
 				readAt = c.newTimestamp()
 			}
 			requireValue(t, "0", ask(t, server, snapshotRequest(readAt, runs[0].oid)))
-			response := runs[0].send(commit).await(t)
-			requireStatus(t, txn.StatusRefused, txn.ReadByLater, response)
-			runs[0].ts = txn.Timestamp(response.GetNewest().GetTimestamp())
-			require.Equal(t, blockIsLater, runs[0].ts != 0)
+			rejection := runs[0].send(commit)
+			pass(prefetchWaitMax)
+			require.True(t, rejection.done(), name)
+			requireStatus(t, txn.StatusRefused, txn.ReadByLater, rejection.await(t))
+			runs[0].ts = txn.Timestamp(rejection.await(t).GetNewest().GetTimestamp())
+			require.Equal(t, test.offered, runs[0].ts != 0, name)
 			runs[0].mustCommit(t, "a")
 		})
 	}
@@ -359,18 +385,10 @@ func TestBlockedCurrentReadReturnsItsTimestamp(t *testing.T) {
 	})
 }
 
-// hungRouter issues no timestamps.
-type hungRouter struct{ Router }
-
-func (hungRouter) Timestamp(ctx context.Context) (txn.Timestamp, error) {
-	<-ctx.Done()
-	return 0, ctx.Err()
-}
-
 func TestCurrentReadIsDeclinedBeforeItsClerkRetries(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		server, deadline := c.shards[1].primary(), time.Now().Add(timeouts.RequestMin)
-		server.loop.Step(func() { server.options.Router = hungRouter{server.options.Router} })
+		server.loop.Step(func() { server.options.Router = slowRouter{server.options.Router, time.Hour} })
 		first := begin(server, currentRequest(c.key(1, 0)), deadline)
 		second := begin(server, currentRequest(c.key(1, 0)), deadline)
 		require.NotNil(t, first.await(t).GetSnapshot())

@@ -114,6 +114,37 @@ func TestRoundTripsOfAPut(t *testing.T) {
 	}
 }
 
+// Get saves the round trip of View to the coordinator while both primaries are on one node. It follows a failover.
+func TestRoundTripsOfAGet(t *testing.T) {
+	const roundTrip = 20 * time.Millisecond // of the clerk; the nodes are near each other
+	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
+		testutil.RunVirtual(t, backend, func(t *testing.T) {
+			c := startTrio(t, backend, 0)
+			c.put()
+			c.network.Delay("reader", roundTrip)
+			options := clerk.Options{Coordinators: []string{c.nodes[1].Addr()}}
+			options.DialOptions = DialThrough(c.network, "reader")
+			reader, err := clerk.Dial(t.Context(), options)
+			require.NoError(t, err)
+			defer reader.Close()
+			get := func() time.Duration {
+				began := time.Now()
+				_, err := reader.Get(t.Context(), "key")
+				require.NoError(t, err)
+				return time.Since(began)
+			}
+			get() // finds the primaries
+			require.EqualValues(t, 1, get()/roundTrip)
+
+			_, err = operator.Transfer(t.Context(), c.groups[0], c.primary(1)%3+1, DialThrough(c.network, "")...)
+			require.NoError(t, err)
+			get()
+			require.NoError(t, c.nodes[c.primary(1)].Close())
+			get()
+		})
+	}
+}
+
 // The coordinator's replica may still hold a lease, so the node must not pass the request on.
 func TestAWithdrawnNodeIssuesNoLocalTimestamps(t *testing.T) {
 	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
