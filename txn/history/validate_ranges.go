@@ -297,7 +297,7 @@ func (p *Primary) walkBasis() walkBasis {
 func (p *Primary) beginWalk(t *txn.Transaction) rangeWalk {
 	if resumed := p.resumed; resumed != nil && resumed.txn == t {
 		p.resumed = nil
-		if resumed.basis == p.walkBasis() { // rule: WalkRestarts (true)
+		if resumed.basis == p.walkBasis() { // rule: WalkRestarts
 			return resumed.rangeWalk
 		}
 	}
