@@ -66,14 +66,16 @@ func TestOldFormats(t *testing.T) {
 			t.Run(fmt.Sprintf("format %d, upgrade %t", format, upgrade), func(t *testing.T) {
 				t.Parallel()
 				var coverage Coverage
-				// A seed with few calls may commit nothing.
+				// A seed with few calls may commit nothing, or end before its upgrade.
 				for seed, left := *start, int(max(1, *seedCount/25)); left > 0 || coverage[EventCommitted] == 0; seed++ {
 					require.Less(t, seed, *start+1000**seedCount, "the profile has no such seeds that commit")
 					if p := params(seed); p.Format == format && (p.Upgrade > 0) == upgrade {
 						report := Run(seed, p, nil)
 						require.Empty(t, report.Problems, describeFailure(report, "oldFormats"))
-						coverage.Add(&report.Coverage)
-						left--
+						if report.Lasted > p.Upgrade {
+							coverage.Add(&report.Coverage)
+							left--
+						}
 					}
 				}
 				require.Equal(t, upgrade, coverage[EventUpgrade] > 0)
