@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
@@ -90,7 +89,7 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 
 // snapshotTimestamp returns the timestamp for Txn.Snapshot, and a time before it was issued.
 func (t *Txn) snapshotTimestamp(ctx context.Context) (timestamp txn.Timestamp, began time.Time, err error) {
-	if t.view.isEnabled && !callopt.NeedsCurrentTime(ctx) {
+	if t.view.isEnabled {
 		err = t.openView(ctx)
 		t.view.isShared = err == nil
 		return t.view.at, t.began, err

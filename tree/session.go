@@ -69,7 +69,7 @@ func (s *Session) Renew(ctx context.Context) error {
 func (s *Session) extend(ctx context.Context, read func(*clerk.Txn) (sessionRecord, error)) error {
 	done, err := clerk.Do(callopt.MarkRenewal(ctx), s.tree.clerk, func(tx *clerk.Txn) (*sessionWrite, error) {
 		began := time.Now()
-		now, err := tx.Snapshot(callopt.WithCurrentTime(ctx))
+		now, err := tx.Snapshot(ctx)
 		if err != nil {
 			return nil, err
 		}

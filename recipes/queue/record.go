@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/keys"
 )
 
@@ -82,7 +81,7 @@ func millis(d time.Duration) uint64 {
 
 // clusterTime returns the cluster's time in milliseconds, so that workers' clocks do not matter.
 func clusterTime(ctx context.Context, tx *clerk.Txn) (uint64, error) {
-	s, err := tx.Snapshot(callopt.WithCurrentTime(ctx))
+	s, err := tx.Snapshot(ctx)
 	if err != nil {
 		return 0, err
 	}
