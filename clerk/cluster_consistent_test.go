@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -334,6 +335,7 @@ func TestConsistentRunWithoutWritesIsOrderedAtItsSnapshot(t *testing.T) {
 }
 
 func TestConsistentRunOutlastsTheHistory(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
 		s := newReaderStage(t, c)
 		var getters, scanners [2]*clerk.Txn

@@ -214,3 +214,21 @@ func TestConditionsOverShards(t *testing.T) {
 		require.Equal(t, len(all.conditions), seen)
 	})
 }
+
+// Without fingerprints, a shard would reject every run as stale.
+func TestConsistentReadsNeedFingerprints(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c := startStore(t)
+		c.options.ConsistentReads = true
+		s.shard = func(request *pb.Request) *pb.Response {
+			if request.GetScan() != nil {
+				return refuse(pb.Code_CODE_VERSION)(request)
+			}
+			return s.serve(request)
+		}
+		require.ErrorIs(t, c.Update(t.Context(), func(tx *Txn) error {
+			_, err := tx.GetMulti(t.Context(), "a")
+			return errors.Join(err, tx.Put("a", nil))
+		}), ErrUpgrade)
+	})
+}

@@ -390,3 +390,18 @@ func TestOtherNodesJoinAStoreAtItsAddr(t *testing.T) {
 		require.NoError(s, err)
 	})
 }
+
+func TestOpenWithConsistentReads(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		store, err := cluster.Open(s.ctx, s.directory, cluster.OpenOptions{Network: s.network, ConsistentReads: true})
+		require.NoError(s, err)
+		defer store.Close()
+		tx := store.Clerk().Begin()
+		defer tx.Abort()
+		for _, key := range []string{"a", "b"} {
+			_, err = tx.Get(s.ctx, key)
+			require.ErrorIs(s, err, clerk.ErrNotFound)
+			require.NoError(s, store.Clerk().Put(s.ctx, "b", nil))
+		}
+	})
+}

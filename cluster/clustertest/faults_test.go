@@ -233,3 +233,24 @@ func TestUnusedFaults(t *testing.T) {
 	})
 	require.Equal(t, 1, failing.errors)
 }
+
+func TestFaultsOfCommitsWithoutWrites(t *testing.T) {
+	options := cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1}
+	clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
+		faults := clustertest.NewFaults(t, c)
+		program := clustertest.ClerkWith(t, c, faults.Options())
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		faults.NextCommitConflicts(nil)
+		faults.NextCommitConflicts(nil)
+		faults.NextOutcomeUnknown(true, cancel)
+		runs := 0
+		require.NoError(t, program.Update(ctx, func(tx *clerk.Txn) error {
+			runs++
+			_, err := tx.DeleteRange(ctx, clerk.Prefix("absent/"))
+			return err
+		}))
+		require.Equal(t, 3, runs, "the parts of both shards share one fault")
+		require.ErrorIs(t, program.Put(ctx, "key", nil), clerk.ErrOutcomeUnknown)
+	})
+}

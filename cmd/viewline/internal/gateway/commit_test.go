@@ -302,3 +302,19 @@ func TestIdempotencyKeyChangesNoResultOnAFullShard(t *testing.T) {
 		}
 	})
 }
+
+func TestCommitWithoutWritesIsNotLogged(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		body := fmt.Sprintf(`{"seen": [%q]}`, f.read(`{"ranges": [{"prefix": "seat/"}]}`).Seen)
+		require.NotEmpty(t, f.commit(200, body).field("at"))
+		var validated, logged uint64
+		for _, replica := range f.cluster.Survey(t.Context()) {
+			validated += replica.Counters["txn_read_only"]
+			logged += replica.Counters["txn_prepared"] + replica.Counters["txn_committed"]
+		}
+		require.Positive(t, validated)
+		require.Zero(t, logged)
+		f.put("seat/1", "taken")
+		f.commit(409, body)
+	})
+}
