@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
@@ -33,8 +34,15 @@ func newReaderStage(t *testing.T, c *cluster.Cluster) *readerStage {
 }
 
 // bump adds 1 to several keys in one transaction of the default clerk.
-func (s *readerStage) bump(keys ...string) {
-	assert.NoError(s, s.other.Update(s.Context(), func(tx *clerk.Txn) (err error) {
+func (s *readerStage) bump(keys ...string) { s.bumpIn(s.Context(), keys) }
+
+// overtake is bump for an old call, which waits for no turn.
+func (s *readerStage) overtake(keys ...string) {
+	s.bumpIn(callopt.WithSchedule(s.Context(), callopt.Schedule{Began: time.Now().Add(-time.Second)}), keys)
+}
+
+func (s *readerStage) bumpIn(ctx context.Context, keys []string) {
+	assert.NoError(s, s.other.Update(ctx, func(tx *clerk.Txn) (err error) {
 		for _, key := range keys {
 			err = errors.Join(err, tx.Add(key, 1))
 		}
@@ -138,8 +146,8 @@ func retrySeesOneState(s *readerStage) (holds bool) {
 			s.bump(a, "b")
 			s.write(tx, onShard(s.reader, 1, "result"))
 		case 2:
-			s.bump(a, "b")
-			holds = s.number(tx.GetMulti, "b") == s.number(tx.GetMulti, a)
+			s.overtake(a, "b")
+			holds = s.number(tx.GetMulti, a) == s.number(tx.GetMulti, "b")
 		}
 	})
 	return holds
@@ -157,7 +165,7 @@ func intentSeesOneState(s *readerStage) (holds bool) {
 func readAheadSeesOneState(s *readerStage) (holds bool) {
 	s.update(func(tx *clerk.Txn, run int) {
 		s.number(tx.GetMulti, "constant")
-		s.bump("a", "b")
+		s.overtake("a", "b")
 		if run == 1 {
 			s.number(tx.GetMulti, "a")
 			s.write(tx, "result")
