@@ -607,7 +607,10 @@ func (r *readCall) replyPage(page history.Page, reserved bool) {
 }
 
 func pageOf(page history.Page, scan *history.Scan) *pb.Response {
-	response := &pb.ScanResponse{More: page.More}
+	response := &pb.ScanResponse{More: page.More, Oids: make([][]byte, 0, len(page.Found))}
+	if !scan.NamesOnly {
+		response.Values = make([]*pb.Value, 0, len(page.Found))
+	}
 	for _, object := range page.Found {
 		response.Oids = append(response.Oids, []byte(object.OID))
 		if !scan.NamesOnly {

@@ -40,6 +40,7 @@ const (
 	requestPrepareNow      protowire.Number = 21
 	requestCommitTxn       protowire.Number = 14
 	requestEndTxn          protowire.Number = 17
+	requestScan            protowire.Number = 18
 	requestTimestamps      protowire.Number = 30
 
 	readMode              protowire.Number = 1
@@ -84,6 +85,7 @@ const (
 	responseSnapshot   protowire.Number = 11
 	responseVerdict    protowire.Number = 12
 	responseEndTxn     protowire.Number = 17
+	responseScan       protowire.Number = 18
 	responseTimestamps protowire.Number = 30
 
 	resultValues    protowire.Number = 1
@@ -177,6 +179,10 @@ func readRequest(data []byte, request *pb.Request) bool {
 		read.Claim, read.WriteIntent = body.Number(readClaim), body.boolean(readWriteIntent)
 		read.ExpectedWrites, read.ReadOnly = body.Bytes(readExpectedWrites), body.Bytes(readReadOnly)
 		field.Read, request.Body = read, field
+	case requestSnapshot:
+		request.Body = readSnapshot(&body)
+	case requestScan:
+		request.Body = readScan(&body)
 	case requestPrepareTxn:
 		field, prepare := allocPair[pb.Request_PrepareTxn, pb.PrepareTxnRequest]()
 		readPrepare(&body, prepare)
@@ -211,6 +217,17 @@ func readRequest(data []byte, request *pb.Request) bool {
 		return false
 	}
 	return fields.Complete() && body.Complete()
+}
+
+func readSnapshot(body *Fields) *pb.Request_Snapshot {
+	field, snapshot := allocPair[pb.Request_Snapshot, pb.SnapshotRequest]()
+	*snapshot = pb.SnapshotRequest{
+		Timestamp: body.Number(snapshotTimestamp), Oids: body.each(snapshotOIDs),
+		Anywhere: body.boolean(snapshotAnywhere), Estimated: body.boolean(snapshotEstimated),
+		Current: body.boolean(snapshotCurrent),
+	}
+	field.Snapshot = snapshot
+	return field
 }
 
 func readPrepare(body *Fields, prepare *pb.PrepareTxnRequest) {
@@ -293,6 +310,18 @@ func readResponse(data []byte, response *pb.Response) bool {
 		}{}
 		response.Body, m.field.Read, m.read.Values = &m.field, &m.read, m.values[:0]
 		return readReadResponse(data, &m.read) && fields.Complete()
+	case responseSnapshot:
+		field, snapshot := allocPair[pb.Response_Snapshot, pb.SnapshotResponse]()
+		body := ReadFields(data)
+		snapshot.Values = readValues(&body, resultValues, nil)
+		snapshot.Timestamp = body.Number(snapshotReadAt)
+		field.Snapshot = snapshot
+		response.Body = field
+		return body.Complete() && fields.Complete()
+	case responseScan:
+		body := ReadFields(data)
+		response.Body = readPage(&body)
+		return body.Complete() && fields.Complete()
 	case responseVerdict:
 		field, verdict := allocPair[pb.Response_Verdict, pb.Verdict]()
 		field.Verdict, response.Body = verdict, field
@@ -308,29 +337,36 @@ func readResponse(data []byte, response *pb.Response) bool {
 	}
 }
 
-// readReadResponse decodes a ReadResponse. Each value is copied, because the application may retain it.
 func readReadResponse(data []byte, result *pb.ReadResponse) bool {
 	body := ReadFields(data)
+	result.Values = readValues(&body, resultValues, result.GetValues())
+	result.At, result.Timestamp = body.Number(resultAt), body.Number(resultTimestamp)
+	return body.Complete()
+}
+
+// readValues decodes a repeated Value into an empty slice. Each value is copied, because the application may retain it.
+func readValues(body *Fields, field protowire.Number, values []*pb.Value) []*pb.Value {
 	type valueWithFingerprint struct { // one allocation for all
 		pb.Value
 		print uint64
 	}
-	all := make([]valueWithFingerprint, body.count(resultValues))
-	result.Values = slices.Grow(result.GetValues(), len(all))[:len(all)]
+	all := make([]valueWithFingerprint, body.count(field))
+	values = slices.Grow(values, len(all))
 	for i := range all {
-		value, into, present := ReadFields(body.Bytes(resultValues)), &all[i].Value, false
-		into.Present, into.Value = value.boolean(valuePresent), bytes.Clone(value.Bytes(valueValue))
-		into.Version, result.Values[i] = value.Number(valueVersion), into
+		value := ReadFields(body.Bytes(field))
+		into := &all[i].Value
+		into.Present = value.boolean(valuePresent)
+		into.Value = bytes.Clone(value.Bytes(valueValue))
+		into.Version = value.Number(valueVersion)
+		var present bool
 		if all[i].print, present = value.fixed64(valuePrint); present {
 			into.Print = &all[i].print
 		}
 		into.Expires = value.Number(valueExpires)
-		if !value.Complete() {
-			return false
-		}
+		body.nonCanonical = body.nonCanonical || !value.Complete()
+		values = append(values, into)
 	}
-	result.At, result.Timestamp = body.Number(resultAt), body.Number(resultTimestamp)
-	return body.Complete()
+	return values
 }
 
 func readVerdict(data []byte, verdict *pb.Verdict) bool {
@@ -352,11 +388,12 @@ func RequestBytes(request *pb.Request) int {
 	var encoded []byte
 	switch body := request.GetBody().(type) {
 	case *pb.Request_Read:
-		size := fields + len(body.Read.GetExpectedWrites()) + len(body.Read.GetReadOnly())
-		for _, oid := range body.Read.GetOids() {
-			size += protofield.SizeMessage(readOIDs, len(oid))
-		}
-		return size
+		bitmaps := len(body.Read.GetExpectedWrites()) + len(body.Read.GetReadOnly())
+		return fields + bitmaps + keyBytes(readOIDs, body.Read.GetOids())
+	case *pb.Request_Snapshot:
+		return fields + keyBytes(snapshotOIDs, body.Snapshot.GetOids())
+	case *pb.Request_Scan:
+		return fields + len(body.Scan.GetFrom()) + len(body.Scan.GetTo())
 	case *pb.Request_PrepareTxn:
 		encoded = unwrapEncoded(body.PrepareTxn.GetTransaction())
 	case *pb.Request_PrepareNow:
@@ -379,4 +416,11 @@ func RequestBytes(request *pb.Request) int {
 		return fields + proto.Size(request)
 	}
 	return fields + len(encoded)
+}
+
+func keyBytes(field protowire.Number, oids [][]byte) (size int) {
+	for _, oid := range oids {
+		size += protofield.SizeMessage(field, len(oid))
+	}
+	return size
 }

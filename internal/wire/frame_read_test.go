@@ -27,6 +27,13 @@ func frameOf(transaction *pb.Transaction) *pb.SessionRequest {
 		{Id: 8, Body: &pb.Request_EndTxn{EndTxn: &pb.EndTxnRequest{Ids: []*pb.TxnID{ID(sample().ID), ID(sample().ID)}}}},
 		{Id: 9, Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: 300}}},
 		{Id: 10, Body: &pb.Request_Bound{Bound: &pb.BoundRequest{}}},
+		{Id: 11, Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{
+			Timestamp: 1, Oids: [][]byte{[]byte("a")}, Anywhere: true, Estimated: true, Current: true,
+		}}},
+		{Id: 12, Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
+			Timestamp: 1, From: []byte("a"), To: []byte("b"), Reverse: true, NamesOnly: true, Limit: 2, Anywhere: true,
+			ChangedSince: 3, Estimated: true, Claim: 4, Share: 5,
+		}}},
 	}}
 }
 
@@ -45,6 +52,10 @@ func responseFrame() *pb.SessionResponse {
 		{Id: 7},
 		{Id: 8, Body: &pb.Response_EndTxn{EndTxn: &pb.EndTxnResponse{}}},
 		{Id: 9, Body: &pb.Response_Bound{Bound: &pb.BoundResponse{Bound: 5}}},
+		{Id: 10, Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: read.GetValues(), Timestamp: 1}}},
+		{Id: 11, Body: &pb.Response_Scan{Scan: &pb.ScanResponse{
+			Oids: OIDs([]string{"a", "bc"}), Values: read.GetValues(), More: true, Next: []byte("d"), Format: 1,
+		}}},
 	}}
 }
 
@@ -79,7 +90,7 @@ func TestTransactionsOfAFrameStayEncoded(t *testing.T) {
 			require.True(t, proto.Equal(want.GetRequests()[i], frame.GetRequests()[i]), i)
 		}
 	}
-	for _, frequent := range []int{0, 1, 2, 5, 7, 8} {
+	for _, frequent := range []int{0, 1, 2, 5, 7, 8, 10, 11} {
 		request := want.GetRequests()[frequent]
 		require.True(t, readRequest(marshal(t, request), &pb.Request{}), "this one is left to the generated code: %v", request)
 	}
@@ -90,7 +101,7 @@ func TestResponsesRoundTrip(t *testing.T) {
 	require.NoError(t, Unmarshal(data, frame))
 	clear(data) // a transport uses it again
 	require.True(t, proto.Equal(responseFrame(), frame))
-	for _, frequent := range []int{0, 2, 3, 5, 7} {
+	for _, frequent := range []int{0, 2, 3, 5, 7, 9, 10} {
 		response := responseFrame().GetResponses()[frequent]
 		require.True(t, readResponse(marshal(t, response), &pb.Response{}), "this one is left to the generated code: %v", response)
 	}

@@ -112,13 +112,10 @@ func (w *writer) request(request *pb.Request) {
 		w.number(readMode, uint64(read.GetMode()))
 		w.header(requestRead, end)
 	case *pb.Request_Snapshot:
-		w.unknown(body.Snapshot)
-		w.number(snapshotCurrent, protowire.EncodeBool(body.Snapshot.GetCurrent()))
-		w.number(snapshotEstimated, protowire.EncodeBool(body.Snapshot.GetEstimated()))
-		w.number(snapshotAnywhere, protowire.EncodeBool(body.Snapshot.GetAnywhere()))
-		w.values(snapshotOIDs, body.Snapshot.GetOids())
-		w.number(snapshotTimestamp, body.Snapshot.GetTimestamp())
+		w.snapshot(body.Snapshot)
 		w.header(requestSnapshot, end)
+	case *pb.Request_Scan:
+		w.scan(body.Scan)
 	case *pb.Request_PrepareTxn:
 		w.prepare(body.PrepareTxn)
 		w.header(requestPrepareTxn, end)
@@ -163,6 +160,15 @@ func (w *writer) request(request *pb.Request) {
 	w.number(requestID, request.GetId())
 }
 
+func (w *writer) snapshot(snapshot *pb.SnapshotRequest) {
+	w.unknown(snapshot)
+	w.number(snapshotCurrent, protowire.EncodeBool(snapshot.GetCurrent()))
+	w.number(snapshotEstimated, protowire.EncodeBool(snapshot.GetEstimated()))
+	w.number(snapshotAnywhere, protowire.EncodeBool(snapshot.GetAnywhere()))
+	w.values(snapshotOIDs, snapshot.GetOids())
+	w.number(snapshotTimestamp, snapshot.GetTimestamp())
+}
+
 func (w *writer) prepare(prepare *pb.PrepareTxnRequest) {
 	w.unknown(prepare)
 	w.number(prepareDeletes, protowire.EncodeBool(prepare.GetDeletes()))
@@ -194,8 +200,10 @@ func (w *writer) response(response *pb.Response) {
 		end := w.size()
 		w.unknown(body.Snapshot)
 		w.number(snapshotReadAt, body.Snapshot.GetTimestamp())
-		w.readValues(body.Snapshot.GetValues())
+		w.readValues(resultValues, body.Snapshot.GetValues())
 		w.header(responseSnapshot, end)
+	case *pb.Response_Scan:
+		w.page(body.Scan)
 	case *pb.Response_Verdict:
 		w.verdict(responseVerdict, body.Verdict)
 	case *pb.Response_EndTxn:
@@ -228,12 +236,12 @@ func (w *writer) read(field protowire.Number, read *pb.ReadResponse) {
 	w.unknown(read)
 	w.number(resultTimestamp, read.GetTimestamp())
 	w.number(resultAt, read.GetAt())
-	w.readValues(read.GetValues())
+	w.readValues(resultValues, read.GetValues())
 	w.header(field, end)
 }
 
-// readValues writes the values of a ReadResponse or SnapshotResponse, which use the same field number.
-func (w *writer) readValues(values []*pb.Value) {
+// readValues writes the values of a ReadResponse, SnapshotResponse or ScanResponse.
+func (w *writer) readValues(field protowire.Number, values []*pb.Value) {
 	for i := len(values) - 1; i >= 0; i-- {
 		value, end := values[i], w.size()
 		w.unknown(value)
@@ -244,7 +252,7 @@ func (w *writer) readValues(values []*pb.Value) {
 		w.number(valueVersion, value.GetVersion())
 		w.bytes(valueValue, value.GetValue())
 		w.number(valuePresent, protowire.EncodeBool(value.GetPresent()))
-		w.header(resultValues, end)
+		w.header(field, end)
 	}
 }
 
