@@ -56,11 +56,11 @@ type readOnlyRound struct {
 
 // commitReadOnly commits a transaction without writes.
 func (t *Txn) commitReadOnly(ctx context.Context, all content) (txn.Timestamp, error) {
-	t.dropUnusableTimestamps()
 	t.reservations().beginCommit(all)
 	if t.view.isEnabled && len(all.conditions) == 0 { // rule: ConditionsAreValidated
 		return t.finishCommit(txn.Attempt{ID: t.clerk.newID(0), Number: 1, TS: t.view.at}, all), nil
 	}
+	t.dropUnusableTimestamps()
 	aborted := &AbortedError{}
 	pause := t.clerk.options.BackoffMin
 	for rejections := 0; ; {

@@ -223,7 +223,7 @@ func (m *scanMerger) quotaOf(shard txn.ShardID) int {
 	if len(plan.Splits) > 0 || plan.Tags || len(m.layout.Shards()) == 1 {
 		return math.MaxInt
 	}
-	share := float64(m.wanted) * float64(len(m.layout.Slots(shard))) / txn.SlotCount
+	share := float64(m.wanted) * float64(m.layout.SlotCount(shard)) / txn.SlotCount
 	return int(share+3*math.Sqrt(share)) + 3
 }
 

@@ -91,6 +91,11 @@ func (p *Plan) pin(oid string) (at int, found bool) {
 	return slices.BinarySearchFunc(p.Pins, oid, func(pin Pin, oid string) int { return strings.Compare(pin.OID, oid) })
 }
 
+// Scatters reports whether the keys in [from, to) are hashed over all slots.
+func (p *Plan) Scatters(from, to string) bool {
+	return len(p.Splits) == 0 && (!p.Tags || rangeTag(from, to) == "")
+}
+
 // Between returns, in ascending order, the slots that keys in [from, to) may have. An empty to means no upper bound.
 func (p *Plan) Between(from, to string) []uint16 {
 	first, last := 0, SlotCount-1

@@ -36,6 +36,8 @@ type Map struct {
 	shards  []txn.ShardID
 	removed []uint32
 	shares  func() placement.Shares // computed at the first call
+
+	slotCounts func() map[txn.ShardID]int // likewise
 }
 
 // membership is the members of a group in an epoch, ascending by replica.
@@ -64,6 +66,9 @@ func (m *Map) Holding(from, to string) []txn.ShardID {
 	if to == txn.Successor(from) { // a single key has one shard, even with hash placement
 		return []txn.ShardID{m.Locate(from)}
 	}
+	if m.plan.Scatters(from, to) {
+		return m.Serving()
+	}
 	slots := m.plan.Between(from, to)
 	shards := make([]txn.ShardID, len(slots))
 	for i, slot := range slots {
@@ -90,7 +95,18 @@ func (m *Map) Shards() []txn.ShardID { return m.shards }
 
 // Serving returns the shards that have slots, ascending, in a new slice.
 func (m *Map) Serving() []txn.ShardID {
-	return slices.Compact(slices.Sorted(slices.Values(m.slots[:])))
+	return slices.DeleteFunc(slices.Clone(m.shards), func(shard txn.ShardID) bool { return m.SlotCount(shard) == 0 })
+}
+
+// SlotCount returns the number of slots that a shard serves.
+func (m *Map) SlotCount(shard txn.ShardID) int { return m.slotCounts()[shard] }
+
+func (m *Map) countSlots() map[txn.ShardID]int {
+	counts := map[txn.ShardID]int{}
+	for _, shard := range &m.slots {
+		counts[shard]++
+	}
+	return counts
 }
 
 // Slots returns the slots that a shard serves, ascending, in a new slice.
@@ -157,6 +173,7 @@ func newMap(cluster [16]byte, message *pb.ShardMap) (*Map, error) {
 		m.slots[slot], last = shard, shard
 	}
 	owners := [placement.SlotCount]uint32(message.GetSlots())
+	m.slotCounts = sync.OnceValue(m.countSlots)
 	m.shares = sync.OnceValue(func() placement.Shares { return m.plan.Shares(&owners) })
 	return m, nil
 }
