@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/contention/turns"
 	"github.com/viewline/viewline/internal/env"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -132,9 +133,8 @@ func (t *Txn) expectsConflict(oids []string, intent readIntent) bool {
 	if intent == writeIntent || t.local.previous.writes != nil { // rule: ConsistentRetryTakesTurns
 		return true
 	}
-	return len(oids) <= profiledKeysMax && slices.ContainsFunc(oids, func(oid string) bool {
-		usual := t.clerk.profiles.estimateFor(oid)
-		return usual.calls >= rareWritesCallsMin && !usual.isRarelyWritten() // rule: HotKeysTakeTurns
+	return len(oids) <= turns.ProfiledKeysMax && slices.ContainsFunc(oids, func(oid string) bool {
+		return t.clerk.profiles.Estimate(oid).IsOftenWritten() // rule: HotKeysTakeTurns
 	})
 }
 

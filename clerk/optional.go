@@ -20,17 +20,16 @@ func (u *updateCall) postponeRefusal(err error) error {
 	if !refused || u.refusal.hotKey != "" || !slices.Contains(u.rejected.reads, refusal.hotKey) {
 		return err
 	}
-	if u.reservations.hasTimeForRun() { // rule: RefusalIsPostponed
+	if u.reservations.postponesRefusal() {
 		u.refusal, u.rejected.reads, err = refusal, nil, nil
 	}
 	return err
 }
 
-// hasTimeForRun reports whether another run like the last one could commit before the deadline.
-func (r *reservations) hasTimeForRun() bool {
+func (r *reservations) postponesRefusal() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.deadline().Sub(r.clerk.env.Now()) > r.history.lastRun+r.roundTrip
+	return r.turns.PostponesRefusal(r.moment())
 }
 
 // responsiveShards returns the shards that are responding, and a context that ends when one of them no longer is. The
@@ -59,17 +58,9 @@ func (r *reservations) responsiveShards(ctx context.Context, all []txn.ShardID) 
 	return shards, limited, stop
 }
 
-// silencePercent is the share of a call's remaining time for which a shard may be silent. One that works responds to a
-// blocked request within half of that time.
-const silencePercent = 62
-
 // silenceTimeout returns how long a shard may be silent.
 func (r *reservations) silenceTimeout() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	timeout := timeouts.Unreachable
-	if deadline := r.deadline(); !deadline.IsZero() { // rule: SilenceFollowsDeadline
-		timeout = min(timeout, deadline.Sub(r.clerk.env.Now())/100*silencePercent)
-	}
-	return max(timeout, 0) + r.roundTrip + time.Millisecond
+	return time.Duration(r.turns.SilenceTimeout(r.moment()))
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/contention/turns"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
@@ -16,12 +17,6 @@ import (
 // A call with a deadline waits in two places: for admission before its first request (route.Router.Admit), and for its
 // turn at a hot key. One rule ends both waits: the call leaves when the remaining time is just enough for its work. It
 // has sent no commit then, or that was rejected, so it certainly had no effect.
-
-// A call keeps 1/marginShare of its time, and at most marginMax, for work that takes longer than usual.
-const (
-	marginShare = 10
-	marginMax   = 100 * time.Millisecond
-)
 
 // refusalError is the ErrOverloaded of a call that could not have finished before its deadline. It also matches
 // context.DeadlineExceeded, which such a call would otherwise have returned a little later.
@@ -60,15 +55,13 @@ func ranOutOfTime(ctx context.Context, err error) bool {
 	return refused || err != nil && ctx.Err() != nil
 }
 
-// waitUntil returns when a wait that began at some time must end, or the zero time without a deadline. It may always take a
-// quarter of the time, because the estimate of its work comes from other calls.
-func waitUntil(began, deadline time.Time, work time.Duration) time.Time {
+// startBy returns when a wait for admission must end, or the zero time without a deadline.
+func startBy(began, deadline time.Time) time.Time {
 	if deadline.IsZero() {
 		return deadline
 	}
-	timeout := deadline.Sub(began)
-	// rule: Margin, MarginIsAShare, MarginIsBounded, SomeTimeToWait
-	return deadline.Add(-min(work+min(timeout/marginShare, marginMax), timeout*3/4))
+	budget := turns.Budget{Timeout: int64(deadline.Sub(began))}
+	return deadline.Add(-time.Duration(budget.Kept()))
 }
 
 // shardsOf returns the shards of some keys.
@@ -86,7 +79,7 @@ func (c *Clerk) shardsOf(oids []string, into []txn.ShardID) []txn.ShardID {
 func (c *Clerk) admitRead(ctx context.Context, oids []string) error {
 	call := route.NewCall{Began: c.env.Now(), Reads: 1}
 	call.Deadline, _ = ctx.Deadline()
-	call.StartBy = waitUntil(call.Began, call.Deadline, 0)
+	call.StartBy = startBy(call.Began, call.Deadline)
 	if err := c.admit(ctx, c.shardsOf(oids, make([]txn.ShardID, 0, 4)), call); err != nil {
 		return c.readError(ctx, err)
 	}
@@ -118,7 +111,7 @@ func (t *Txn) admit(ctx context.Context, shards []txn.ShardID) error {
 		call.Reads = t.clerk.roundsAt(shards[0]).get()
 	}
 	call.Deadline = t.deadline(ctx)
-	call.StartBy = waitUntil(call.Began, call.Deadline, 0)
+	call.StartBy = startBy(call.Began, call.Deadline)
 	err := t.clerk.admit(ctx, shards, call)
 	t.admitted = err == nil
 	waited := t.clerk.env.Now().Sub(call.Began)
@@ -130,7 +123,7 @@ func (t *Txn) admit(ctx context.Context, shards []txn.ShardID) error {
 
 // deadline returns the time by which a request with this context must have led to a commit, or the zero time.
 func (t *Txn) deadline(ctx context.Context) time.Time {
-	if t.call != nil && t.call.reservations.schedule.Deadline != nil {
+	if t.call != nil && t.call.reservations.isRemote() {
 		return t.call.reservations.deadline()
 	}
 	deadline, _ := ctx.Deadline()
@@ -155,26 +148,6 @@ func (t *Txn) admitCommit(ctx context.Context, shards []txn.ShardID) error {
 	return nil
 }
 
-// timeToWait returns how much longer a call with a deadline may wait for its turn. A first run expects the work of other
-// calls, and a retry that of its last run. The caller holds the lock.
-func (r *reservations) timeToWait() (left time.Duration, limited bool) {
-	deadline, now := r.deadline(), r.clerk.env.Now()
-	if deadline.IsZero() {
-		return 0, false
-	}
-	expected := r.history.usual.work
-	switch {
-	case !r.run.commitBegan.IsZero() && !r.history.awaitsRetry: // rule: CommitNeedsARoundTrip, RetryNeedsARun
-		expected = work{total: r.roundTrip}
-	case r.history.lastRun > 0: // rule: RetryExpectsOwnRun
-		expected = work{run: r.history.lastRun, total: r.history.lastRun + 2*r.roundTrip}
-	}
-	if r.schedule.ExcludesFunction { // rule: WaitExcludesFunction
-		expected.total = max(expected.total-expected.run, 0)
-	}
-	return waitUntil(now.Add(-r.history.waited), deadline, expected.total).Sub(now), true // rule: LeaveTimeForWork
-}
-
 // blockage says whether older transactions have blocked a round of requests until its end.
 type blockage struct {
 	shard txn.ShardID
@@ -192,36 +165,29 @@ func (b *blockage) add(p *readPart) {
 
 // checkWait reports whether a round of requests must be repeated, or returns an ErrOverloaded if the call has no time left
 // to wait. It ends the turn of a round that would not wait.
-//
-// Only the shard ends a wait, because a call that left on its own could hold the key until its release has arrived. A shard
-// of an earlier release does not, and reports an overdue request as blocked.
 func (r *reservations) checkWait(wait blockage) (again bool, err error) {
 	if r == nil || !wait.blocked && wait.hotKey == nil {
 		return false, nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if wait.hotKey != nil && r.run.wontWait {
-		r.history.lostAt = string(wait.hotKey)
+	switch r.turns.CheckWait(wait.shard, wait.hotKey, r.moment()) {
+	case turns.Repeat:
+		return true, nil
+	case turns.Release:
 		r.endTurn()
 		return wait.blocked, nil
+	default:
+		return false, wait.refusal(time.Duration(r.turns.TotalWait()))
 	}
-	r.history.refresh(r.clerk.profiles) // rule: RefreshEstimate
-	left, limited := r.timeToWait()
-	least := time.Millisecond
-	if wait.hotKey != nil { // it would return ahead of the call whose turn it is; rule: SmallGainDoesNotResume
-		least = max(least, min(r.history.waited/4, marginMax))
-	}
-	// rule: WaitResumes, ShardEndsWait, OlderShardIsLeft
-	if !limited || left >= least || wait.hotKey == nil && !r.run.isOverdue {
-		return true, nil
-	}
+}
+
+func (b *blockage) refusal(waited time.Duration) error {
 	key := "a hot key"
-	if wait.hotKey != nil {
-		key = "the hot key " + keytext.Quote(string(wait.hotKey))
+	if b.hotKey != nil {
+		key = "the hot key " + keytext.Quote(string(b.hotKey))
 	}
-	r.history.refusedAt = wait.shard
-	return false, refusalError{hotKey: string(wait.hotKey), reason: fmt.Errorf(
+	return refusalError{hotKey: string(b.hotKey), reason: fmt.Errorf(
 		"the call waited %v for its turn at %s of shard %d, and could not finish in time",
-		r.history.waited.Round(time.Millisecond), key, wait.shard)}
+		waited.Round(time.Millisecond), key, b.shard)}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/contention/turns"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -44,14 +45,14 @@ func readAtASlowQueue(t *testing.T, omitted omit.Set, blockedReads int) (err err
 func TestBlockedCallAsksOnceMore(t *testing.T) {
 	require.NoError(t, readAtASlowQueue(t, 0, 1))
 	if omit.Enabled {
-		require.ErrorIs(t, readAtASlowQueue(t, omit.Of(ruleShardEndsWait), 1), ErrOverloaded)
+		require.ErrorIs(t, readAtASlowQueue(t, omit.Of(turns.RuleShardEndsWait), 1), ErrOverloaded)
 	}
 }
 
 func TestOverdueCallLeavesAnOlderShard(t *testing.T) {
 	require.ErrorIs(t, readAtASlowQueue(t, 0, 1000), ErrOverloaded)
 	if omit.Enabled {
-		err := readAtASlowQueue(t, omit.Of(ruleOlderShardIsLeft), 1000)
+		err := readAtASlowQueue(t, omit.Of(turns.RuleOlderShardIsLeft), 1000)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.NotErrorIs(t, err, ErrOverloaded)
 	}
@@ -62,7 +63,7 @@ func TestOverdueCallLeavesAnOlderShard(t *testing.T) {
 func TestSmallGainDoesNotResumeAWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startTimestampShard(t)
-		omit.Of(ruleSmallGainDoesNotResume).Apply(c)
+		omit.Of(turns.RuleSmallGainDoesNotResume).Apply(c)
 		var reads atomic.Int64
 		s.shard = func(request *pb.Request) *pb.Response {
 			response := s.serve(request)

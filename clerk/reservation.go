@@ -2,84 +2,95 @@ package clerk
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/contention/turns"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
-// reservations is the state that one call of Update has in the shards' wait queues. It lasts for all runs of the
-// function. A nil pointer belongs to a transaction that does not wait in queues; see Txn.reservations.
+const (
+	// unqueuedPriority is implausible, so a shard neither reserves nor waits for a read that has it.
+	unqueuedPriority = 2
+	// A turns.Call begins at the time callOrigin. Its other times are within callSpan of that, which is 36 years, so
+	// they are positive and do not overflow.
+	callOrigin, callSpan = 1 << 61, 1 << 60
+)
+
+// reservations drives the turns.Call of one call of Update: it has the lock, the clock and the timer, and sends the
+// requests. A nil pointer belongs to a transaction that does not wait in queues; see Txn.reservations.
 type reservations struct {
 	clerk *Clerk
 	claim uint64
 	began time.Time
-	// schedule has a Deadline only if that replaces the context's, which is fixedDeadline.
-	schedule      callopt.Schedule
-	fixedDeadline time.Time
-	// isRenewal gives the call the first place in all queues after callopt.RenewalDelay.
-	isRenewal bool
-	mode      callopt.Mode
+	// remoteDeadline is nil unless it replaces the context's deadline, which is fixedDeadline.
+	remoteDeadline func() time.Time
+	fixedDeadline  time.Time
+	mode           callopt.Mode
 
-	mu sync.Mutex // a goroutine that the function has started may outlive its run
+	mu        sync.Mutex // a goroutine that the function has started may outlive its run
+	turns     turns.Call
+	turnTimer *turnTimer
 	// priority is the cluster's time at began. It is provisional until the clerk has seen a timestamp.
 	priority    txn.Timestamp
 	provisional bool
-	roundTrip   time.Duration
-	run         runState
-	turnTimer   *turnTimer
-	history     callRecord
-	// granted is set if a shard has reported a reservation since the last commit began.
-	granted bool
-	// retries is the number of runs before the current one.
-	retries int
-	// promisedTo is the shard that has last been told that the call waits nowhere else, or 0.
-	promisedTo txn.ShardID
-	shards     []reservedShard // where there may be a reservation
-}
-
-type reservedShard struct {
-	id      txn.ShardID
-	renewed time.Time
+	firstShard  txn.ShardID // whose gate has admitted the current run, or 0
+	rounds      int         // of reads in the current run
 }
 
 // init prepares the reservations of a call that begins.
 func (r *reservations) init(ctx context.Context, c *Clerk) {
-	r.clerk, r.claim, r.provisional = c, c.claims.Add(1), true
-	r.began, r.isRenewal, r.mode = c.env.Now(), callopt.IsRenewal(ctx), callopt.ModeOf(ctx)
-	r.run.began, r.schedule = r.began, callopt.ScheduleOf(ctx)
+	schedule := callopt.ScheduleOf(ctx)
+	r.clerk = c
+	r.claim = c.claims.Add(1)
+	r.began = c.env.Now()
+	r.remoteDeadline = schedule.Deadline
 	r.fixedDeadline, _ = ctx.Deadline()
-	r.history.coverRun(r.schedule.FirstRun) // rule: TurnCoversRemoteRun
+	r.mode = callopt.ModeOf(ctx)
+	r.provisional = true
+	options := turns.Options{
+		Profiles: c.profiles, Began: callOrigin,
+		IsRenewal: callopt.IsRenewal(ctx), RenewalDelay: int64(callopt.RenewalDelay),
+		IsRemote: r.isRemote(), ExcludesFunction: schedule.ExcludesFunction, FirstRun: int64(schedule.FirstRun),
+	}
+	if !schedule.Began.IsZero() {
+		options.Age = callOrigin - r.callTime(schedule.Began)
+	}
+	r.turns.Begin(options)
+}
+
+// callTime converts a time to that of the turns.Call.
+func (r *reservations) callTime(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	return callOrigin + int64(min(max(t.Sub(r.began), -callSpan), callSpan))
+}
+
+func (r *reservations) now() int64 { return r.callTime(r.clerk.env.Now()) }
+
+func (r *reservations) moment() turns.Moment {
+	return turns.Moment{Deadline: r.callTime(r.deadline()), Now: r.now()}
 }
 
 // deadline returns the zero time if the call is never refused.
 func (r *reservations) deadline() time.Time {
 	switch {
-	case r.isRenewal: // rule: RenewalIsNotRefused
+	case r.turns.IgnoresDeadline():
 		return time.Time{}
-	case r.schedule.Deadline != nil:
-		return r.schedule.Deadline()
+	case r.isRemote():
+		return r.remoteDeadline()
 	default:
 		return r.fixedDeadline
 	}
 }
 
 // isRemote reports whether a server makes the call for a client, whose function runs between its requests.
-func (r *reservations) isRemote() bool { return r.schedule.Deadline != nil }
-
-// priorityTime returns the time that decides the call's place in the queues.
-func (r *reservations) priorityTime() time.Time {
-	if r.schedule.Began.IsZero() { // rule: RemoteCallKeepsItsAge
-		return r.began
-	}
-	return r.began.Add(-min(r.began.Sub(r.schedule.Began), timeouts.AgeMax)) // rule: RemoteAgeIsBounded
-}
+func (r *reservations) isRemote() bool { return r.remoteDeadline != nil }
 
 // id returns the claim that requests carry, or 0.
 func (r *reservations) id() uint64 {
@@ -102,31 +113,32 @@ func (r *reservations) annotate(request *pb.Request) *pb.Request {
 	return r.annotateLocked(request)
 }
 
-// annotateLocked is annotate for a caller that holds the lock. The timeout covers twice the longest run so far, so every
-// retry of a slow function is protected for longer than the run that failed.
+// annotateLocked is annotate for a caller that holds the lock.
 func (r *reservations) annotateLocked(request *pb.Request) *pb.Request {
 	if r.provisional {
-		r.priority, r.provisional = r.clerk.clusterTime(r.priorityTime())
-		r.roundTrip = r.clerk.router.TimestampRTT()
+		r.priority, r.provisional = r.clerk.clusterTime(r.began.Add(time.Duration(r.turns.PriorityTime() - callOrigin)))
+		r.turns.SetRoundTrip(int64(r.clerk.router.TimestampRTT()))
 	}
-	request.Priority, request.ReserveAll = uint64(r.priority), r.run.isRetry
-	// rule: TimeoutCoversOwnRun, TimeoutCoversUsualRun, TimeoutCoversRoundTrip
-	extension := 2 * (r.roundTrip + max(r.history.longestRun, r.history.usual.run))
-	request.LeaseMillis = uint32(min(extension, timeouts.ReservationMax).Milliseconds())
-	if r.isRenewal && r.clerk.env.Now().Sub(r.priorityTime()) >= callopt.RenewalDelay { // rule: LateRenewalGoesFirst
+	flags := r.turns.Request(request.GetRead() != nil || request.GetScan() != nil, r.moment())
+	switch flags.Place {
+	case turns.PlaceByAge:
+		request.Priority = uint64(r.priority)
+	case turns.PlaceFirst:
 		request.Priority = uint64(callopt.RenewalPriority)
-	}
-	isRead := request.GetRead() != nil || request.GetScan() != nil
-	request.RunFlags = r.runFlags()
-	switch {
-	case isRead && r.run.unqueued: // rule: LostTurnReservesNothing
+	case turns.PlaceNone:
 		request.Priority = unqueuedPriority
-	case isRead && r.run.wontWait:
-		request.QueueMillis = wire.QueueMillis(0)
-	default:
-		if left, limited := r.timeToWait(); limited {
-			request.QueueMillis, r.run.isOverdue = wire.QueueMillis(left), left < time.Millisecond
-		}
+	}
+	request.ReserveAll = flags.ReserveAll
+	request.LeaseMillis = uint32(time.Duration(flags.Extension).Milliseconds())
+	request.RunFlags = 0
+	if flags.Optimistic {
+		request.RunFlags |= wire.RunOptimistic
+	}
+	if flags.LastWait {
+		request.RunFlags |= wire.RunLastWait
+	}
+	if flags.LimitsWait {
+		request.QueueMillis = wire.QueueMillis(time.Duration(flags.WaitMax))
 	}
 	return request
 }
@@ -142,102 +154,6 @@ func (c *Clerk) clusterTime(at time.Time) (ts txn.Timestamp, fallback bool) {
 	return txn.TimestampAt(micros/1000) + txn.Timestamp(micros%1000), last == 0
 }
 
-// record notes a shard's response to a request. A nil response means that the request may have reserved keys.
-func (r *reservations) record(shard txn.ShardID, response *pb.Response) {
-	if r == nil || response != nil && !response.GetReserved() {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.granted, r.history.contended = r.granted || response != nil, true
-	i := slices.IndexFunc(r.shards, func(s reservedShard) bool { return s.id == shard })
-	if i < 0 {
-		i, r.shards = len(r.shards), append(r.shards, reservedShard{id: shard})
-	}
-	r.shards[i].renewed = r.clerk.env.Now()
-}
-
-// recordWait excludes a wait from the duration of the run, its turn and its commit.
-func (r *reservations) recordWait(waited time.Duration) {
-	if r == nil {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.history.addWait(waited)
-	r.run.began = r.run.began.Add(waited) // rule: RunExcludesWaits
-	if !r.run.turnBegan.IsZero() {        // rule: TurnExcludesWaits
-		r.run.turnBegan = r.run.turnBegan.Add(waited)
-	}
-	if !r.run.commitBegan.IsZero() {
-		r.run.commitBegan = r.run.commitBegan.Add(waited)
-	}
-}
-
-// beginCommit ends the measurement of a run.
-func (r *reservations) beginCommit(all content) {
-	if r == nil {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	now := r.clerk.env.Now()
-	if r.run.commitBegan.IsZero() {
-		r.history.addRun(now.Sub(r.run.began), all)
-		if r.run.firstShard != 0 && r.run.rounds > 0 {
-			r.clerk.roundsAt(r.run.firstShard).add(r.run.rounds)
-		}
-	}
-	r.granted, r.run.wontWait, r.run.inFunction, r.run.commitBegan = false, false, false, now
-}
-
-// endCommit notes the outcome of a commit. One that succeeds ends the reservations at its shards. One that fails may
-// return before all of them have responded.
-func (r *reservations) endCommit(shards []txn.ShardID, committed bool) {
-	switch {
-	case r == nil:
-	case committed:
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.shards = slices.DeleteFunc(r.shards, func(s reservedShard) bool { return slices.Contains(shards, s.id) })
-	case len(shards) > 1:
-		for _, shard := range shards {
-			r.record(shard, nil)
-		}
-	}
-}
-
-// isGranted reports whether the last commit was rejected by a shard that keeps a reservation for the retry.
-func (r *reservations) isGranted() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.granted
-}
-
-// beginRetry begins the next run, after a conflict on some keys.
-func (r *reservations) beginRetry(conflicts []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.run.isRetry && len(conflicts) > 0 {
-		r.history.lostAt = conflicts[0]
-	}
-	r.run = runState{isRetry: true, began: r.clerk.env.Now()}
-	r.retries++
-}
-
-// shardsRenewedBefore returns the shards whose reservations were last renewed at least minAge ago, and marks them as
-// renewed.
-func (r *reservations) shardsRenewedBefore(minAge time.Duration) (shards []txn.ShardID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for i := range r.shards {
-		if now := r.clerk.env.Now(); now.Sub(r.shards[i].renewed) >= minAge {
-			shards, r.shards[i].renewed = append(shards, r.shards[i].id), now
-		}
-	}
-	return shards
-}
-
 func (r *reservations) request(action pb.ReserveAction) *pb.Request {
 	return &pb.Request{Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Claim: r.claim, Action: action}}}
 }
@@ -247,14 +163,36 @@ func (r *reservations) notify(shard txn.ShardID, request *pb.Request) {
 	r.clerk.router.Send(route.Call{Group: uint32(shard), Request: request, Paced: true}, func(*pb.Response, error) {})
 }
 
+// renewal returns a request that renews a reservation, and updates its flags. The caller holds the lock.
+func (r *reservations) renewal() *pb.Request {
+	return r.annotateLocked(r.request(pb.ReserveAction_RESERVE_ACTION_RENEW))
+}
+
 // renew renews the reservations that could otherwise expire during the next read.
 func (r *reservations) renew() {
 	if r == nil {
 		return
 	}
-	for _, shard := range r.shardsRenewedBefore(timeouts.Renewal) { // rule: ReadsRenew
+	for _, shard := range r.shardsToRenew((*turns.Call).RenewExpiring) {
 		r.notify(shard, r.annotate(r.request(pb.ReserveAction_RESERVE_ACTION_RENEW)))
 	}
+}
+
+func (r *reservations) shardsToRenew(choose func(call *turns.Call, now int64) []txn.ShardID) []txn.ShardID {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.turns.Held()) == 0 {
+		return nil
+	}
+	return choose(&r.turns, r.now())
+}
+
+// endTurn releases the reservations. The caller holds the lock.
+func (r *reservations) endTurn() {
+	for _, held := range r.turns.Held() {
+		r.notify(held.Shard, r.annotateLocked(r.request(pb.ReserveAction_RESERVE_ACTION_RELEASE)))
+	}
+	r.turns.Released()
 }
 
 // release ends the remaining reservations when Update returns or pauses.
@@ -275,7 +213,7 @@ func (r *reservations) awaitUnblocked(ctx context.Context, watch *stopwatch) err
 	defer watch.start(stageQueued).end()
 	r.beginWait()
 	for ctx.Err() == nil {
-		shards, limited, stop := r.responsiveShards(ctx, r.shardsRenewedBefore(0))
+		shards, limited, stop := r.responsiveShards(ctx, r.shardsToRenew((*turns.Call).RenewAll))
 		round := &readRound{onHeld: r.onHeld()}
 		for _, shard := range shards {
 			round.parts = append(round.parts, readPart{shard: shard})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/contention/turns"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/commit"
@@ -52,7 +53,7 @@ func (t *Txn) guessWrites() {
 		return
 	}
 	for _, oid := range t.call.rejected.reads {
-		isLikely := !t.clerk.profiles.estimateFor(oid).isRarelyWritten() // rule: GuessUnseenWrites
+		isLikely := !t.clerk.profiles.Estimate(oid).IsRarelyWritten() // rule: GuessUnseenWrites
 		t.call.rejected.writes[oid] = isLikely || t.writes.has(oid)
 	}
 }
@@ -74,10 +75,10 @@ func (t *Txn) readOnlyKeys(ctx context.Context, oids []string, intent readIntent
 		return nil
 	}
 	prefix, written := callopt.ReadOnly(ctx), t.local.previous.writes
-	guesses := written == nil && intent == plainRead && len(oids) <= profiledKeysMax // rule: RarelyWrittenIsShared
+	guesses := written == nil && intent == plainRead && len(oids) <= turns.ProfiledKeysMax // rule: RarelyWrittenIsShared
 	isReadOnly := func(oid string) bool {
 		return prefix != "" && strings.HasPrefix(oid, prefix) && !written[oid] ||
-			guesses && t.clerk.profiles.estimateFor(oid).isRarelyWritten() // rule: RareNeedsCalls
+			guesses && t.clerk.profiles.Estimate(oid).IsRarelyWritten()
 	}
 	if !slices.ContainsFunc(oids, isReadOnly) {
 		return nil

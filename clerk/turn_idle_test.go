@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/contention/turns"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/memnet"
@@ -18,14 +19,14 @@ import (
 func TestKeysAreNotKeptIdle(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
 	playTurnScenarios(t, []turnScenario{
-		{"slow reader", delayByASlowReader, 60, rules(clerk.RuleReadsAreOptimistic)},
-		{"reader of a key that is often written", delayByAnUnexpectedReader, 170, rules(clerk.RuleLearnWrites)},
-		{"reads in sequence", delayByReadsInSequence, 145, rules(clerk.RuleLearnKeys)},
-		{"waiter for another key", timeAtAnIdleKey, 40, rules(clerk.RulePromiseLastWait)},
-		{"keys in opposite orders", timeInADeadlock, 60, rules(clerk.RulePromiseIsWithdrawn)},
-		{"run that is held back", timeBehindAHeldRun, 70, rules(clerk.RuleHeldRunIsNotAwaited)},
-		{"blind write at another shard", timeBehindAWaitingRetry, 70, rules(clerk.RuleRetryWaitHasNoPromise)},
-		{"move during a read", timeBehindASplitRead, 500, rules(clerk.RulePromiseFollowsMoves)},
+		{"slow reader", delayByASlowReader, 60, rules(turns.RuleReadsAreOptimistic)},
+		{"reader of a key that is often written", delayByAnUnexpectedReader, 170, rules(turns.RuleLearnWrites)},
+		{"reads in sequence", delayByReadsInSequence, 145, rules(turns.RuleLearnKeys)},
+		{"waiter for another key", timeAtAnIdleKey, 40, rules(turns.RulePromiseLastWait)},
+		{"keys in opposite orders", timeInADeadlock, 60, rules(turns.RulePromiseIsWithdrawn)},
+		{"run that is held back", timeBehindAHeldRun, 70, rules(turns.RuleHeldRunIsNotAwaited)},
+		{"blind write at another shard", timeBehindAWaitingRetry, 70, rules(turns.RuleRetryWaitHasNoPromise)},
+		{"move during a read", timeBehindASplitRead, 500, rules(turns.RulePromiseFollowsMoves)},
 	})
 }
 
@@ -136,16 +137,16 @@ func timeBehindASplitRead(s *turnStage) float64 {
 func TestRunsAreNotWastedInVain(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
 	playTurnScenarios(t, []turnScenario{
-		{"reader of a busy key", lostByAReader(40, 4), 50, rules(clerk.RuleOptimismEnds)},
-		{"reader with little time", lostByAReader(3, 1), 50, rules(clerk.RuleWasteNeedsTime)},
-		{"writer on two shards", lostByAWriter, 50, rules(clerk.RuleWriterIsProtected)},
-		{"intent, and a key that is only read", retriedDespiteAnIntent, 50, rules(clerk.RuleIntentKeepsOrder)},
-		{"hot key and keys of its own", retriedWithColdKeys, 50, rules(clerk.RuleOnlyHotKeysAreLearned)},
-		{"successor of a learning run", retriedBehindALearner, 50, rules(clerk.RuleLearnerSkipsCommit)},
-		{"older calls queue for another key", lostToLateArrivals, 50, rules(clerk.RuleLoserPauses)},
-		{"remote reads in sequence", retriedRemotely, 50, rules(clerk.RuleRemoteCallKeepsFirstTurn)},
-		{"reader among intents", retriedAmongIntents, 50, rules(clerk.RuleIntentIsNoGuess)},
-		{"error before the writes", lostAfterAnError, 50, rules(clerk.RuleOptimismNeedsWrites)},
+		{"reader of a busy key", lostByAReader(40, 4), 50, rules(turns.RuleOptimismEnds)},
+		{"reader with little time", lostByAReader(3, 1), 50, rules(turns.RuleWasteNeedsTime)},
+		{"writer on two shards", lostByAWriter, 50, rules(turns.RuleWriterIsProtected)},
+		{"intent, and a key that is only read", retriedDespiteAnIntent, 50, rules(turns.RuleIntentKeepsOrder)},
+		{"hot key and keys of its own", retriedWithColdKeys, 50, rules(turns.RuleOnlyHotKeysAreLearned)},
+		{"successor of a learning run", retriedBehindALearner, 50, rules(turns.RuleLearnerSkipsCommit)},
+		{"older calls queue for another key", lostToLateArrivals, 50, rules(turns.RuleLoserPauses)},
+		{"remote reads in sequence", retriedRemotely, 50, rules(turns.RuleRemoteCallKeepsFirstTurn)},
+		{"reader among intents", retriedAmongIntents, 50, rules(turns.RuleIntentIsNoGuess)},
+		{"error before the writes", lostAfterAnError, 50, rules(turns.RuleOptimismNeedsWrites)},
 		{"successor of such a call", retriedBehindAnError, 50, rules(clerk.RuleGuessUnseenWrites)},
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/contention/turns"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/memnet"
 )
@@ -21,25 +22,25 @@ import (
 // The harm is the delay of another call, in milliseconds.
 func TestTurnsBlockOthersBriefly(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"stall after a queue", delayByAStall(longQueue), 60, rules(clerk.RuleTurnEnds, clerk.RuleRunExcludesWaits)},
-		{"stall after a slow call", delayByAStall(oneSlowCall), 60, rules(clerk.RuleIgnoreLongest)},
-		{"stall after two others", delayByAStall(twoStalls), 60, rules(clerk.RuleIgnoreTwoStalls)},
-		{"stall in the retry of a new clerk", delayByAStalledRetry, 60, rules(clerk.RuleOwnRunLimitsTurn)},
-		{"stall after slow readers", delayByAStall(slowReaders), 60, rules(clerk.RulePreferWrittenKey)},
-		{"stall after slow failures", delayByAStall(slowFailures), 60, rules(clerk.RuleOnlyCommittedRuns)},
-		{"stall after endless calls", delayByAStall(endlessCalls), 60, rules(clerk.RuleOnlyCoverableRuns)},
-		{"stall after cold keys", delayByAStall(manyColdKeys), 60, rules(clerk.RuleSkipUncontended)},
-		{"stall after cancellations", delayByAStall(cancellations), 60, rules(clerk.RuleSkipCancelled)},
-		{"stall after refusals", delayByAStall(refusals), 60, rules(clerk.RuleSkipRefused)},
+		{"stall after a queue", delayByAStall(longQueue), 60, rules(turns.RuleTurnEnds, turns.RuleRunExcludesWaits)},
+		{"stall after a slow call", delayByAStall(oneSlowCall), 60, rules(turns.RuleIgnoreLongest)},
+		{"stall after two others", delayByAStall(twoStalls), 60, rules(turns.RuleIgnoreTwoStalls)},
+		{"stall in the retry of a new clerk", delayByAStalledRetry, 60, rules(turns.RuleOwnRunLimitsTurn)},
+		{"stall after slow readers", delayByAStall(slowReaders), 60, rules(turns.RulePreferWrittenKey)},
+		{"stall after slow failures", delayByAStall(slowFailures), 60, rules(turns.RuleOnlyCommittedRuns)},
+		{"stall after endless calls", delayByAStall(endlessCalls), 60, rules(turns.RuleOnlyCoverableRuns)},
+		{"stall after cold keys", delayByAStall(manyColdKeys), 60, rules(turns.RuleSkipUncontended)},
+		{"stall after cancellations", delayByAStall(cancellations), 60, rules(turns.RuleSkipCancelled)},
+		{"stall after refusals", delayByAStall(refusals), 60, rules(turns.RuleSkipRefused)},
 		{"stall after refused retries", delayByAStall(refusedRetries), 60, rules(clerk.RuleNeededKeyRefuses)},
-		{"stall beyond the deadline", delayBeyondTheDeadline, 80, rules(clerk.RuleTurnEndsAtDeadline)},
+		{"stall beyond the deadline", delayBeyondTheDeadline, 80, rules(turns.RuleTurnEndsAtDeadline)},
 		{"cancelled call", delayByACancelledCall, 60, rules(clerk.RuleTurnEndsWithCall)},
 		{"second key is busy", delayByABlockedRun, 60, rules(
-			clerk.RuleFirstRunDoesNotWait, clerk.RuleLostTurnReservesNothing)},
-		{"endless retry", delayByAnEndlessRetry, 1000, rules(clerk.RuleTimeoutIgnoresHopelessRun)},
+			turns.RuleFirstRunDoesNotWait, turns.RuleLostTurnReservesNothing)},
+		{"endless retry", delayByAnEndlessRetry, 1000, rules(turns.RuleTimeoutIgnoresHopelessRun)},
 		{"shared key", delayAtASharedKey, 40, rules(clerk.RuleRarelyWrittenIsShared)},
 		{"retry only reads", delayByAReadingRetry, 60, rules(clerk.RuleRetryExpectsItsWrites)},
-		{"renewal", delayOfARenewal, 400, rules(clerk.RuleLateRenewalGoesFirst)},
+		{"renewal", delayOfARenewal, 400, rules(turns.RuleLateRenewalGoesFirst)},
 	})
 }
 
@@ -185,17 +186,17 @@ func delayOfARenewal(s *turnStage) float64 {
 func TestTurnsSaveRuns(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"slower than usual", retriedIfSlower(20*ms, 60*ms), 50, rules(
-			clerk.RuleTurnAllowsVariation, clerk.RulePreferLongerWork)},
-		{"always slow", retriedIfSlower(150*ms, 250*ms), 50, rules(clerk.RuleTimeoutCoversUsualRun)},
-		{"pause", retriedAfterAPause, 50, rules(clerk.RuleTurnAllowsPause)},
-		{"mixed lengths", retriedAmongFastCalls, 50, rules(clerk.RuleCoverSlowFunctions)},
+			turns.RuleTurnAllowsVariation, turns.RulePreferLongerWork)},
+		{"always slow", retriedIfSlower(150*ms, 250*ms), 50, rules(turns.RuleTimeoutCoversUsualRun)},
+		{"pause", retriedAfterAPause, 50, rules(turns.RuleTurnAllowsPause)},
+		{"mixed lengths", retriedAmongFastCalls, 50, rules(turns.RuleCoverSlowFunctions)},
 		{"intent at a busy key", retriedAfterAWait, 50, rules(
-			clerk.RuleIntentWaits, clerk.RuleTurnEndsOnlyInFunction, clerk.RuleTurnExcludesWaits,
-			clerk.RuleReadsRenew)},
-		{"intent after a lost turn", retriedAfterALostTurn, 50, rules(clerk.RuleIntentRejoins)},
-		{"burst after a reader", retriedInABurst(oneReader), 50, rules(clerk.RuleRareNeedsCalls)},
-		{"burst after late calls", retriedInABurst(lateCalls), 50, rules(clerk.RuleUnknownWritesAreNoReads)},
-		{"distant clerk", retriedFromAfar, 50, rules(clerk.RuleTimeoutCoversRoundTrip)},
+			turns.RuleIntentWaits, turns.RuleTurnEndsOnlyInFunction, turns.RuleTurnExcludesWaits,
+			turns.RuleReadsRenew)},
+		{"intent after a lost turn", retriedAfterALostTurn, 50, rules(turns.RuleIntentRejoins)},
+		{"burst after a reader", retriedInABurst(oneReader), 50, rules(turns.RuleRareNeedsCalls)},
+		{"burst after late calls", retriedInABurst(lateCalls), 50, rules(turns.RuleUnknownWritesAreNoReads)},
+		{"distant clerk", retriedFromAfar, 50, rules(turns.RuleTimeoutCoversRoundTrip)},
 	})
 }
 
@@ -269,8 +270,8 @@ func retriedFromAfar(s *turnStage) float64 {
 // The harm is the number of runs of a call.
 func TestRetriesDoNotStarve(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"slow function", runsOfASlowFunction, 3.5, rules(clerk.RuleTurnGrows, clerk.RuleTimeoutCoversOwnRun)},
-		{"two busy keys", runsOnTwoBusyKeys, 3.5, rules(clerk.RuleRetryWaits)},
+		{"slow function", runsOfASlowFunction, 3.5, rules(turns.RuleTurnGrows, turns.RuleTimeoutCoversOwnRun)},
+		{"two busy keys", runsOnTwoBusyKeys, 3.5, rules(turns.RuleRetryWaits)},
 		{"late read", runsWithALateRead, 2.5, rules(clerk.RuleKnownValuesExpire)},
 	})
 }
@@ -325,14 +326,14 @@ func readsOfARetry(moreKeys int) func(*turnStage) float64 {
 // The harm is the percentage of calls that fail although they have enough time.
 func TestCallsThatFitAreNotRefused(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"short burst", lostInABurst(24, 3*ms, 145), 12, rules(clerk.RuleMarginIsAShare, clerk.RuleTotalExcludesWait)},
-		{"long burst", lostInABurst(30, 140*ms, 109), 2, rules(clerk.RuleMarginIsBounded)},
+		{"short burst", lostInABurst(24, 3*ms, 145), 12, rules(turns.RuleMarginIsAShare, turns.RuleTotalExcludesWait)},
+		{"long burst", lostInABurst(30, 140*ms, 109), 2, rules(turns.RuleMarginIsBounded)},
 		{"burst after slow calls on its key", lostAfterSlowCalls, 20, rules(
-			clerk.RuleSomeTimeToWait, clerk.RuleRefreshEstimate, clerk.RuleWaitResumes)},
+			turns.RuleSomeTimeToWait, turns.RuleRefreshEstimate, turns.RuleWaitResumes)},
 		{"burst after slow calls on another key", lostAfterUnrelatedCalls, 1, nil},
-		{"blocked commit", lostAtTheCommit, 50, rules(clerk.RuleCommitNeedsARoundTrip)},
-		{"renewal on a slow key", lostRenewal, 50, rules(clerk.RuleRenewalIsNotRefused)},
-		{"fast retry on a slow key", lostInAFastRetry, 50, rules(clerk.RuleRetryExpectsOwnRun)},
+		{"blocked commit", lostAtTheCommit, 50, rules(turns.RuleCommitNeedsARoundTrip)},
+		{"renewal on a slow key", lostRenewal, 50, rules(turns.RuleRenewalIsNotRefused)},
+		{"fast retry on a slow key", lostInAFastRetry, 50, rules(turns.RuleRetryExpectsOwnRun)},
 	})
 }
 
@@ -385,8 +386,8 @@ func lostInAFastRetry(s *turnStage) float64 {
 // The harm is the time that a hopeless call takes, as a percentage of its timeout.
 func TestHopelessCallsAreRefusedEarly(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"wait before a retry", timeOfAHopelessRetry, 90, rules(clerk.RuleRetryNeedsARun)},
-		{"slower than usual", timeOfASlowerCall, 95, rules(clerk.RuleMargin)},
+		{"wait before a retry", timeOfAHopelessRetry, 90, rules(turns.RuleRetryNeedsARun)},
+		{"slower than usual", timeOfASlowerCall, 95, rules(turns.RuleMargin)},
 	})
 }
 
@@ -402,7 +403,7 @@ func timeOfASlowerCall(s *turnStage) float64 {
 
 // The harm is the number of calls that use their turn, and then run out of time.
 func TestClerkLearnsFromLateCalls(t *testing.T) {
-	playTurnScenarios(t, []turnScenario{{"new clerk", lateCallsOfANewClerk, 10, rules(clerk.RuleLateCallDoubles)}})
+	playTurnScenarios(t, []turnScenario{{"new clerk", lateCallsOfANewClerk, 10, rules(turns.RuleLateCallDoubles)}})
 }
 
 // lateCallsOfANewClerk joins an overload with a function that is much longer than the margin.
@@ -430,7 +431,7 @@ func timeOfAHopelessRetry(s *turnStage) float64 {
 // The harm is the percentage of a key's time that serves no call that commits.
 func TestOverloadedKeysStayBusy(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
-	scenarios := []turnScenario{{"long function", wastedByALongFunction, 20, rules(clerk.RuleLeaveTimeForWork)}}
+	scenarios := []turnScenario{{"long function", wastedByALongFunction, 20, rules(turns.RuleLeaveTimeForWork)}}
 	for multiple := range testutil.Size[time.Duration](1, 4) {
 		timeout := (multiple + 1) * timeouts.Blocked
 		scenarios = append(scenarios, turnScenario{fmt.Sprint("near ", timeout), wastedNear(timeout), 20, nil})
@@ -469,13 +470,13 @@ func TestRetryNeedsOnlyItsOwnKeys(t *testing.T) {
 			{name + ", shard is dead, short deadline", timeWithoutAShard(killShard, waits, 200*ms), 100, nil},
 			{name + ", shard hangs", timeWithoutAShard(pauseShard, waits, 0), 100, rules(clerk.RuleLeaveSilentShard)},
 			{name + ", shard hangs, short deadline", timeWithoutAShard(pauseShard, waits, 200*ms), 100, rules(
-				clerk.RuleSilenceFollowsDeadline)},
+				turns.RuleSilenceFollowsDeadline)},
 		}...)
 	}
 	playTurnScenarios(t, append(scenarios,
 		turnScenario{"shard has been silent", timeAfterASilence, 50, rules(clerk.RuleSkipSilentShard)},
 		turnScenario{"key is busy", lostToAnUnneededKey(false), 50, rules(clerk.RuleOptionalKeyRefusesNothing)},
-		turnScenario{"key is busy before the retry", lostToAnUnneededKey(true), 50, rules(clerk.RuleRefusalIsPostponed)},
+		turnScenario{"key is busy before the retry", lostToAnUnneededKey(true), 50, rules(turns.RuleRefusalIsPostponed)},
 		turnScenario{"busy key is needed again", timeOfAPostponedRefusal, 97, nil}))
 }
 
@@ -589,14 +590,14 @@ func timeOfASnapshot(inTurn bool) func(*turnStage) float64 {
 // unless the scenario returns a delay.
 func TestScheduleOfARemoteCall(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"began earlier", lostByAnOldCall(time.Second, 20*time.Second), 50, rules(clerk.RuleRemoteCallKeepsItsAge)},
-		{"began long ago", lostByAnOldCall(time.Minute, time.Hour), 50, rules(clerk.RuleRemoteAgeIsBounded)},
-		{"has run before", retriedAfterARemoteRun, 50, rules(clerk.RuleTurnCoversRemoteRun)},
+		{"began earlier", lostByAnOldCall(time.Second, 20*time.Second), 50, rules(turns.RuleRemoteCallKeepsItsAge)},
+		{"began long ago", lostByAnOldCall(time.Minute, time.Hour), 50, rules(turns.RuleRemoteAgeIsBounded)},
+		{"has run before", retriedAfterARemoteRun, 50, rules(turns.RuleTurnCoversRemoteRun)},
 		{"deadline passes in a wait", keptBeyondTheDeadline, 50, nil},
-		{"deadline moves in a wait", lostToAnOldDeadline, 50, rules(clerk.RuleWaitResumes)},
-		{"deadline moves in a turn", delayBeyondAMovedDeadline, 120, rules(clerk.RuleTurnFollowsDeadline)},
+		{"deadline moves in a wait", lostToAnOldDeadline, 50, rules(turns.RuleWaitResumes)},
+		{"deadline moves in a turn", delayBeyondAMovedDeadline, 120, rules(turns.RuleTurnFollowsDeadline)},
 		{"function outlasts the deadline", retriedByAnExcludedFunction, 50, rules(
-			clerk.RuleWaitExcludesFunction, clerk.RuleTurnOutlastsExtendedDeadline)},
+			turns.RuleWaitExcludesFunction, turns.RuleTurnOutlastsExtendedDeadline)},
 	})
 }
 

@@ -73,7 +73,7 @@ func (c *Clerk) Update(ctx context.Context, update func(*Txn) error) error {
 //   - The call keeps its place in the wait queues of contended keys (reservation.go), and a retry waits for its turn.
 //     With backoff alone, most runs on a hot key would be wasted, and a slow function could starve.
 //   - Turns are short. A retry reads the keys of the previous run in one round, or gets their values with the rejection
-//     (retry.go). A run that would block the queues for long gives up its turn (turn.go).
+//     (retry.go). A run that would block the queues for long gives up its turn (package turns).
 //   - The first run may read from the clerk's cache (cache.go), which saves the round trips of its reads. Retries
 //     bypass the cache, so that they join the queues.
 //   - The commit timestamp is fetched during the reads, or by the shard (timestamp.go), which saves a round trip to the
@@ -176,7 +176,7 @@ func (u *updateCall) chooseRetry() retryMode {
 // awaitRetry returns when the function should run again, or ctx has ended. Its only error is ErrOverloaded.
 func (u *updateCall) awaitRetry(ctx context.Context) error {
 	// Only gets restore a whole reservation, so other calls must keep theirs.
-	if pause := u.reservations.pauseAfterLosses(); pause > 0 && u.rejected.onlyGets { // rule: LoserPauses
+	if pause := u.reservations.pauseAfterLosses(); pause > 0 && u.rejected.onlyGets {
 		defer u.watch.start(stageBackoff).end()
 		u.newest = nil
 		u.reservations.release()

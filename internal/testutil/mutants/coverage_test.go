@@ -20,6 +20,7 @@ func TestEveryRuleHasATestAndAComment(t *testing.T) {
 	packages, err := loadPackages(module)
 	require.NoError(t, err)
 	others := referencesOfTests(t, module, "replication/vr/storage")
+	maps.Copy(others, referencesOfTests(t, module, "clerk"))
 	for _, p := range packages {
 		if len(p.rules) == 0 {
 			continue

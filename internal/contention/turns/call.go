@@ -1,0 +1,184 @@
+// Package turns decides how a call of Update uses the wait queues of hot keys: whether a read waits for its turn, how
+// long a wait and a turn may last, and when the call gives up its reservations. Package waitqueue is the shard's side,
+// and docs/internals/HOT-KEYS.md explains both. A wrong decision costs a retry or a refusal, never a wrong result.
+//
+// A Call is a state machine without a lock, a clock or I/O. Its driver, the clerk, reports the events of each run:
+//
+//	BeginRound, Reserved, Waited, CheckWait, ResumeFunction   for each round of reads
+//	BeginCommit, Committed                                    for the commit
+//	BeginWait, BeginRetry                                     after a conflict
+//
+// The results are the Flags of each request, the shards at which to renew or release reservations, and the time of
+// the next CheckTurn. End adds the call to the Profiles of its keys, from which later calls learn.
+//
+// Times and durations are in nanoseconds. Times are positive, and 0 means none. rules.go lists the special cases.
+package turns
+
+import (
+	"slices"
+
+	"github.com/viewline/viewline/internal/base/timeouts"
+	"github.com/viewline/viewline/txn"
+)
+
+const (
+	millisecond    = int64(1e6)
+	reservationMax = int64(timeouts.ReservationMax)
+	ageMax         = int64(timeouts.AgeMax)
+)
+
+// Options describes a call.
+type Options struct {
+	Profiles Profiles
+	Began    int64
+	// IsRenewal is set for the renewal of a lease, which goes first in all queues after RenewalDelay.
+	IsRenewal    bool
+	RenewalDelay int64
+	// IsRemote is set if a server makes the call for a client, whose function runs between its requests.
+	IsRemote bool
+	// ExcludesFunction is set if that function extends the deadline by its own duration.
+	ExcludesFunction bool
+	// Age is how long before Began the client's call began, and FirstRun the duration of a run in that time.
+	Age, FirstRun int64
+}
+
+// Moment is the time of an event, with the call's deadline, which a remote client can move.
+type Moment struct{ Now, Deadline int64 }
+
+// Call is the state of one call, for all runs of its function. It must not be copied after Begin.
+type Call struct {
+	options   Options
+	roundTrip int64
+	run       runState
+	history   callRecord
+	// granted is set if a shard has reported a reservation since the last commit began.
+	granted bool
+	// retries is the number of runs before the current one.
+	retries int
+	// promisedTo is the shard that has last been told that the call waits nowhere else, or 0.
+	promisedTo txn.ShardID
+	held       []Reservation
+}
+
+// Reservation names a shard at which the call may have reserved keys.
+type Reservation struct {
+	Shard   txn.ShardID
+	renewed int64
+}
+
+// runState is the part of a Call that belongs to the current run.
+type runState struct {
+	// began is when the run began, plus the time that it has been blocked.
+	began int64
+	// turnBegan is 0 until the run holds a reservation. It also moves by the time blocked, like commitBegan.
+	turnBegan, commitBegan int64
+	// inFunction is set while the caller's code runs.
+	inFunction bool
+	// unqueued is set once the run has given up its reservations.
+	unqueued bool
+	// wontWait is set if the current round of reads must not wait for its turn.
+	wontWait bool
+	// lastWait is set if the run is not expected to wait at another shard.
+	lastWait bool
+	// isOverdue is set if the last request had no time left to wait.
+	isOverdue bool
+	hasIntent bool
+}
+
+// Begin starts the first run of a zero Call.
+func (c *Call) Begin(options Options) {
+	c.options = options
+	c.run.began = options.Began
+	c.history.keys = c.history.firstKeys[:0]
+	c.coverRun(options.FirstRun) // rule: TurnCoversRemoteRun
+}
+
+// SetRoundTrip sets the expected time of a request.
+func (c *Call) SetRoundTrip(roundTrip int64) { c.roundTrip = roundTrip }
+
+// IgnoresDeadline reports whether the call is never refused. Its Moments must then have no Deadline. The result
+// depends only on the Options.
+func (c *Call) IgnoresDeadline() bool {
+	return c.options.IsRenewal // rule: RenewalIsNotRefused
+}
+
+// PriorityTime returns the time that decides the call's place in the queues.
+func (c *Call) PriorityTime() int64 {
+	at := c.options.Began
+	at -= c.options.Age                  // rule: RemoteCallKeepsItsAge
+	at = max(at, c.options.Began-ageMax) // rule: RemoteAgeIsBounded
+	return at
+}
+
+// Held returns the call's reservations. The result is valid until the next event.
+func (c *Call) Held() []Reservation { return c.held }
+
+// Reserved notes a reservation that a shard has confirmed, or may have made for a request without a response.
+func (c *Call) Reserved(shard txn.ShardID, confirmed bool, now int64) {
+	c.granted = c.granted || confirmed
+	c.history.contended = true
+	if i := slices.IndexFunc(c.held, func(r Reservation) bool { return r.Shard == shard }); i >= 0 {
+		c.held[i].renewed = now
+		return
+	}
+	c.held = append(c.held, Reservation{Shard: shard, renewed: now})
+}
+
+// Released notes that the driver has released all reservations. The run's further reads bypass the queues.
+func (c *Call) Released() {
+	c.held = nil
+	c.run.unqueued = true
+	c.run.turnBegan = 0
+}
+
+// RenewExpiring returns the shards whose reservations must be renewed, or could expire during the next read.
+func (c *Call) RenewExpiring(now int64) (shards []txn.ShardID) {
+	shards = c.renew(int64(timeouts.Renewal), now) // rule: ReadsRenew
+	return shards
+}
+
+// RenewAll returns the shards at which a retry waits for its turn, which renews their reservations.
+func (c *Call) RenewAll(now int64) []txn.ShardID { return c.renew(0, now) }
+
+func (c *Call) renew(ageMin, now int64) (shards []txn.ShardID) {
+	for i, reservation := range c.held {
+		if now-reservation.renewed >= ageMin {
+			shards = append(shards, reservation.Shard)
+			c.held[i].renewed = now
+		}
+	}
+	return shards
+}
+
+// BeginCommit ends the measurement of a run. The writes are sorted by key. It reports whether this is the run's first
+// attempt to commit.
+func (c *Call) BeginCommit(writes []txn.WriteEntry, now int64) (isFirst bool) {
+	isFirst = c.run.commitBegan == 0
+	if isFirst {
+		c.addRun(now-c.run.began, writes)
+	}
+	c.granted = false
+	c.run.wontWait = false
+	c.run.inFunction = false
+	c.run.commitBegan = now
+	return isFirst
+}
+
+// Committed notes a commit, which ends the reservations at its shards.
+func (c *Call) Committed(shards []txn.ShardID) {
+	c.held = slices.DeleteFunc(c.held, func(r Reservation) bool { return slices.Contains(shards, r.Shard) })
+}
+
+// IsGranted reports whether the last commit was rejected by a shard that keeps a reservation for the retry.
+func (c *Call) IsGranted() bool { return c.granted }
+
+// BeginRetry begins the next run, after a conflict on some keys.
+func (c *Call) BeginRetry(conflicts []string, now int64) {
+	if c.isRetry() && len(conflicts) > 0 {
+		c.history.lostAt = conflicts[0]
+	}
+	c.run = runState{began: now}
+	c.retries++
+}
+
+func (c *Call) isRetry() bool { return c.retries > 0 }

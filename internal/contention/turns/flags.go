@@ -1,0 +1,82 @@
+package turns
+
+const (
+	// optimisticRuns is the number of runs in which writers do not wait for the keys that a call only reads.
+	optimisticRuns = 3
+	// A run on several shards is not optimistic if it writes at least 1/writerShare of its keys.
+	writerShare = 3
+)
+
+// Place is where a request joins the queues.
+type Place uint8
+
+// The places of a request.
+const (
+	PlaceByAge Place = iota // see Call.PriorityTime
+	PlaceFirst
+	PlaceNone // the read neither waits nor reserves
+)
+
+// Flags tells a shard how to queue a request.
+type Flags struct {
+	Place Place
+	// ReserveAll also reserves the keys that are not contended.
+	ReserveAll bool
+	// Optimistic lets writers ignore the keys that the run only reads.
+	Optimistic bool
+	// LastWait promises that the run waits at no other shard.
+	LastWait bool
+	// If LimitsWait is set, the request waits for at most WaitMax, which may be negative.
+	LimitsWait bool
+	WaitMax    int64
+	// Extension lengthens the timeout of the reservation.
+	Extension int64
+}
+
+// Request notes that a request is about to be sent, and returns its flags.
+func (c *Call) Request(isRead bool, at Moment) Flags {
+	flags := Flags{ReserveAll: c.isRetry(), Extension: c.extension()}
+	if c.options.IsRenewal && at.Now-c.PriorityTime() >= c.options.RenewalDelay { // rule: LateRenewalGoesFirst
+		flags.Place = PlaceFirst
+	}
+	if !c.history.usesIntents { // rule: IntentKeepsOrder (true)
+		flags.Optimistic = c.isOptimistic(at) // rule: ReadsAreOptimistic
+		flags.LastWait = c.run.lastWait && !c.run.unqueued
+	}
+	switch {
+	case isRead && c.run.unqueued: // rule: LostTurnReservesNothing
+		flags.Place = PlaceNone
+	case isRead && c.run.wontWait:
+		flags.LimitsWait = true
+	case at.Deadline != 0:
+		flags.LimitsWait = true
+		flags.WaitMax = c.timeToWait(at)
+		c.run.isOverdue = flags.WaitMax < millisecond
+	}
+	return flags
+}
+
+// extension covers twice the longest run so far, so every retry of a slow function is protected for longer than the
+// run that failed.
+func (c *Call) extension() int64 {
+	var covered int64
+	covered = max(covered, c.history.longestRun) // rule: TimeoutCoversOwnRun
+	covered = max(covered, c.history.usual.run)  // rule: TimeoutCoversUsualRun
+	covered += c.roundTrip                       // rule: TimeoutCoversRoundTrip
+	return min(2*covered, reservationMax)
+}
+
+func (c *Call) isOptimistic(at Moment) bool {
+	run := c.retries
+	if c.run.commitBegan != 0 { // a rejection begins the turn of the next run
+		run++
+	}
+	switch {
+	case run >= optimisticRuns: // rule: OptimismEnds
+	case !c.run.lastWait && writerShare*len(c.history.writes) >= len(c.history.keys): // rule: WriterIsProtected
+	case c.history.endedEarly: // rule: OptimismNeedsWrites
+	default:
+		return c.canWasteRuns(at)
+	}
+	return false
+}

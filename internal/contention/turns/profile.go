@@ -1,0 +1,164 @@
+package turns
+
+import (
+	"math/bits"
+	"slices"
+)
+
+// The clerk cannot tell one function from another: wrappers and gateways pass all of them through the same code. So it
+// learns from the calls that have used the same keys.
+
+const (
+	// profileCalls is the number of calls that a profile remembers.
+	profileCalls = 16
+	// A clerk keeps the profiles of the profilesMax keys that it has used last, and at most twice as many.
+	profilesMax = 1024
+	// ProfiledKeysMax is the number of keys of one read or call that have profiles.
+	ProfiledKeysMax = 64
+	// A key is rarely written if fewer than rareWritesPercent of at least rareWritesCallsMin calls have written it.
+	rareWritesPercent, rareWritesCallsMin = 30, 4
+	// A first run expects to read more hot keys if followedMin of the calls that began with its key have done so.
+	followedMin = 2
+)
+
+// work describes how long a call takes.
+type work struct {
+	// run is the time from the start of the last run to its commit, without waits.
+	run int64
+	// total is the time of the whole call, with its retries, but without its longest wait.
+	total int64
+}
+
+// Estimate is what the profile of a key predicts for the next call. The zero value means that nothing is known.
+type Estimate struct {
+	work
+	calls int
+	// writesPercent is the share of the calls that have written the key.
+	writesPercent int
+	// followedByHotKeys counts those that have begun with it, and then read a key that isHot.
+	followedByHotKeys int
+	// isHot is set if a call has lost its turn at the key.
+	isHot bool
+	// writesVary is set if some calls have only read it, and others have written it without a write intent.
+	writesVary bool
+}
+
+// IsRarelyWritten reports whether most calls are known to only read the key.
+func (e Estimate) IsRarelyWritten() bool {
+	if e.calls < rareWritesCallsMin { // rule: RareNeedsCalls
+		return false
+	}
+	return e.writesPercent < rareWritesPercent
+}
+
+// IsOftenWritten reports whether the key is known to be contended, and not rarely written.
+func (e Estimate) IsOftenWritten() bool { return e.calls >= rareWritesCallsMin && !e.IsRarelyWritten() }
+
+// or returns the estimate that says more about a call that reads both keys. That is the one of the key that is written
+// more often: unrelated functions share the keys that they only read.
+func (e Estimate) or(other Estimate) Estimate {
+	if e.total == 0 || e.saysLessThan(other) {
+		return other
+	}
+	return e
+}
+
+func (e Estimate) saysLessThan(other Estimate) bool {
+	if other.writesPercent != e.writesPercent { // rule: PreferWrittenKey
+		return other.total > 0 && other.writesPercent > e.writesPercent
+	}
+	return other.total > e.total // rule: PreferLongerWork
+}
+
+// Sample is how one call has used a key.
+type Sample struct {
+	work
+	written, intended, lost, followed bool
+}
+
+// profile has the last calls that have read a contended key.
+type profile struct {
+	Estimate
+	runs, totals                      [profileCalls]int64
+	written, intended, lost, followed uint16 // a bit for each call
+	next                              int
+}
+
+// shift adds a bit, and drops the oldest.
+func shift(history uint16, set bool) uint16 {
+	if set {
+		return history<<1 | 1
+	}
+	return history << 1
+}
+
+func (p *profile) add(sample Sample) {
+	p.runs[p.next] = sample.run
+	p.totals[p.next] = sample.total
+	p.next = (p.next + 1) % profileCalls
+	p.calls = min(p.calls+1, profileCalls)
+	p.written = shift(p.written, sample.written)
+	p.lost = shift(p.lost, sample.lost)
+	p.followed = shift(p.followed, sample.followed)
+	p.intended = shift(p.intended, sample.intended) // rule: IntentIsNoGuess
+
+	runs := p.runs
+	if p.calls >= profileCalls/2 { // rule: IgnoreTwoStalls
+		runs[slices.Index(runs[:], slices.Max(runs[:]))] = 0
+	}
+	p.run = secondLongest(&runs)       // rule: IgnoreLongest
+	p.total = secondLongest(&p.totals) // rule: CoverSlowFunctions
+	p.writesPercent = 100 * bits.OnesCount16(p.written) / p.calls
+	p.writesVary = p.writesPercent < 100 && p.written&^p.intended != 0
+	p.followedByHotKeys = bits.OnesCount16(p.followed)
+	p.isHot = p.lost != 0
+}
+
+// secondLongest covers the slowest of the functions that use a key regularly. No single call affects it.
+func secondLongest(samples *[profileCalls]int64) (second int64) {
+	longest := int64(0)
+	for _, sample := range samples {
+		second = max(second, min(longest, sample))
+		longest = max(longest, sample)
+	}
+	return second
+}
+
+// Profiles is the ProfileTable that the calls of a clerk share. The driver hashes the keys and serializes the accesses.
+type Profiles interface {
+	Estimate(key string) Estimate
+	Add(key string, sample Sample)
+}
+
+// ProfileTable holds the profiles of the keys that were used last, by their hashes. The zero value is empty.
+type ProfileTable struct {
+	// When recent is full, it replaces older.
+	recent, older map[uint64]*profile
+}
+
+// Estimate returns the prediction for a key.
+func (t *ProfileTable) Estimate(hash uint64) Estimate {
+	if p := t.recent[hash]; p != nil {
+		return p.Estimate
+	}
+	if p := t.older[hash]; p != nil {
+		return p.Estimate
+	}
+	return Estimate{}
+}
+
+// Add adds a call to the profile of a key.
+func (t *ProfileTable) Add(hash uint64, sample Sample) {
+	p := t.recent[hash]
+	if p == nil {
+		if p = t.older[hash]; p == nil {
+			p = &profile{}
+		}
+		if t.recent == nil || len(t.recent) == profilesMax {
+			t.older = t.recent
+			t.recent = map[uint64]*profile{}
+		}
+		t.recent[hash] = p
+	}
+	p.add(sample)
+}
