@@ -10,7 +10,7 @@ export CGO_ENABLED=1
 
 # These share no data between goroutines, or test processes that are built without the detector.
 no_races='/(sim/group|replication/vr/(core|force|transfer)|replication/sessions/table|txn|txn/(commit|history|terminate)|coordinator/state'
-no_races+='|check|keys|internal/(access/grants|testutil/archtest|placement)|bench/backends'
+no_races+='|check|keys|internal/(access/grants|testutil/archtest|placement|route/gate)|bench/backends'
 no_races+='|txn/internal/(hashindex|packed)|replication/register/internal/core|internal/(dump|text/keytext|testutil/mutants|wire/protofield|strictjson|contention/(turns|waitqueue))'
 # Its scheduler runs one goroutine at a time, which orders all accesses.
 no_races+='|sim/cluster)$'

@@ -7,12 +7,10 @@ import (
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/route/gate"
 	"github.com/viewline/viewline/internal/text/groupname"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
-
-// gateTick is how often a gate checks its waiting calls, besides after each response.
-const gateTick = 4 * time.Millisecond
 
 // NewCall describes a caller's work that has not sent a request yet.
 type NewCall struct {
@@ -40,28 +38,37 @@ func (e *BusyError) Error() string {
 // Unwrap returns ErrOverloaded.
 func (e *BusyError) Unwrap() error { return ErrOverloaded }
 
-// Admit waits until a group has room for a new call; see gate. It returns a *BusyError if the call cannot finish in
-// time. If ctx ends first, the error wraps its cause.
+// waitingCall is a call in the queue of a gate.
+type waitingCall struct {
+	gate.Ticket
+	decision chan bool
+}
+
+// Wake implements gate.Waiter.
+func (w *waitingCall) Wake(admitted bool) { w.decision <- admitted }
+
+// Admit waits until a group has room for a new call; see package gate. It returns a *BusyError if the call cannot
+// finish in time. If ctx ends first, the error wraps its cause.
 func (r *Router) Admit(ctx context.Context, group uint32, call NewCall) error {
 	g, t, err := r.arrive(group, call)
 	if t == nil {
 		return err
 	}
-	admitted, inTime := env.Receive(ctx, r.env, t.admitted)
+	admitted, inTime := env.Receive(ctx, r.env, t.decision)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
 	case admitted:
-		g.gate.starting--
+		g.gate.Started()
 		return nil
 	case inTime:
-		return &BusyError{group, g.gate.pending}
+		return &BusyError{group, g.gate.Pending()}
 	}
-	g.gate.cancel(t)
-	if now := r.now(); !g.gate.mayRefuse(t.timeout(), r.stateOf(g, now), now) {
+	g.gate.Cancel(&t.Ticket)
+	if now := r.now(); !g.gate.MayRefuse(t.Timeout(), r.stateOf(g, now), now) {
 		return fmt.Errorf("%w: %s does not respond", ctxerr.Cause(ctx), groupname.Phrase(group))
 	}
-	return fmt.Errorf("%w: %w", ctxerr.Cause(ctx), &BusyError{group, g.gate.pending})
+	return fmt.Errorf("%w: %w", ctxerr.Cause(ctx), &BusyError{group, g.gate.Pending()})
 }
 
 // AdmitCommit returns a *BusyError if a group's overload leaves too little time for a commit.
@@ -69,63 +76,64 @@ func (r *Router) AdmitCommit(group uint32, began, deadline time.Time) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	g, now := r.groups[group], r.now()
-	if g == nil || g.gate.admitCommit(int64(deadline.Sub(began)), r.sinceStart(deadline)-now, r.stateOf(g, now), now) {
+	if g == nil || g.gate.AdmitCommit(int64(deadline.Sub(began)), r.sinceStart(deadline)-now, r.stateOf(g, now), now) {
 		return nil
 	}
-	return &BusyError{group, g.gate.pending}
+	return &BusyError{group, g.gate.Pending()}
 }
 
-// arrive returns the ticket of a call that has to wait, or else the result of Admit.
-func (r *Router) arrive(id uint32, call NewCall) (*group, *ticket, error) {
+// arrive returns a call that has to wait, or else the result of Admit.
+func (r *Router) arrive(id uint32, call NewCall) (*group, *waitingCall, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	g, now := r.groups[id], r.now()
-	t := ticket{
-		began: max(r.sinceStart(call.Began), 0), deadline: r.sinceStart(call.Deadline), startBy: r.sinceStart(call.StartBy),
-		reads: int64(call.Reads), commits: int64(call.Commits),
+	t := gate.Ticket{
+		Began:    max(r.sinceStart(call.Began), 0),
+		Deadline: r.sinceStart(call.Deadline), StartBy: r.sinceStart(call.StartBy),
+		Reads: int64(call.Reads), Commits: int64(call.Commits),
 	}
 	if g == nil { // its first request fails
 		return nil, nil, nil
 	}
-	switch g.gate.arrive(&t, r.stateOf(g, now), now) {
-	case arrivalStarts:
+	switch g.gate.Arrive(&t, r.stateOf(g, now), now) {
+	case gate.Starts:
 		return nil, nil, nil
-	case arrivalRefused:
-		return nil, nil, &BusyError{id, g.gate.pending}
+	case gate.Refused:
+		return nil, nil, &BusyError{id, g.gate.Pending()}
 	default:
-		waiting := t // only this copy is allocated
-		g.gate.enqueue(&waiting)
+		waiting := &waitingCall{Ticket: t, decision: make(chan bool, 1)} // only this copy is allocated
+		g.gate.Enqueue(&waiting.Ticket, waiting)
 		r.tick(g)
-		return g, &waiting, nil
+		return g, waiting, nil
 	}
 }
 
-func (r *Router) stateOf(g *group, now int64) groupState {
-	return groupState{
-		down: r.closed || !g.hasPrimary() || g.unreachable(now), room: r.options.OutstandingMax - g.others.length,
+func (r *Router) stateOf(g *group, now int64) gate.GroupState {
+	return gate.GroupState{
+		Down: r.closed || !g.hasPrimary() || g.unreachable(now), Room: r.options.OutstandingMax - g.others.length,
 	}
 }
 
 // advance admits the waiting calls for which a group has room.
 func (r *Router) advance(g *group, now int64) {
-	if len(g.gate.waiting) > 0 {
-		g.gate.advance(r.stateOf(g, now), now)
+	if g.gate.Waiting() > 0 {
+		g.gate.Advance(r.stateOf(g, now), now)
 	}
 }
 
 // tick checks a gate periodically while calls wait at it.
 func (r *Router) tick(g *group) {
-	if g.gate.ticking || len(g.gate.waiting) == 0 {
+	if g.gateTicks || g.gate.Waiting() == 0 {
 		return
 	}
-	g.gate.ticking = true
-	r.env.AfterFunc(gateTick, func() {
+	g.gateTicks = true
+	r.env.AfterFunc(time.Duration(gate.Tick), func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		now := r.now()
-		g.gate.expire(r.stateOf(g, now), now)
+		g.gate.Expire(r.stateOf(g, now), now)
 		r.advance(g, now)
-		g.gate.ticking = false
+		g.gateTicks = false
 		r.tick(g)
 	})
 }
@@ -143,22 +151,29 @@ func (r *request) noteLoad() {
 		return
 	}
 	if r.isLoad() {
-		r.load = r.group.gate.pending
+		r.load = r.group.gate.Pending()
 	}
 }
 
-// measure passes the latency of a response to the gate, if that shows the group's load.
+// measure passes the response to a read or a commit to the gate.
 func (r *request) measure(response *pb.Response, now int64) {
-	switch refusal := response.GetError(); {
-	case r.load == 0: // see noteLoad
-	case r.last != nil: // rule: SkipRetried
-	case r.heldFor > 0: // rule: SkipHeld
-	case r.size > sampleBytesMax: // rule: SkipLarge
-	case response.GetAwaitedDecision(): // rule: SkipAwaitedDecision
-	case refusal != nil && refusal.GetCode() != pb.Code_CODE_DEADLINE: // rule: SkipErrors, MeasureExpired
-	default:
-		queued := int64(response.GetQueuedMicros()) * int64(time.Microsecond) // rule: SubtractTurnWait
-		r.group.gate.observe(r.isCommit, now-r.enqueued-queued, r.load, now)
+	if r.load != 0 { // see noteLoad
+		r.group.gate.Measure(r.describeForGate(response, now), now)
+	}
+}
+
+func (r *request) describeForGate(response *pb.Response, now int64) gate.Response {
+	return gate.Response{
+		Load:            r.load,
+		Latency:         now - r.enqueued,
+		TurnWait:        int64(response.GetQueuedMicros()) * int64(time.Microsecond),
+		IsCommit:        r.isCommit,
+		Retried:         r.last != nil,
+		Held:            r.heldFor > 0,
+		Large:           r.size > sampleBytesMax,
+		AwaitedDecision: response.GetAwaitedDecision(),
+		Failed:          response.GetError() != nil,
+		Expired:         response.GetError().GetCode() == pb.Code_CODE_DEADLINE,
 	}
 }
 
@@ -167,6 +182,6 @@ func (r *Router) CountRefusal(group uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if g := r.groups[group]; g != nil {
-		g.gate.unreported++
+		g.gate.CountRefusal()
 	}
 }

@@ -9,6 +9,8 @@
 // retryState.next (retry.go) decides whether the request is retried at once, retried after a backoff, or completed.
 // Only that function decides whether an outcome is unknown; dispatch.go carries out its decisions.
 //
+// New calls wait for admission at a gate for each group (admit.go, package gate).
+//
 // A read that any replica may serve goes to the nearest one (nearest.go).
 //
 // Decisions live in types without I/O or a clock, which have table tests: retryState, group (which member to contact),

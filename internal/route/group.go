@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
+	"github.com/viewline/viewline/internal/route/gate"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -50,7 +51,8 @@ type group struct {
 	single     *replica
 
 	estimator rttEstimator
-	gate      gate
+	gate      gate.Gate
+	gateTicks bool // see Router.tick
 	// silentSince is when the group's oldest unanswered period began, or 0 if it is responding.
 	silentSince int64
 	// servedAt is when a primary last served a request. servedBy has been doing so since servedSince.

@@ -270,7 +270,7 @@ func TestAReadWithoutAPriorityWaitsOnlyForItsOwnKind(t *testing.T) {
 func TestLaneRules(t *testing.T) {
 	holdsReadWithoutPriority := func(inFlight uint64, omitted omit.Set) bool {
 		g, n := &group{}, &node{}
-		omitted.Apply(&g.gate)
+		omitted.Apply(g)
 		read := func(priority uint64) *request {
 			q := readOfHot(priority)
 			q.group = g

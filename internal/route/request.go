@@ -122,7 +122,7 @@ func (r *request) takeMessage(now int64) *pb.Request {
 	if r.queueUntil != never {
 		message.QueueMillis = wire.QueueMillis(time.Duration(r.queueUntil - now))
 	}
-	message.RefusedCalls, r.group.gate.unreported = r.group.gate.unreported, 0
+	message.RefusedCalls = r.group.gate.TakeRefusals()
 	return message
 }
 

@@ -243,7 +243,7 @@ func (r *Router) count(q *request, change int) {
 		q.group.calls, q.group.bytes = q.group.calls+change, q.group.bytes+change*q.size
 	}
 	if q.isLoad() {
-		q.group.gate.pending += change
+		q.group.gate.AddPending(change)
 	}
 }
 

@@ -77,7 +77,7 @@ var pure = []string{
 	"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
 	"replication/sessions/table", "replication/register/internal/core", "internal/access/grants",
 	"internal/lineage", "internal/omit", "internal/placement", "internal/rows", "internal/testutil/spec", "internal/roster", "internal/plan", "internal/health",
-	"internal/contention/locktable", "internal/contention/turns", "internal/lineage/era",
+	"internal/contention/locktable", "internal/contention/turns", "internal/lineage/era", "internal/route/gate",
 }
 
 // impure lists what a pure package may not import, with the reason for the error message.

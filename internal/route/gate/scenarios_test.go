@@ -1,4 +1,4 @@
-package route
+package gate
 
 import (
 	"testing"
@@ -8,7 +8,6 @@ import (
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/testutil"
-	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // gateScenario shows what some rules are for. play returns the harm to the callers, as a percentage. Its average over
@@ -58,14 +57,12 @@ func usualLoads() workloadRange { return workloadRange{ratioMin: 20} }
 func heavyLoads() workloadRange { return workloadRange{ratioMin: 20, callsMin: 200, clerksMax: 1} }
 
 func TestGateMeasuresOnlyLoad(t *testing.T) {
-	retried := func(q *request, _ *pb.Response) { q.last = ErrDeadline }
-	rejected := func(_ *request, r *pb.Response) {
-		r.Body = &pb.Response_Error{Error: &pb.Error{Code: pb.Code_CODE_WRONG_SHARD}}
-	}
-	held := func(q *request, _ *pb.Response, wait int64) { q.heldFor = wait }
-	large := func(q *request, _ *pb.Response, _ int64) { q.size = 16 * sampleBytesMax }
-	awaited := func(_ *request, r *pb.Response, _ int64) { r.AwaitedDecision = true }
-	queued := func(_ *request, r *pb.Response, wait int64) { r.QueuedMicros = uint32(wait / 1000) }
+	retried := func(r *Response) { r.Retried = true }
+	rejected := func(r *Response) { r.Failed = true }
+	held := func(r *Response, _ int64) { r.Held = true }
+	large := func(r *Response, _ int64) { r.Large = true }
+	awaited := func(r *Response, _ int64) { r.AwaitedDecision = true }
+	queued := func(r *Response, wait int64) { r.TurnWait = wait }
 	playScenarios(t, []gateScenario{
 		{"retried commits", lostBesideQuickResponses(retried), heavyLoads(), 5, rules(RuleSkipRetried)},
 		{"rejected commits", lostBesideQuickResponses(rejected), heavyLoads(), 5, rules(RuleSkipErrors)},
@@ -167,7 +164,7 @@ func TestGateTakesNoFailoverForOverload(t *testing.T) {
 }
 
 // A shard with distant backups has capacity to spare. It answers a few commits without them.
-func lostBesideQuickResponses(explain func(*request, *pb.Response)) func(*trial) float64 {
+func lostBesideQuickResponses(explain func(*Response)) func(*trial) float64 {
 	return func(t *trial) float64 {
 		t.kind.reads, t.kind.commits, t.kind.delay = 0, 1, t.timeouts(t.draw(0.4, 0.5))
 		t.loadOf(callKind{commits: 1, explain: explain}, 1, 5, 0.02)
@@ -176,10 +173,10 @@ func lostBesideQuickResponses(explain func(*request, *pb.Response)) func(*trial)
 }
 
 // The shard has capacity to spare. Some reads take long, for a reason that does not affect the other calls.
-func lostBesideSlowRequests(explain func(q *request, r *pb.Response, wait int64)) func(*trial) float64 {
+func lostBesideSlowRequests(explain func(r *Response, wait int64)) func(*trial) float64 {
 	return func(t *trial) float64 {
 		wait := t.timeouts(t.draw(2, 4))
-		slow := callKind{reads: 1, delay: wait, explain: func(q *request, r *pb.Response) { explain(q, r, wait) }}
+		slow := callKind{reads: 1, delay: wait, explain: func(r *Response) { explain(r, wait) }}
 		t.loadOf(slow, 0, 7, 0.08)
 		t.load(0, 4, 0.2)
 		return t.lost(t.load(4, 7, 0.2))
@@ -320,11 +317,11 @@ func unusedCapacityAfterSlowFirstCommits(t *trial) float64 {
 // A busy process sends all its requests in one frame, and gets all responses in another. Each such wave has a fixed
 // cost, so the capacity is that of the largest wave whose delay is allowed.
 func unusedCapacityOfWaves(t *trial) float64 {
-	g, now, served := &t.clients[0].group.gate, modelStart, int64(0)
+	g, now, served := &t.clients[0].gate, modelStart, int64(0)
 	fixed, cost := t.timeouts(t.draw(0.02, 0.04)), t.timeouts(1/t.draw(500, 1000))
 	g.observe(false, fixed, 1, now)
 	for range 200 {
-		call := &ticket{began: now, deadline: now + t.kind.timeout, reads: 1}
+		call := &Ticket{Began: now, Deadline: now + t.kind.timeout, Reads: 1}
 		for g.recordRefusal(call, now); g.hasRoom(call, now); {
 			g.pending++
 		}

@@ -1,24 +1,35 @@
-package route
+package gate
 
 import (
 	"cmp"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/omit"
-	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// This file is a discrete-event model of clerks and one shard. The gates and request.measure are the real ones.
+// This file is a discrete-event model of clerks and one shard. The gates are the real ones.
 // All times are in nanoseconds.
 
 const (
-	millisecond = int64(time.Millisecond)
-	second      = int64(time.Second)
+	never  = math.MaxInt64
+	second = int64(time.Second)
 	// modelStart is the time at which a model begins. The gate takes 0 for "long ago".
 	modelStart = int64(time.Hour)
+	// These are the defaults of route.Options.
+	outstandingMax, reservedForEnd = 256, 64
 )
+
+func after(now, while int64) int64 { return now + min(while, never-now) }
+
+// decision is a Waiter that stores its result.
+type decision struct{ admitted, refused bool }
+
+func (d *decision) Wake(admitted bool) { *d = decision{admitted: admitted, refused: !admitted} }
+
+func decisionOf(t *Ticket) decision { return *t.waiter.(*decision) }
 
 // shardSetting describes a shard. It serves requests in order, and then syncs the commits in groups.
 type shardSetting struct {
@@ -39,7 +50,7 @@ type callKind struct {
 	// Each of its requests takes this much longer, without using the shard.
 	delay int64
 	// explain, if not nil, adds what the Router knows about such a request and its response.
-	explain func(*request, *pb.Response)
+	explain func(*Response)
 }
 
 // outcomes counts how some calls have ended.
@@ -54,7 +65,7 @@ type modelCall struct {
 	outcomes        *outcomes
 	began, deadline int64
 	readsLeft       int
-	ticket          *ticket       // while it waits at the gate
+	ticket          *Ticket       // while it waits at the gate
 	request         *modelRequest // while that is pending
 	ended           bool
 	then            func()
@@ -74,7 +85,8 @@ type modelRequest struct {
 
 // modelClerk does what the Router does around a gate.
 type modelClerk struct {
-	group    group
+	gate     Gate
+	ticking  bool
 	waiting  []*modelCall
 	queued   []*modelRequest
 	inFlight []*modelRequest
@@ -107,7 +119,7 @@ func newGateModel(setting shardSetting, seed uint64, omitted omit.Set) *gateMode
 	m := &gateModel{shardSetting: setting, random: rand.New(rand.NewPCG(seed, 1)), now: modelStart}
 	for range setting.clerks {
 		c := &modelClerk{}
-		omitted.Apply(&c.group.gate)
+		omitted.Apply(&c.gate)
 		m.clients = append(m.clients, c)
 	}
 	return m
@@ -206,8 +218,8 @@ func (m *gateModel) failOver(noticed, elected int64) {
 	})
 }
 
-func (m *gateModel) state(c *modelClerk) groupState {
-	return groupState{down: m.down, room: DefaultOutstandingMax - len(c.queued)}
+func (m *gateModel) state(c *modelClerk) GroupState {
+	return GroupState{Down: m.down, Room: outstandingMax - len(c.queued)}
 }
 
 // start is Router.Admit, with the arguments that a clerk gives it.
@@ -217,26 +229,26 @@ func (m *gateModel) start(kind *callKind, result *outcomes, then func()) {
 		callKind: kind, clerk: c, outcomes: result, began: m.now, deadline: never, readsLeft: kind.reads, then: then,
 	}
 	result.calls++
-	t := &ticket{began: m.now, deadline: never, startBy: never, reads: int64(kind.reads), commits: int64(kind.commits)}
+	t := &Ticket{Began: m.now, Deadline: never, StartBy: never, Reads: int64(kind.reads), Commits: int64(kind.commits)}
 	if kind.reads > 0 && kind.commits > 0 {
-		t.reads = int64(cmp.Or(m.averageReads, kind.reads))
+		t.Reads = int64(cmp.Or(m.averageReads, kind.reads))
 	}
 	if kind.timeout > 0 {
 		call.deadline = m.now + kind.timeout
-		t.deadline, t.startBy = call.deadline, call.deadline-min(kind.timeout/10, 100*millisecond)
+		t.Deadline, t.StartBy = call.deadline, call.deadline-min(kind.timeout/10, 100*millisecond)
 	}
-	verdict := arrivalStarts
+	verdict := Starts
 	if !kind.renewal {
-		verdict = c.group.gate.arrive(t, m.state(c), m.now)
+		verdict = c.gate.Arrive(t, m.state(c), m.now)
 	}
 	switch verdict {
-	case arrivalRefused:
+	case Refused:
 		m.refuse(call)
 		return
-	case arrivalStarts:
+	case Starts:
 		m.proceed(call)
-	case arrivalWaits:
-		c.group.gate.enqueue(t)
+	case Waits:
+		c.gate.Enqueue(t, &decision{})
 		call.ticket, c.waiting = t, append(c.waiting, call)
 		m.tick(c)
 	}
@@ -247,25 +259,25 @@ func (m *gateModel) start(kind *callKind, result *outcomes, then func()) {
 
 // tick is Router.tick. It is less frequent for long timeouts, which would otherwise take most of the CPU time.
 func (m *gateModel) tick(c *modelClerk) {
-	g := &c.group.gate
-	if g.ticking || len(g.waiting) == 0 {
+	g := &c.gate
+	if c.ticking || len(g.waiting) == 0 {
 		return
 	}
-	g.ticking = true
-	m.in(max(int64(gateTick), c.waiting[0].timeout/400), func() {
+	c.ticking = true
+	m.in(max(Tick, c.waiting[0].timeout/400), func() {
 		before := len(g.waiting)
-		g.expire(m.state(c), m.now)
+		g.Expire(m.state(c), m.now)
 		if len(g.waiting) < before {
 			c.waiting = slices.DeleteFunc(c.waiting, m.wake)
 		}
 		m.advance(c)
-		g.ticking = false
+		c.ticking = false
 		m.tick(c)
 	})
 }
 
 func (m *gateModel) advance(c *modelClerk) {
-	c.group.gate.advance(m.state(c), m.now)
+	c.gate.Advance(m.state(c), m.now)
 	for len(c.waiting) > 0 && m.wake(c.waiting[0]) {
 		c.waiting = c.waiting[1:]
 	}
@@ -273,17 +285,17 @@ func (m *gateModel) advance(c *modelClerk) {
 
 // wake reports whether a call has left the gate. An admitted one continues in an event of its own, like a goroutine.
 func (m *gateModel) wake(call *modelCall) bool {
-	if call.ended || len(call.ticket.admitted) == 0 {
+	if call.ended || decisionOf(call.ticket) == (decision{}) {
 		return call.ended
 	}
-	admitted := <-call.ticket.admitted
+	admitted := decisionOf(call.ticket).admitted
 	call.ticket = nil
 	if !admitted {
 		m.refuse(call)
 		return true
 	}
 	m.in(0, func() {
-		call.clerk.group.gate.starting--
+		call.clerk.gate.Started()
 		m.proceed(call)
 	})
 	return true
@@ -310,7 +322,7 @@ func (m *gateModel) commit(call *modelCall) {
 	c, limited := call.clerk, call.timeout > 0 && !call.renewal
 	switch {
 	case call.ended:
-	case limited && !c.group.gate.admitCommit(call.timeout, call.deadline-m.now, m.state(c), m.now):
+	case limited && !c.gate.AdmitCommit(call.timeout, call.deadline-m.now, m.state(c), m.now):
 		m.refuse(call)
 	default:
 		m.send(call, true)
@@ -340,10 +352,10 @@ func (m *gateModel) timeOut(call *modelCall) {
 	call.ended = true
 	c, q := call.clerk, call.request
 	if call.ticket != nil {
-		c.group.gate.cancel(call.ticket)
+		c.gate.Cancel(call.ticket)
 	}
 	if q != nil {
-		c.group.gate.pending--
+		c.gate.AddPending(-1)
 		if i := slices.Index(c.queued, q); i >= 0 {
 			c.queued = slices.Delete(c.queued, i, i+1)
 		}
@@ -357,15 +369,15 @@ func (m *gateModel) timeOut(call *modelCall) {
 
 func (m *gateModel) send(call *modelCall, isCommit bool) {
 	c := call.clerk
-	c.group.gate.pending++
-	call.request = &modelRequest{call: call, isCommit: isCommit, load: c.group.gate.pending, enqueued: m.now}
+	c.gate.AddPending(1)
+	call.request = &modelRequest{call: call, isCommit: isCommit, load: c.gate.Pending(), enqueued: m.now}
 	c.queued = append(c.queued, call.request)
 	m.write(c)
 }
 
 // write sends the queued requests for which the stream has slots.
 func (m *gateModel) write(c *modelClerk) {
-	for !m.down && len(c.queued) > 0 && len(c.inFlight) < DefaultOutstandingMax-DefaultReservedForEnd {
+	for !m.down && len(c.queued) > 0 && len(c.inFlight) < outstandingMax-reservedForEnd {
 		q, view := c.queued[0], m.view
 		q.written, c.queued, c.inFlight = true, c.queued[1:], append(c.inFlight, q)
 		q.expires = after(q.call.deadline, m.roundTrip/2+q.call.delay)
@@ -432,7 +444,7 @@ func (m *gateModel) receive(q *modelRequest) {
 	m.measure(q)
 	if !call.ended {
 		call.request = nil
-		c.group.gate.pending--
+		c.gate.AddPending(-1)
 		m.advance(c)
 		if q.isCommit {
 			m.succeed(call)
@@ -444,19 +456,14 @@ func (m *gateModel) receive(q *modelRequest) {
 }
 
 func (m *gateModel) measure(q *modelRequest) {
-	sample := request{group: &q.call.clerk.group, load: q.load, isCommit: q.isCommit, enqueued: q.enqueued}
-	if q.retried {
-		sample.last = ErrNotPrimary
+	response := Response{
+		Load: q.load, Latency: m.now - q.enqueued, IsCommit: q.isCommit,
+		Retried: q.retried, Failed: q.expired, Expired: q.expired,
 	}
-	if q.call.explain == nil && !q.expired {
-		sample.measure(nil, m.now)
-		return
+	if q.call.explain != nil && !q.expired {
+		explained := response // only this copy is allocated
+		q.call.explain(&explained)
+		response = explained
 	}
-	explained, response := sample, &pb.Response{} // only these copies are allocated
-	if q.expired {
-		response.Body = &pb.Response_Error{Error: &pb.Error{Code: pb.Code_CODE_DEADLINE}}
-	} else {
-		q.call.explain(&explained, response)
-	}
-	explained.measure(response, m.now)
+	q.call.clerk.gate.Measure(response, m.now)
 }

@@ -1,9 +1,19 @@
-package route
+// Package gate admits the new calls of one client to one group. It is a state machine without a lock, a clock or I/O,
+// which route.Router drives. docs/internals/OVERLOAD.md gives an overview.
+//
+// A Gate measures how much each pending request adds to the latency of the next one, wherever the queue is: in this
+// process, in the network or at the server. A call waits while its requests would be delayed too much. Its time is
+// better spent here: it holds nothing, and if the time runs out, it certainly had no effect.
+//
+// Times and durations are in nanoseconds.
+package gate
 
-import (
-	"slices"
-	"time"
-)
+import "slices"
+
+const millisecond = int64(1e6)
+
+// Tick is how often the driver calls Expire and Advance while calls wait. It also calls Advance after each response.
+const Tick = 4 * millisecond
 
 // rules.go gives the reason for each special case of the gate. A constant that ends in Share is a divisor.
 const (
@@ -25,7 +35,7 @@ const (
 	// At least 1/spareShare of a call's remaining time counts as spare.
 	spareShare = 4
 	// A measurement is recent for 1/sampleAgeShare of a call's timeout, and at most for sampleAgeMax.
-	sampleAgeShare, sampleAgeMax = 4, int64(100 * time.Millisecond)
+	sampleAgeShare, sampleAgeMax = 4, 100 * millisecond
 
 	// Timeouts are similar if they differ by at most this factor.
 	similarFactor = 2
@@ -46,13 +56,8 @@ const (
 	lateCommitsMax = 16
 )
 
-// gate admits new calls to one group, in their order of arrival. It does no I/O and has no clock.
-// docs/internals/OVERLOAD.md gives an overview.
-//
-// It measures how much each pending request adds to the latency of the next one, wherever the queue is: in this process,
-// in the network or at the server. A call waits while its requests would be delayed too much. Its time is better spent
-// here: it holds nothing, and if the time runs out, it certainly had no effect.
-type gate struct {
+// Gate admits calls in their order of arrival. The zero value is ready for use.
+type Gate struct {
 	// pending is the number of the group's reads and commits, and starting that of the calls that have waited, and are
 	// about to send one.
 	pending, starting int
@@ -64,10 +69,9 @@ type gate struct {
 	measured, probed int64
 	measuredLoad     int // the load that the last sample met
 
-	waiting  []*ticket
+	waiting  []*Ticket
 	admitted int   // the calls that have waited and then started
 	queuedAt int64 // when a call last waited or was refused
-	ticking  bool  // see Router.tick
 
 	// An overload begins with a refusal. refusedAt is the time of the last one, and refusedTimeout the most time that was
 	// not enough for a call, or 0.
@@ -78,26 +82,82 @@ type gate struct {
 	unreported uint32
 }
 
-// ticket is a call that asks for admission. Without a deadline, deadline and startBy are never.
-type ticket struct {
-	began, deadline, startBy int64 // see NewCall
-	reads, commits           int64 // its rounds of requests
+// Ticket is a call that asks for admission.
+type Ticket struct {
+	// Deadline is when the call must have finished, and StartBy the last time at which it may start. Without a
+	// deadline, both are math.MaxInt64.
+	Began, Deadline, StartBy int64
+	// Reads and Commits are its expected rounds of requests.
+	Reads, Commits int64
 
-	admitted       chan bool
-	admittedBefore int  // gate.admitted when it arrived
-	canceled       bool // advance or expire removes it from the queue
+	waiter         Waiter
+	admittedBefore int // Gate.admitted when it arrived
+	admitted       bool
+	canceled       bool // Advance or Expire removes it from the queue
 }
 
-// timeout returns all the time that the call had.
-func (t *ticket) timeout() int64 { return t.deadline - t.began }
+// Waiter receives the decision about a call that has waited.
+type Waiter interface {
+	// Wake is called at most once, and must neither block nor use the Gate. An admitted call counts as load until
+	// Gate.Started or Gate.Cancel.
+	Wake(admitted bool)
+}
 
-// groupState is what a gate needs to know about its group.
-type groupState struct {
-	// down is set while no primary responds. The calls then wait for the failover in the Router, like any request.
-	down bool
-	// room is the number of requests that the Router may still queue. A longer queue there would only delay the calls
+// Timeout returns all the time that the call had.
+func (t *Ticket) Timeout() int64 { return t.Deadline - t.Began }
+
+// GroupState is what a gate needs to know about its group.
+type GroupState struct {
+	// Down is set while no primary responds. The calls then wait for the failover in the Router, like any request.
+	Down bool
+	// Room is the number of requests that the Router may still queue. A longer queue there would only delay the calls
 	// that are in progress.
-	room int
+	Room int
+}
+
+// Pending returns the number of pending requests.
+func (g *Gate) Pending() int { return g.pending }
+
+// AddPending changes the number of pending requests.
+func (g *Gate) AddPending(change int) { g.pending += change }
+
+// CountRefusal counts a call that was refused elsewhere. It does not begin an overload.
+func (g *Gate) CountRefusal() { g.unreported++ }
+
+// TakeRefusals returns the number of calls that were refused since it was last called.
+func (g *Gate) TakeRefusals() uint32 {
+	count := g.unreported
+	g.unreported = 0
+	return count
+}
+
+// Response describes the response to a read or a commit.
+type Response struct {
+	// Load is the number of requests that were pending when the request was added, itself included.
+	Load int
+	// Latency includes TurnWait, the time in the queue of a hot key.
+	Latency, TurnWait int64
+	IsCommit          bool
+	// Retried, Held and Large describe the request. A read is held in the client behind others of its key.
+	Retried, Held, Large bool
+	// AwaitedDecision is set if it has waited for another transaction.
+	AwaitedDecision bool
+	// Failed is set after an error, and Expired too if that is a deadline which has passed at the server.
+	Failed, Expired bool
+}
+
+// Measure adds the latency of a response to the estimate, if it shows the group's load.
+func (g *Gate) Measure(r Response, now int64) {
+	switch {
+	case r.Retried: // rule: SkipRetried
+	case r.Held: // rule: SkipHeld
+	case r.Large: // rule: SkipLarge
+	case r.AwaitedDecision: // rule: SkipAwaitedDecision
+	case r.Failed && !r.Expired: // rule: SkipErrors, MeasureExpired
+	default:
+		r.Latency -= r.TurnWait // rule: SubtractTurnWait
+		g.observe(r.IsCommit, r.Latency, r.Load, now)
+	}
 }
 
 // delayModel estimates the latency of one kind of request as base + perRequest * pending.
@@ -118,7 +178,7 @@ func (m *delayModel) observe(latency int64, load, lightLoad int, light bool) {
 }
 
 // observe adds the latency of a read or a commit.
-func (g *gate) observe(isCommit bool, latency int64, load int, now int64) {
+func (g *Gate) observe(isCommit bool, latency int64, load int, now int64) {
 	batchDelay := batchFactor * (g.reads.base + g.commit.base)
 	hasSlack := g.isOverloaded(now) && batchDelay < g.refusedTimeout/100*overloadDelayPercent
 	if wave := g.pending / 2; wave > loadMin && hasSlack { // rule: WaveSharesItsDelay
@@ -147,7 +207,7 @@ func (g *gate) observe(isCommit bool, latency int64, load int, now int64) {
 }
 
 // lightLoad returns the number of pending requests up to which the load is light.
-func (g *gate) lightLoad(now int64) int {
+func (g *Gate) lightLoad(now int64) int {
 	if g.isOverloaded(now) { // rule: OneRequestIsLight
 		return 1
 	}
@@ -155,25 +215,25 @@ func (g *gate) lightLoad(now int64) int {
 }
 
 // linger returns how much longer an overload lasts than its timeout alone would make it.
-func (g *gate) linger() int64 {
+func (g *Gate) linger() int64 {
 	return lingerFactor * max(g.quietRead, g.quietCommit) // rule: OverloadLingers
 }
 
-func (g *gate) isOverloaded(now int64) bool {
+func (g *Gate) isOverloaded(now int64) bool {
 	return g.refusedTimeout > 0 && now-g.refusedAt-g.linger() < g.refusedTimeout
 }
 
 // isOverloadedFor reports whether a call with about as much time was refused recently.
-func (g *gate) isOverloadedFor(timeout, now int64) bool {
+func (g *Gate) isOverloadedFor(timeout, now int64) bool {
 	return g.isOverloaded(now) && timeout/similarFactor <= g.refusedTimeout // rule: SimilarTimeouts
 }
 
 // recordRefusal notes an overload. Calls with much less time than the others say nothing about those.
-func (g *gate) recordRefusal(t *ticket, now int64) {
-	if !g.isOverloaded(now) || t.timeout() > g.refusedTimeout { // rule: LongestTimeout (true)
-		g.refusedTimeout = t.timeout()
+func (g *Gate) recordRefusal(t *Ticket, now int64) {
+	if !g.isOverloaded(now) || t.Timeout() > g.refusedTimeout { // rule: LongestTimeout (true)
+		g.refusedTimeout = t.Timeout()
 	}
-	if t.timeout() >= g.refusedTimeout/similarFactor { // rule: ShortCallsDoNotProlong (true)
+	if t.Timeout() >= g.refusedTimeout/similarFactor { // rule: ShortCallsDoNotProlong (true)
 		g.refusedAt = now
 	}
 	g.queuedAt = now
@@ -181,49 +241,49 @@ func (g *gate) recordRefusal(t *ticket, now int64) {
 }
 
 // isStale reports whether an event is too long ago to matter for a call with this timeout.
-func (g *gate) isStale(event, timeout, now int64) bool {
+func (g *Gate) isStale(event, timeout, now int64) bool {
 	ageMax := min(sampleAgeMax, timeout/sampleAgeShare)        // rule: AgeFollowsTimeout
 	return now-event > ageMax+max(g.reads.base, g.commit.base) // rule: AgeAllowsLatency
 }
 
-// mayRefuse reports whether a recent measurement shows that the group is busy, and not out of service.
-func (g *gate) mayRefuse(timeout int64, state groupState, now int64) bool {
-	return !state.down && !g.isStale(g.measured, timeout, now) // rule: DownIsNotBusy, SilentIsNotBusy
+// MayRefuse reports whether a recent measurement shows that the group is busy, and not out of service.
+func (g *Gate) MayRefuse(timeout int64, state GroupState, now int64) bool {
+	return !state.Down && !g.isStale(g.measured, timeout, now) // rule: DownIsNotBusy, SilentIsNotBusy
 }
 
 // baseOf returns the time of a call's requests under a light load.
-func (g *gate) baseOf(t *ticket) int64 { return t.reads*g.reads.base + t.commits*g.commit.base }
+func (g *Gate) baseOf(t *Ticket) int64 { return t.Reads*g.reads.base + t.Commits*g.commit.base }
 
 // hasRoom reports whether a call could start now, and finish with time to spare.
-func (g *gate) hasRoom(t *ticket, now int64) bool {
+func (g *Gate) hasRoom(t *Ticket, now int64) bool {
 	load := int64(g.pending + g.starting) // rule: StartingCallsCount
 	if load < int64(g.lightLoad(now)) {   // rule: LightLoadStarts
 		return true
 	}
-	overloaded := g.isOverloadedFor(t.timeout(), now)
+	overloaded := g.isOverloadedFor(t.Timeout(), now)
 	if overloaded && load >= int64(growthFactor*max(g.measuredLoad, g.lightLoad(now))) { // rule: LoadGrowsGradually
 		return false
 	}
-	remaining, base := t.deadline-now, g.baseOf(t)
+	remaining, base := t.Deadline-now, g.baseOf(t)
 	spare := max(remaining-base, remaining/spareShare) // rule: SpareExcludesBase, SomeTimeIsSpare
 	allowed := spare / 100 * delayPercent
 	if overloaded { // rule: ShortDelayInOverload
 		allowed = min(allowed, max(spare/100*overloadDelayPercent, batchFactor*base)) // rule: DelayFillsBatches
 	}
-	return load*(t.reads*g.reads.perRequest+t.commits*g.commit.perRequest) <= allowed
+	return load*(t.Reads*g.reads.perRequest+t.Commits*g.commit.perRequest) <= allowed
 }
 
 // tryAdmit reports whether a call may start, apart from the calls that are ahead of it. Without a recent measurement,
 // one call starts to get one.
-func (g *gate) tryAdmit(t *ticket, state groupState, now int64) bool {
+func (g *Gate) tryAdmit(t *Ticket, state GroupState, now int64) bool {
 	switch {
-	case state.down: // rule: DownAdmitsAll
+	case state.Down: // rule: DownAdmitsAll
 		return true
-	case state.room <= g.starting: // rule: RouterHasRoom
+	case state.Room <= g.starting: // rule: RouterHasRoom
 		return false
 	case g.hasRoom(t, now):
 		return true
-	case g.isStale(max(g.measured, g.probed), t.timeout(), now): // rule: Probe
+	case g.isStale(max(g.measured, g.probed), t.Timeout(), now): // rule: Probe
 		g.probed = now
 		return true
 	default:
@@ -231,52 +291,55 @@ func (g *gate) tryAdmit(t *ticket, state groupState, now int64) bool {
 	}
 }
 
-// arrival is what happens to a new call.
-type arrival uint8
+// Arrival is what happens to a new call.
+type Arrival uint8
 
+// The results of Arrive.
 const (
-	arrivalStarts arrival = iota
-	arrivalWaits          // the caller must enqueue it
-	arrivalRefused
+	Starts Arrival = iota
+	Waits          // the caller must Enqueue it
+	Refused
 )
 
-// arrive decides about a new call. An overload is over once the queue has been unused for a while.
-func (g *gate) arrive(t *ticket, state groupState, now int64) arrival {
+// Arrive decides about a new call. An overload is over once the queue has been unused for a while.
+func (g *Gate) Arrive(t *Ticket, state GroupState, now int64) Arrival {
 	if len(g.waiting) == 0 && now-g.queuedAt > g.refusedTimeout/calmShare+g.linger() { // rule: OverloadEnds
 		g.refusedTimeout = 0
 	}
 	switch {
 	case len(g.waiting) == 0 && g.tryAdmit(t, state, now):
-		return arrivalStarts
-	case g.isFullFor(t, now) && g.mayRefuse(t.timeout(), state, now):
+		return Starts
+	case g.isFullFor(t, now) && g.MayRefuse(t.Timeout(), state, now):
 		g.recordRefusal(t, now)
-		return arrivalRefused
+		return Refused
 	default:
-		return arrivalWaits
+		return Waits
 	}
 }
 
 // isFullFor reports whether the queue is too long for a new call. In an overload, it only has to keep the group busy.
 // Otherwise it is full if, at the pace at which it has been moving, the call would wait beyond its deadline.
-func (g *gate) isFullFor(t *ticket, now int64) bool {
+func (g *Gate) isFullFor(t *Ticket, now int64) bool {
 	if len(g.waiting) <= max(g.pending/shortQueueShare, g.lightLoad(now)) { // rule: ShortQueueIsNotFull
 		return false
 	}
-	if g.isOverloadedFor(t.timeout(), now) { // rule: RefuseAtOnce
+	if g.isOverloadedFor(t.Timeout(), now) { // rule: RefuseAtOnce
 		return true
 	}
-	waited, moved := now-g.waiting[0].began, g.admitted-g.waiting[0].admittedBefore
-	paceIsKnown := waited > t.timeout()/paceShare && moved > g.pending            // rule: PaceNeedsTime, PaceNeedsCalls
-	return paceIsKnown && waited/int64(moved)*int64(len(g.waiting)) > t.timeout() // rule: RefuseByPace
+	waited, moved := now-g.waiting[0].Began, g.admitted-g.waiting[0].admittedBefore
+	paceIsKnown := waited > t.Timeout()/paceShare && moved > g.pending            // rule: PaceNeedsTime, PaceNeedsCalls
+	return paceIsKnown && waited/int64(moved)*int64(len(g.waiting)) > t.Timeout() // rule: RefuseByPace
 }
 
-func (g *gate) enqueue(t *ticket) {
-	t.admitted, t.admittedBefore = make(chan bool, 1), g.admitted
+// Enqueue adds a call to the queue.
+func (g *Gate) Enqueue(t *Ticket, waiter Waiter) {
+	t.waiter = waiter
+	t.admittedBefore = g.admitted
 	g.waiting = append(g.waiting, t)
 }
 
-// advance admits calls from the head of the queue. It refuses an overdue one, because the next tick may be too late.
-func (g *gate) advance(state groupState, now int64) {
+// Advance admits calls from the head of the queue. It refuses an overdue one, because the next tick may be too late.
+func (g *Gate) Advance(state GroupState, now int64) {
 	for len(g.waiting) > 0 {
 		g.queuedAt = now
 		if t := g.waiting[0]; !g.dismiss(t, state, now) {
@@ -285,61 +348,64 @@ func (g *gate) advance(state groupState, now int64) {
 			}
 			g.starting++
 			g.admitted++
-			t.admitted <- true
+			t.admitted = true
+			t.waiter.Wake(true)
 		}
 		g.waiting[0], g.waiting = nil, g.waiting[1:]
 	}
 }
 
-// cancel ends the wait of a call whose context has ended.
-func (g *gate) cancel(t *ticket) {
-	select {
-	case admitted := <-t.admitted:
-		if admitted {
-			g.starting--
-		}
-	default:
-		t.canceled = true
+// Cancel ends the wait of a call whose context has ended.
+func (g *Gate) Cancel(t *Ticket) {
+	t.canceled = true
+	if t.admitted {
+		g.starting--
 	}
 }
+
+// Started notes that a call continues after its Waiter was admitted.
+func (g *Gate) Started() { g.starting-- }
+
+// Waiting returns the length of the queue.
+func (g *Gate) Waiting() int { return len(g.waiting) }
 
 // leastTimeOf returns the time that a call's requests would take without this clerk's other calls. Only in an overload
 // is the base free of those.
-func (g *gate) leastTimeOf(t *ticket, now int64) int64 {
-	if g.isOverloadedFor(t.timeout(), now) {
+func (g *Gate) leastTimeOf(t *Ticket, now int64) int64 {
+	if g.isOverloadedFor(t.Timeout(), now) {
 		return g.baseOf(t)
 	}
-	return t.reads*g.quietRead + t.commits*g.quietCommit
+	return t.Reads*g.quietRead + t.Commits*g.quietCommit
 }
 
 // isOverdue reports whether a call has waited for as long as it may.
-func (g *gate) isOverdue(t *ticket, now int64) bool {
-	needed := min(g.leastTimeOf(t, now), t.timeout()/overloadWaitShare) // rule: StartByAllowsLatency
-	if now >= t.startBy-needed {                                        // rule: StartBy
+func (g *Gate) isOverdue(t *Ticket, now int64) bool {
+	needed := min(g.leastTimeOf(t, now), t.Timeout()/overloadWaitShare) // rule: StartByAllowsLatency
+	if now >= t.StartBy-needed {                                        // rule: StartBy
 		return true
 	}
-	waitMax := t.timeout() / overloadWaitShare
-	return g.isOverloadedFor(t.timeout(), now) && now-t.began >= waitMax // rule: ShortWaitInOverload
+	waitMax := t.Timeout() / overloadWaitShare
+	return g.isOverloadedFor(t.Timeout(), now) && now-t.Began >= waitMax // rule: ShortWaitInOverload
 }
 
-// dismiss refuses a waiting call if it is overdue. It reports whether the call has ended, by that or by cancel.
-func (g *gate) dismiss(t *ticket, state groupState, now int64) bool {
-	refused := !t.canceled && g.isOverdue(t, now) && g.mayRefuse(t.timeout(), state, now)
+// dismiss refuses a waiting call if it is overdue. It reports whether the call has ended, by that or by Cancel.
+func (g *Gate) dismiss(t *Ticket, state GroupState, now int64) bool {
+	refused := !t.canceled && g.isOverdue(t, now) && g.MayRefuse(t.Timeout(), state, now)
 	if refused {
 		g.recordRefusal(t, now)
-		t.admitted <- false
+		t.waiter.Wake(false)
 	}
 	return refused || t.canceled
 }
 
-// expire refuses the waiting calls that are overdue.
-func (g *gate) expire(state groupState, now int64) {
-	g.waiting = slices.DeleteFunc(g.waiting, func(t *ticket) bool { return g.dismiss(t, state, now) })
+// Expire refuses the waiting calls that are overdue.
+func (g *Gate) Expire(state GroupState, now int64) {
+	g.waiting = slices.DeleteFunc(g.waiting, func(t *Ticket) bool { return g.dismiss(t, state, now) })
 }
 
 // isTooLate reports whether a commit should not be sent, because the queues would probably delay it beyond its
 // deadline, and so make its outcome unknown.
-func (g *gate) isTooLate(timeout, remaining int64, state groupState, now int64) bool {
+func (g *Gate) isTooLate(timeout, remaining int64, state GroupState, now int64) bool {
 	needed := lateFactor * (g.commit.base + int64(g.pending)*g.commit.perRequest)
 	if !g.isOverloadedFor(timeout, now) { // rule: LateInOverload (true)
 		if len(g.waiting) == 0 { // rule: LateOnlyIfCallsWait
@@ -348,12 +414,12 @@ func (g *gate) isTooLate(timeout, remaining int64, state groupState, now int64) 
 		needed = lateFactor * (g.quietCommit + int64(g.pending)*g.commit.perRequest)
 		needed = min(timeout/lateShare, needed) // rule: LateOnlyNearDeadline
 	}
-	return remaining < needed && g.mayRefuse(timeout, state, now) // rule: LateCommit
+	return remaining < needed && g.MayRefuse(timeout, state, now) // rule: LateCommit
 }
 
-// admitCommit reports whether a commit may be sent. A late one neither begins nor prolongs an overload, because a slow
+// AdmitCommit reports whether a commit may be sent. A late one neither begins nor prolongs an overload, because a slow
 // function, a pause or a failover can be its cause.
-func (g *gate) admitCommit(timeout, remaining int64, state groupState, now int64) bool {
+func (g *Gate) AdmitCommit(timeout, remaining int64, state GroupState, now int64) bool {
 	late := g.isTooLate(timeout, remaining, state, now)
 	if g.lateCommits == lateCommitsMax { // rule: LateCommitProbes
 		late = false
