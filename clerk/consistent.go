@@ -177,24 +177,20 @@ func (t *Txn) readSnapshotAhead(ctx context.Context, oids []string) {
 	t.local.knownAt = t.clerk.env.Now()
 }
 
-// openScan returns the snapshot for a scan, or nil without consistent reads. If an earlier run has failed on a key of
-// the range, an ordinary scan reserves its first page beforehand.
-func (t *Txn) openScan(ctx context.Context, within Range, options ScanOptions) (at *Snapshot, err error) {
-	if !t.view.isEnabled {
-		return at, nil
-	}
+// openScan prepares the snapshot for a scan. If an earlier run has failed on a key of the range, an ordinary scan
+// reserves its first page beforehand.
+func (t *Txn) openScan(ctx context.Context, within Range, options ScanOptions) error {
 	if t.reservations() != nil && slices.ContainsFunc(t.view.conflicts, within.Contains) { // rule: ScanTakesTurn
 		turn := t.clerk.newScanMerger(ctx, nil, t.reservations(), within, options)
-		_, err = turn.next(ctx)
-		turn.stop()
-		if err == nil {
-			err = t.advanceForTurn(ctx, t.beginAuxiliary())
+		defer turn.stop()
+		if _, err := turn.next(ctx); err != nil {
+			return err
+		}
+		if err := t.advanceForTurn(ctx, t.beginAuxiliary()); err != nil {
+			return err
 		}
 	}
-	if err == nil {
-		err = t.openView(ctx)
-	}
-	return t.snapshotAt(t.view.at), err
+	return t.openView(ctx)
 }
 
 func (t *Txn) advanceForTurn(ctx context.Context, turn *Txn) error {
@@ -249,7 +245,7 @@ func (s *txnScan) followView(ctx context.Context) {
 	}
 	rest := s.within
 	switch {
-	case s.read.covers == Range{}: // it has returned nothing
+	case !s.recorded:
 	case s.read.reverse:
 		rest.To = s.read.covers.From
 	default:

@@ -59,7 +59,7 @@ func (t *Txn) isGuarded() bool { return t.call == nil || !t.call.reservations.is
 // guardRead is called before a read. It returns an error if the transaction cannot commit.
 func (t *Txn) guardRead(ctx context.Context) error {
 	err := t.checkAlive(ctx)
-	if err != nil || !t.isGuarded() || t.view.isEnabled || !t.checks.isDue(t.keys+len(t.scanned), t.age) {
+	if err != nil || !t.isGuarded() || t.view.isEnabled || !t.checks.isDue(t.keys+t.scannedKeys(), t.age) {
 		return err
 	}
 	began := t.age()

@@ -31,21 +31,34 @@ func checkLimit(name string, actual, limit int) error {
 
 // countScanned adds a result of a scan to the size of the transaction. It adds no bytes, because the commit sends only
 // a fingerprint.
-func (t *Txn) countScanned(oid string) error {
+func (t *Txn) countScanned(scan *rangeRead, oid string) error {
 	if err := checkLimit(scanResultsLimit, t.scanResults+1, scanResultsMax); err != nil {
 		return t.poison(err)
 	}
-	if err := checkLimit(scannedKeysLimit, len(t.scanned)+1, txn.TxnScannedKeysMax); err != nil {
+	if t.scanned == nil && t.scanResults > len(scan.found) {
+		t.scanned = make(map[string]struct{}, t.scanResults)
+		for earlier := range (content{scans: t.scans}).keys {
+			t.scanned[earlier] = struct{}{}
+		}
+	}
+	if err := checkLimit(scannedKeysLimit, t.scannedKeys()+1, txn.TxnScannedKeysMax); err != nil {
 		if _, known := t.scanned[oid]; !known {
 			return t.poison(err)
 		}
 	}
-	if t.scanned == nil {
-		t.scanned = map[string]struct{}{}
+	if t.scanned != nil {
+		t.scanned[oid] = struct{}{}
 	}
-	t.scanned[oid] = struct{}{}
 	t.scanResults++
 	return nil
+}
+
+// scannedKeys returns the number of distinct keys that scans have returned.
+func (t *Txn) scannedKeys() int {
+	if t.scanned == nil {
+		return t.scanResults
+	}
+	return len(t.scanned)
 }
 
 // keys yields the keys of a commit, beginning with the scanned ones. It may repeat them.

@@ -307,6 +307,14 @@ func (m *scanMerger) firstBuffered() (first *shardScan) {
 	return first
 }
 
+// buffered returns the number of results that have arrived, and that next has not returned.
+func (m *scanMerger) buffered() (count int) {
+	for _, s := range m.shards {
+		count += len(s.found)
+	}
+	return count
+}
+
 // hasPassed reports whether the shard's pages have covered the scan up to and including a key of its range.
 func (s *shardScan) hasPassed(oid string) bool { return !s.rest.Contains(oid) }
 

@@ -41,7 +41,7 @@ type Txn struct {
 	laterWrites map[string][]txn.WriteEntry
 	conditions  map[string]txn.Condition
 	scans       []*rangeRead
-	scanned     map[string]struct{} // the keys that scans have returned
+	scanned     map[string]struct{} // the keys that scans have returned; nil while all are from one scan
 	scanResults int                 // their number, including repeats
 	writeOrder  *writeOrder         // nil until a scan needs it
 	snapshotted bool                // Snapshot was called

@@ -122,15 +122,14 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		}
 	}
 	options.ChangedSince = 0
-	at, err := t.openScan(ctx, within, options)
-	if err != nil {
-		return nil, err
-	}
-	if at == nil && t.locks == nil {
+	if t.view.isEnabled {
+		if err := t.openScan(ctx, within, options); err != nil {
+			return nil, err
+		}
+	} else if t.locks == nil {
 		t.prefetchTimestamp()
 	}
-	s.shards = t.clerk.newScanMerger(ctx, at, t.reservations(), within, options)
-	s.shards.watch = t.watch()
+	s.shards = t.clerk.newScanMerger(ctx, t.snapshotAt(t.view.at), t.reservations(), within, options)
 	return s, nil
 }
 
@@ -210,10 +209,13 @@ func (s *txnScan) expiryOf(ctx context.Context, put txn.WriteEntry) (_ txn.Times
 	return put.Expires(s.now), err
 }
 
+// firstFoundMax limits the initial capacity for a scan's keys, because its loop may stop early.
+const firstFoundMax = 16
+
 // recordRead adds a scanned key to the transaction's reads.
 func (s *txnScan) recordRead(found *scanResult) error {
 	t := s.txn
-	if err := t.countScanned(found.OID); err != nil {
+	if err := t.countScanned(s.read, found.OID); err != nil {
 		return err
 	}
 	key := scannedKey{oid: found.OID, fingerprint: txn.KeyFingerprint(found.OID, found.fingerprint)}
@@ -222,6 +224,9 @@ func (s *txnScan) recordRead(found *scanResult) error {
 	}
 	s.read.newest = max(s.read.newest, found.Version)
 	s.read.expires = s.read.expires || found.Expires != 0
+	if s.read.found == nil {
+		s.read.found = make([]scannedKey, 0, min(1+s.shards.buffered(), firstFoundMax))
+	}
 	s.read.found = append(s.read.found, key)
 	if hooks := &t.clerk.options.Hooks; hooks.Committed != nil || (hooks.Viewed != nil && t.view.isEnabled) {
 		s.read.reads = append(s.read.reads, Read{OID: found.OID, Version: found.Version, Value: Value{Present: true, Bytes: found.Value}})
