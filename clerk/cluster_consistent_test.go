@@ -295,12 +295,13 @@ func snapshotFirstNeedsOneRetry(s *readerStage) bool {
 func advancesStop(s *readerStage) bool {
 	fresh := 0
 	s.update(func(tx *clerk.Txn, _ int) {
-		for _, key := range numberedKeys(20) {
+		require.NoError(s, scanner(s.Context(), tx, "absent/", clerk.ScanOptions{})())
+		for _, key := range numberedKeys(10) {
 			s.bump(key)
 			fresh += s.number(tx.GetMultiForUpdate, key)
 		}
 	})
-	return fresh == 16
+	return fresh == 8 // each takes two rounds
 }
 
 func retryReadsOnce(s *readerStage) (holds bool) {
@@ -403,5 +404,19 @@ func TestCommitWithoutWritesBesideAHungShard(t *testing.T) {
 		require.ErrorIs(t, err, clerk.ErrAborted)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.NotErrorIs(t, err, clerk.ErrOutcomeUnknown)
+		require.NotContains(t, err.Error(), "unknown")
+	})
+}
+
+func TestCommitWithoutWritesEndsWithItsContext(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		for _, connected := range []*clerk.Clerk{s.reader, s.other} {
+			ctx, cancel := context.WithCancel(t.Context())
+			require.EqualError(t, connected.Update(ctx, func(tx *clerk.Txn) error {
+				defer cancel()
+				return getter(ctx, tx, "a")()
+			}), "clerk: transaction aborted: context canceled")
+		}
 	})
 }

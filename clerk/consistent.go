@@ -22,8 +22,8 @@ import (
 // none of them has changed. Otherwise the run continues in the past, and fails at its commit if it writes.
 
 const (
-	// advancesMax limits how often turns advance one run, because each advance repeats all its reads. The retry takes
-	// those turns together.
+	// Each advance repeats the reads of its run: the gets in one round, and each scan in another. After advancesMax
+	// rounds, turns no longer advance the snapshot. The retry takes those turns together.
 	advancesMax = 16
 	// conflictKeysMax is the number of keys of its conflicts that a call remembers.
 	conflictKeysMax = 64
@@ -36,7 +36,7 @@ type runView struct {
 	isEnabled bool
 	// isPinned is set once a read has changed, and isShared once Txn.Snapshot has returned the snapshot.
 	isPinned, isShared bool
-	advances           int32
+	advances           int           // in rounds
 	at                 txn.Timestamp // 0 before the first read
 	// retry is what the run's first turn can use from the previous run, and conflicts are the keys on which earlier
 	// runs have failed. Txn.local has only values of the snapshot.
@@ -197,7 +197,7 @@ func (t *Txn) advanceForTurn(ctx context.Context, turn *Txn) error {
 	if t.view.at != 0 && t.view.advances >= advancesMax { // rule: TurnAdvancesSnapshot, AdvancesAreLimited
 		return nil
 	}
-	t.view.advances++
+	t.view.advances += 1 + len(t.scans)
 	return t.advance(ctx, turn)
 }
 

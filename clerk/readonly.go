@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -57,6 +58,10 @@ type readOnlyRound struct {
 // commitReadOnly commits a transaction without writes.
 func (t *Txn) commitReadOnly(ctx context.Context, all content) (txn.Timestamp, error) {
 	t.reservations().beginCommit(all)
+	if ctx.Err() != nil {
+		t.recordAbort(txn.Verdict{}, nil)
+		return 0, &AbortedError{Cause: ctxerr.Cause(ctx)}
+	}
 	if t.view.isEnabled && len(all.conditions) == 0 { // rule: ConditionsAreValidated
 		return t.finishCommit(txn.Attempt{ID: t.clerk.newID(0), Number: 1, TS: t.view.at}, all), nil
 	}
@@ -76,7 +81,7 @@ func (t *Txn) commitReadOnly(ctx context.Context, all content) (txn.Timestamp, e
 		case round.result == validationFails:
 			aborted.Cause = t.clerk.clientError(round.err)
 		default:
-			aborted = &AbortedError{Attempt: round.attempt, Last: wrapCommitError(round.err)}
+			aborted = &AbortedError{Attempt: round.attempt, Last: wrapCommitError(route.WithoutOutcome(round.err))}
 		}
 		switch round.result {
 		case needsPause:

@@ -66,7 +66,7 @@ func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*
 // Snapshot returns a current snapshot whose reads are not validated at commit and so cause no conflicts. Use it for
 // data that may change before the commit, such as a list of candidates. It does not see the transaction's own writes,
 // and precedes the transaction in the serial order. With Options.ConsistentReads, it has the same state as the
-// transaction's other reads.
+// transaction's other reads, which then stay at that state. So call GetForUpdate for hot keys beforehand.
 func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if err := t.enter(); err != nil {
 		return nil, err

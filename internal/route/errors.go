@@ -142,5 +142,18 @@ func unknown(err error) error {
 	if err == nil || errors.Is(err, ErrOutcomeUnknown) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+	return unknownError{err}
+}
+
+type unknownError struct{ cause error }
+
+func (e unknownError) Error() string   { return fmt.Sprintf("%v: %v", ErrOutcomeUnknown, e.cause) }
+func (e unknownError) Unwrap() []error { return []error{ErrOutcomeUnknown, e.cause} }
+
+// WithoutOutcome returns the error of a request that can have no effect, without calling its outcome unknown.
+func WithoutOutcome(err error) error {
+	if wrapped, ok := errors.AsType[unknownError](err); ok {
+		return wrapped.cause
+	}
+	return err
 }
