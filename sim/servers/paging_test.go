@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -46,10 +47,11 @@ func TestPagingEndsWithAnEmptyPage(t *testing.T) {
 	})
 }
 
-// TestAKeyCountsOnceInATransaction: 10,000 keys are scanned twice and written, and one more exceeds the limit.
+// TestAKeyCountsOnceInATransaction: 50,000 keys are scanned twice and written, and one more exceeds the limit.
 func TestAKeyCountsOnceInATransaction(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	scenario(t, 1, func(t *testing.T, w *world) {
-		k, ctx, keys := w.client(t), limit(t, time.Minute), make([]string, 10_000)
+		k, ctx, keys := w.client(t), limit(t, time.Minute), make([]string, 50_000)
 		for i := range keys {
 			keys[i] = fmt.Sprint("k", i)
 		}

@@ -93,7 +93,11 @@ func (s *shard) resumedScan(scan Scan, pageSteps int) (all []Found, steps int) {
 func TestSkippingWalkMatchesThePlainWalk(t *testing.T) {
 	const keys = 5 * leafKeysMax
 	writes := []txn.WriteEntry{
-		{Kind: txn.Delete}, {Kind: txn.Delete}, {Kind: txn.Delete}, {Kind: txn.Put}, {Kind: txn.Put, Lasts: 3},
+		{Kind: txn.Delete},
+		{Kind: txn.Delete},
+		{Kind: txn.Delete},
+		{Kind: txn.Put},
+		{Kind: txn.Put, Lasts: 3},
 		{Kind: txn.Add, Value: []byte("1")},
 	}
 	same := func(a, b Found) bool { return a.OID == b.OID && a.Print == b.Print }
