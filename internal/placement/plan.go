@@ -91,8 +91,8 @@ func (p *Plan) pin(oid string) (at int, found bool) {
 	return slices.BinarySearchFunc(p.Pins, oid, func(pin Pin, oid string) int { return strings.Compare(pin.OID, oid) })
 }
 
-// Scatters reports whether the keys in [from, to) are hashed over all slots.
-func (p *Plan) Scatters(from, to string) bool {
+// Scatters reports whether a plan hashes the keys in [from, to) over all slots.
+func Scatters(p *Plan, from, to string) bool {
 	return len(p.Splits) == 0 && (!p.Tags || rangeTag(from, to) == "")
 }
 

@@ -59,7 +59,7 @@ func compareSlotsOfRanges(t *testing.T, omitted omit.Set) error {
 	for range 2000 {
 		from, to := key(), key()
 		slots := plan.Between(from, to)
-		require.Equal(t, len(slots) == placement.SlotCount, plan.Scatters(from, to))
+		require.Equal(t, len(slots) == placement.SlotCount, placement.Scatters(&plan, from, to))
 		if len(slots) == placement.SlotCount {
 			continue
 		}

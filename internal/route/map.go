@@ -66,7 +66,7 @@ func (m *Map) Holding(from, to string) []txn.ShardID {
 	if to == txn.Successor(from) { // a single key has one shard, even with hash placement
 		return []txn.ShardID{m.Locate(from)}
 	}
-	if m.plan.Scatters(from, to) {
+	if placement.Scatters(&m.plan, from, to) {
 		return m.Serving()
 	}
 	slots := m.plan.Between(from, to)
