@@ -74,7 +74,7 @@ func TestBadRequests(t *testing.T) {
 			{commit, `{"writes": [,]}`, "", 400, "near byte 12"},
 			{commit, writes(`{"op": "delete", "key": "x"}`) + "{}", "", 400, "after the object"},
 			{commit, `{"writes": ` + strings.Repeat("[", 100_000), "", 400, "limit of 8 levels"},
-			{commit, `{"writes": [` + strings.Repeat("{},", jsonTokensMax/2) + `{}]}`, "", 413, "limit of 320000 tokens"},
+			{commit, `{"writes": [` + strings.Repeat("{},", jsonTokensMax/2) + `{}]}`, "", 413, "limit of 1000000 tokens"},
 			{commit, `{"writes": [], "Writes": []}`, "", 400, `"Writes" is repeated`},
 			{commit, `{"write": []}`, "", 400, `unknown field "write"`},
 			{commit, `{}`, "", 400, "no seen, expect or writes"},
