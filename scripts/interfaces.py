@@ -82,6 +82,8 @@ def leaves(node, path):
         for child in node:
             is_named = isinstance(child, dict) and "name" in child
             yield from leaves(child, f"{path} {child['name']}" if is_named else path)
+    elif re.search(r"Request properties \w+ maxItems$", path):  # a higher limit accepts every earlier request
+        yield from (f"{path}: at least {count}" for count in range(1, node + 1))
     else:
         yield f"{path}: {node}"
 
