@@ -488,7 +488,10 @@ mixed_chain() { # mixed_chain OLD-BINARY DESTINATION CONTINUES
 python_client() { # python_client RELEASE
   local modules=(test_store test_network test_tls)
   if $thorough; then modules+=(test_failover); fi
-  cd "$work/$1/clients/python/tests"
+  # The release's tests expect its limit of keys to be the exact one, so a copy of them gets today's.
+  cp -R "$work/$1/." "$work/$1-python"
+  cd "$work/$1-python/clients/python/tests"
+  sed -i.released 's/(9999, lambda/(49_999, lambda/' test_store.py
   if [ -e test_turns.py ]; then modules+=(test_turns); fi
   if [ -e test_copies.py ]; then modules+=(test_copies test_deadlines test_hot_keys); fi
   VIEWLINE_TEST_BINARY=$work/today PYTHONPATH=../src python3 -B -S -m unittest "${modules[@]}"

@@ -234,7 +234,7 @@ class APITest(StoreTest):
         for limit, items in [
             (4096, lambda n: {self.key.ljust(n, b"\xff"): b""}),
             (1 << 20, lambda n: {self.key: bytes(n)}),
-            (9999, lambda n: {self.key + b"%d" % i: b"" for i in range(n)}),
+            (49_999, lambda n: {self.key + b"%d" % i: b"" for i in range(n)}),
             (15, lambda n: {self.key + b"%d" % i: bytes(1 << 20) for i in range(n)}),
         ]:
             with self.subTest(limit):
