@@ -62,8 +62,8 @@ func TestReadIdentityDistinguishesDamageFromANewerRelease(t *testing.T) {
 	for content, damaged := range map[string]bool{
 		"":         true,
 		whole[:40]: true,
-		strings.Replace(whole, "format 1", "format 10", 1):                true,
-		string(signed(strings.Replace(text, "format 1", "format 10", 1))): false,
+		strings.Replace(whole, "format 1", "format 1000", 1):                true,
+		string(signed(strings.Replace(text, "format 1", "format 1000", 1))): false,
 		string(signed(text + "surplus 1\n")):                              false,
 	} {
 		path := t.TempDir()
@@ -77,7 +77,7 @@ func TestReadIdentityDistinguishesDamageFromANewerRelease(t *testing.T) {
 func TestDecodeIdentityRejectsMalformedText(t *testing.T) {
 	text, _, _ := strings.Cut(string(testIdentity().encode()), "checksum")
 	for _, test := range []struct{ name, old, new string }{
-		{"a later format", "format 1", "format 10"},
+		{"a later format", "format 1", "format 1000"},
 		{"format 0", "format 1", "format 0"},
 		{"no replica", "replica 2", "replica 0"},
 		{"no cluster", "010203000000000000000000000000ff", "00000000000000000000000000000000"},
