@@ -322,6 +322,9 @@ func work(t *testing.T, c *cluster.Cluster) {
 	require.NoError(t, err)
 	put(t, connected, oids[0], "alone")
 	requireValue(t, connected, oids[0], "alone")
+	require.NoError(t, connected.Update(within(t), func(tx *clerk.Txn) error {
+		return tx.Expect(oids[0], []byte("alone"))
+	}))
 	require.NoError(t, c.Restart(1, uint32(away)))
 	awaitMoved(t, c, "viewline_replication_checkpoint_fetches_total", "viewline_peers_checkpoints_sent_total")
 }
