@@ -64,7 +64,7 @@ func TestReadIdentityDistinguishesDamageFromANewerRelease(t *testing.T) {
 		whole[:40]: true,
 		strings.Replace(whole, "format 1", "format 1000", 1):                true,
 		string(signed(strings.Replace(text, "format 1", "format 1000", 1))): false,
-		string(signed(text + "surplus 1\n")):                              false,
+		string(signed(text + "surplus 1\n")):                                false,
 	} {
 		path := t.TempDir()
 		require.NoError(t, os.WriteFile(filepath.Join(path, identityFile), []byte(content), 0o600))
