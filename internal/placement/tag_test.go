@@ -59,7 +59,6 @@ func compareSlotsOfRanges(t *testing.T, omitted omit.Set) error {
 	for range 2000 {
 		from, to := key(), key()
 		slots := plan.Between(from, to)
-		require.Equal(t, len(slots) == placement.SlotCount, placement.Scatters(&plan, from, to))
 		if len(slots) == placement.SlotCount {
 			continue
 		}
@@ -74,4 +73,13 @@ func compareSlotsOfRanges(t *testing.T, omitted omit.Set) error {
 	}
 	require.Greater(t, single, 500)
 	return nil
+}
+
+func TestScattersAgreesWithBetween(t *testing.T) {
+	for _, plan := range []*placement.Plan{{}, {Tags: true}, {Splits: []string{"m"}}} {
+		for _, r := range [][2]string{{"", ""}, {"a", "b"}, {"{u7}/", "{u7}0"}, {"{u7}/", "{u8}/"}} {
+			hasAllSlots := len(plan.Between(r[0], r[1])) == placement.SlotCount
+			require.Equal(t, hasAllSlots, placement.Scatters(plan, r[0], r[1]), "%+v %q", plan, r)
+		}
+	}
 }
