@@ -40,6 +40,11 @@ func drawWorkload(seed uint64) workload {
 	if w.StallShare > 0 {
 		w.Stall = oneOf[time.Duration](random, 10, 50) * w.uncontended()
 	}
+	w.ReadOnly = oneOf(random, 0, 0, 0.5, 0.9)
+	w.Scans = oneOf(random, 0, 0, 0, 0.1, 0.5)
+	w.Conditional = oneOf(random, false, false, false, true)
+	w.Refresh = oneOf[time.Duration](random, 0, 0, 0, 0, 10, 40) * w.uncontended()
+	w.GetInterval = oneOf[time.Duration](random, 0, 0, 2, 10) * w.uncontended()
 	w.Deadline, w.WarmUp, w.Window = time.Minute, 40*w.uncontended(), 120*w.uncontended()
 	return w
 }

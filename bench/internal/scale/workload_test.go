@@ -34,6 +34,12 @@ type workload struct {
 	StallShare  float64
 	Backoff     time.Duration // 0: the default of the mode
 
+	ReadOnly    float64       // the share of the calls that increment nothing
+	Scans       float64       // the share of the calls that also scan a few counters
+	Conditional bool          // whether a run increments a counter depends on its value
+	Refresh     time.Duration // every call also reads one shared time, and rewrites it at this age
+	GetInterval time.Duration // between the calls of Get for the hottest key
+
 	Shards, Clerks int
 	Callers        int           // of a closed loop, or
 	Interval       time.Duration // between the calls of an open loop
@@ -96,9 +102,20 @@ func startLoad(t *testing.T, w workload, mode callopt.Mode, model costs) *loadRu
 	if w.Interval > 0 {
 		r.offer()
 	}
+	if w.GetInterval > 0 {
+		r.spawn(r.clients[0], r.getOccasionally)
+	}
 	r.advance(w.WarmUp)
 	r.outcomes, r.measuring = outcomes{}, true
 	return r
+}
+
+func (r *loadRun) getOccasionally() (err error) {
+	for err == nil && !r.stopped {
+		r.clients[0].sleep(r.GetInterval)
+		_, err = r.clerks[0].GetMulti(r.ctx, "k0")
+	}
+	return err
 }
 
 // offer starts the open loop. Its clock runs on a machine of its own, which the load cannot slow down.
@@ -164,7 +181,22 @@ func (w workload) draw(random *rand.Rand) (keys, written []string, err error) {
 	if w.Order == inKeyOrder {
 		slices.Sort(keys)
 	}
+	if happens(random, w.ReadOnly) {
+		written = nil
+	}
 	return keys, written, err
+}
+
+func happens(random *rand.Rand, share float64) bool { return share > 0 && random.Float64() < share }
+
+// function is what one call does in each run.
+type function struct {
+	keys, written []string
+	scans         bool
+	// If the workload is Conditional, only counters of this parity are incremented.
+	parity int
+	// incremented has the counters of the last run.
+	incremented []string
 }
 
 // update makes one call, and counts its outcome.
@@ -172,6 +204,10 @@ func (r *loadRun) update(client int, random *rand.Rand) error {
 	keys, written, err := r.draw(random)
 	if err != nil {
 		return err
+	}
+	f := &function{keys: keys, written: written, scans: happens(random, r.Scans)}
+	if r.Conditional {
+		f.parity = random.IntN(2)
 	}
 	h, ctx, began, runs := r.clients[client], r.ctx, r.world.Now(), 0
 	ctx = callopt.Declare(callopt.WithBackoff(ctx, r.Backoff), callopt.Keys{Reads: keys, Writes: written})
@@ -186,29 +222,46 @@ func (r *loadRun) update(client int, random *rand.Rand) error {
 		if random.Float64() < r.StallShare {
 			pause += r.Stall
 		}
-		if err := r.increment(ctx, tx, keys, written); err != nil || pause == 0 {
+		if err := r.run(ctx, tx, f); err != nil || pause == 0 {
 			return err
 		}
 		return env.Sleep(ctx, h, pause)
 	})
 	r.slowest, r.runsMax = max(r.slowest, r.world.Now()-began), max(r.runsMax, runs)
-	return r.record(err, written, runs)
+	return r.record(err, f.incremented, runs)
 }
 
-func (w workload) increment(ctx context.Context, tx *clerk.Txn, keys, written []string) error {
+func (r *loadRun) run(ctx context.Context, tx *clerk.Txn, f *function) error {
+	const timeKey, scanLimit = "time", 4
+	f.incremented = nil
+	keys := f.keys
+	if r.Refresh > 0 {
+		keys = append(slices.Clone(keys), timeKey)
+	}
 	size := 1
-	if cmp.Or(w.Order, together) == together {
+	if cmp.Or(r.Order, together) == together {
 		size = len(keys)
 	}
 	for batch := range slices.Chunk(keys, size) {
 		values, err := tx.GetMulti(ctx, batch...)
 		for i := 0; err == nil && i < len(batch); i++ {
-			if slices.Contains(written, batch[i]) {
-				err = tx.Put(batch[i], []byte(strconv.Itoa(counter(values[i])+1)))
+			switch number := counter(values[i]); {
+			case batch[i] == timeKey && r.world.Now()-time.Duration(number) >= r.Refresh:
+				err = tx.Put(timeKey, fmt.Append(nil, int64(r.world.Now())))
+			case slices.Contains(f.written, batch[i]) && (!r.Conditional || number%2 == f.parity):
+				err = tx.Put(batch[i], fmt.Append(nil, number+1))
+				f.incremented = append(f.incremented, batch[i])
 			}
 		}
 		if err != nil {
 			return err
+		}
+	}
+	if f.scans {
+		for _, err := range tx.Scan(ctx, clerk.Prefix(keys[0]), clerk.ScanOptions{Limit: scanLimit}) {
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil
