@@ -194,9 +194,9 @@ sim-profile: build ## simulated clusters of one PROFILE: joins (100,000 SEEDS, 9
 search: ## seeds of a TEST on real nodes in virtual time, for $(MINUTES) minutes on each backend: mixed (default), operations, auto-shards, sick-nodes or fault-pairs; resumable
 	scripts/seeds.sh $(or $(TEST),mixed) $(MINUTES)
 
-programs: ## search drawn programs for lost goodput in virtual time: about an hour, resumable; takes PROGRAMS and SEED
+programs: ## search drawn programs for lost goodput in virtual time: about an hour, resumable; takes PROGRAMS, SEED and BASELINE
 	go test -tags e2e -vet=off ./cmd/viewline/internal/programs -run '^TestSearch$$' -v -count 1 -timeout 0 \
-		-programs $(or $(PROGRAMS),300) -seed $(or $(SEED),1) \
+		-programs $(or $(PROGRAMS),300) -seed $(or $(SEED),1) -baseline "$(abspath $(BASELINE))" \
 		-results $(RESULTS)/programs/$(shell { git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin)
 
 mixed-versions: ## chaos and the mixed workload with nodes and clerks of the latest release: eight cases of $(MINUTES) minutes; needs flock; takes CASES, PARALLEL, PAUSE, KINDS

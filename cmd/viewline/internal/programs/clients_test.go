@@ -9,10 +9,14 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"iter"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -34,7 +38,27 @@ func (c *call) think() {
 	c.thoughtUntil = time.Now()
 }
 
-func (c *call) rounds() [][]string { return slices.Collect(slices.Chunk(c.keys, c.Reads/c.Rounds)) }
+func (c *call) rounds() [][]string {
+	return slices.Collect(slices.Chunk(c.keys, (c.Reads+c.Rounds-1)/c.Rounds))
+}
+
+// newValue returns a unique value that begins with the current time.
+func newValue() string { return fmt.Sprint(time.Now().UnixMicro(), "/", rand.Text()[:10]) }
+
+// writes returns the keys that a run writes, given the values of the call's keys.
+func (c *call) writes(values []string) (keys []string) {
+	if c.skipsWrites {
+		return nil
+	}
+	for i, key := range c.keys[:c.Writes] {
+		text, _, _ := strings.Cut(values[i], "/")
+		written, _ := strconv.ParseInt(text, 10, 64) // an absent key yields 0, and so is stale
+		if time.Since(time.UnixMicro(written)) >= c.StaleAfter {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
 
 // client runs calls. Its errors match clerk.ErrOverloaded and clerk.ErrOutcomeUnknown as those of a clerk do.
 type client interface {
@@ -52,6 +76,8 @@ func (c clerkClient) close() { _ = c.Close() } // it fails only for a closed con
 // run gives each function a literal of its own, as a program does, unless it has a wrapper.
 func (c clerkClient) run(ctx context.Context, call *call) error {
 	switch {
+	case call.isReader:
+		return c.view(ctx, call)
 	case c.wrapped || call.index == 0:
 		return c.Update(ctx, func(tx *clerk.Txn) error { return transact(ctx, tx, call) })
 	case call.index == 1:
@@ -61,15 +87,54 @@ func (c clerkClient) run(ctx context.Context, call *call) error {
 	}
 }
 
-func transact(ctx context.Context, tx *clerk.Txn, call *call) (err error) {
-	for _, keys := range call.rounds() {
-		if _, err := tx.GetMulti(ctx, keys...); err != nil {
+func (c clerkClient) view(ctx context.Context, call *call) error {
+	if call.Reads == 1 && call.Scan == 0 {
+		if _, err := c.Get(ctx, call.keys[0]); !errors.Is(err, clerk.ErrNotFound) {
 			return err
 		}
+		return nil
+	}
+	return c.View(ctx, func(snapshot *clerk.Snapshot) error {
+		_, err := read(ctx, snapshot, call)
+		return err
+	})
+}
+
+// source is a transaction or a snapshot.
+type source interface {
+	GetMulti(context.Context, ...string) ([]clerk.Value, error)
+	Scan(context.Context, clerk.Range, clerk.ScanOptions) iter.Seq2[clerk.Object, error]
+}
+
+// read performs the reads and the scan of a call, and returns the values of its keys.
+func read(ctx context.Context, from source, call *call) (values []string, _ error) {
+	for _, keys := range call.rounds() {
+		found, err := from.GetMulti(ctx, keys...)
+		if err != nil {
+			return nil, err
+		}
+		for _, value := range found {
+			values = append(values, string(value.Bytes))
+		}
+	}
+	if call.Scan > 0 {
+		for _, err := range from.Scan(ctx, call.scanned, clerk.ScanOptions{}) {
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return values, nil
+}
+
+func transact(ctx context.Context, tx *clerk.Txn, call *call) error {
+	values, err := read(ctx, tx, call)
+	if err != nil {
+		return err
 	}
 	call.think()
-	for _, key := range call.keys[:call.Writes] {
-		err = errors.Join(err, tx.Put(key, []byte(rand.Text())))
+	for _, key := range call.writes(values) {
+		err = errors.Join(err, tx.Put(key, []byte(newValue())))
 	}
 	return err
 }
@@ -80,7 +145,7 @@ const gatewayRoundTrip = 200 * time.Microsecond
 // httpClient follows docs/guide/HTTP.md.
 type httpClient struct {
 	*gateway.Gateway
-	// expectsContention makes a first run ask for a turn too.
+	// expectsContention makes a first run ask for a turn too, if its function expects to write.
 	expectsContention bool
 }
 
@@ -88,7 +153,10 @@ func (c httpClient) close() { c.Close() }
 
 type object = map[string]any
 
-type httpResponse struct{ At, Seen, Turn, Code, Message string }
+type httpResponse struct {
+	At, Seen, Turn, Code, Message string
+	Keys                          []struct{ Value string }
+}
 
 var errConflict = errors.New("conflict")
 
@@ -119,7 +187,7 @@ func (c httpClient) post(ctx context.Context, path, turn string, body object) (r
 
 func (c httpClient) run(ctx context.Context, call *call) (err error) {
 	turn := ""
-	if c.expectsContention {
+	if c.expectsContention && call.expectsWrites() {
 		turn = "new"
 	}
 	for turn, err = c.runOnce(ctx, call, turn); errors.Is(err, errConflict); {
@@ -133,25 +201,40 @@ func (c httpClient) run(ctx context.Context, call *call) (err error) {
 
 // runOnce returns the turn that remains.
 func (c httpClient) runOnce(ctx context.Context, call *call, turn string) (string, error) {
-	var seen []string
-	request := object{}
+	var requests []object
 	for _, keys := range call.rounds() {
-		request["keys"] = keys
+		requests = append(requests, object{"keys": keys})
+	}
+	if call.Scan > 0 {
+		requests = append(requests, object{"ranges": []object{{"from": call.scanned.From, "to": call.scanned.To}}})
+	}
+	var seen, values []string
+	for i, request := range requests {
 		response, err := c.post(ctx, "/v1/read", turn, request)
 		if err != nil {
 			return turn, err
 		}
-		request["at"], turn, seen = response.At, response.Turn, append(seen, response.Seen)
+		if i+1 < len(requests) {
+			requests[i+1]["at"] = response.At
+		}
+		turn = response.Turn
+		seen = append(seen, response.Seen)
+		for _, key := range response.Keys {
+			values = append(values, key.Value)
+		}
 	}
 	if call.think(); ctx.Err() != nil {
 		return turn, ctx.Err()
 	}
+	var writes []object
+	for _, key := range call.writes(values) {
+		writes = append(writes, object{"op": "put", "key": key, "value": newValue()})
+	}
+	if len(writes) == 0 { // reads of one snapshot need no commit
+		return turn, nil
+	}
 	if turn != "" {
 		seen = append(seen, turn)
-	}
-	var writes []object
-	for _, key := range call.keys[:call.Writes] {
-		writes = append(writes, object{"op": "put", "key": key, "value": rand.Text()})
 	}
 	response, err := c.post(ctx, "/v1/commit", "", object{"seen": seen, "writes": writes})
 	return response.Turn, err

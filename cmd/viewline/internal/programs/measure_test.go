@@ -24,7 +24,9 @@ import (
 
 const (
 	nodeLatency = 50 * time.Microsecond
-	callersMax  = 256
+	// The search for the capacity always reaches callersTried, because a few callers can be slower than one, and yet
+	// many be faster.
+	callersTried, callersMax = 32, 256
 	// gatewayTimeout shortens no deadline, not even that of half the load.
 	gatewayTimeout = 20 * deadlineMax / slackMin
 	// sampleCalls is the least number of calls from which a rate or a share is computed.
@@ -109,7 +111,9 @@ func (b *testbed) latency() (slowest time.Duration) {
 	defer r.end()
 	for _, c := range []client{r.clients[0], r.clients[b.Clerks-1]} {
 		for measured := map[int]bool{}; len(measured) < len(b.Functions); {
-			if next, began := r.newCall(), time.Now(); !measured[next.index] {
+			if next := r.newCall(); !measured[next.index] && !next.isReader && !next.skipsWrites {
+				next.StaleAfter = 0 // a run that writes takes longest
+				began := time.Now()
 				require.NoError(b.t, c.run(b.t.Context(), next))
 				measured[next.index], slowest = true, max(slowest, time.Since(began))
 			}
@@ -118,11 +122,11 @@ func (b *testbed) latency() (slowest time.Duration) {
 	return slowest
 }
 
-// capacity returns the best rate of a closed loop without deadlines. It doubles the callers up to callersMax, or until
-// two doublings have gained nothing.
-func (b *testbed) capacity(windows int) (best float64, bestCallers int) {
-	for callers := 1; callers <= min(callersMax, 4*max(bestCallers, 1)); callers *= 2 {
-		rate := b.closedLoop(callers, windows)
+// capacity returns the best rate of a closed loop without deadlines. Beyond callersTried, it doubles the callers only
+// while that gains something.
+func (b *testbed) capacity() (best float64, bestCallers int) {
+	for callers := 1; callers <= min(callersMax, max(callersTried, 2*bestCallers)); callers *= 2 {
+		rate := b.closedLoop(callers, 1)
 		if rate > 1.02*best {
 			bestCallers = callers
 		}
@@ -166,10 +170,12 @@ func (b *testbed) closedLoop(callers, windows int) float64 {
 
 // tally describes the calls of an open loop that have ended within its window.
 type tally struct {
-	// Goodput is the rate of the calls that have committed in time.
+	// Goodput is the rate of the calls that have committed in time; see usefulCommits.
 	Goodput                            float64
 	Committed, Refused, Unknown, Other int
 	Runs                               int
+	// Work is the sum of program.workOf over the calls, and WorkDone over those that have committed.
+	Work, WorkDone time.Duration
 	// Overrun is the longest time that any call has waited beyond its deadline.
 	Overrun time.Duration
 	// Failure is one of the errors. A refusal is the last choice.
@@ -178,8 +184,18 @@ type tally struct {
 
 func (t *tally) calls() int { return t.Committed + t.Refused + t.Unknown + t.Other }
 
-func (t *tally) add(c *call, err error, late bool) {
+// usefulCommits converts the commits to the mix of calls for which the capacity was measured. An overload favors quick
+// calls and those that write nothing, so their number alone could far exceed the capacity while the others starve.
+func (t *tally) usefulCommits() float64 {
+	if t.Work == 0 {
+		return float64(t.Committed)
+	}
+	return min(float64(t.Committed), float64(t.calls())*float64(t.WorkDone)/float64(t.Work))
+}
+
+func (t *tally) add(c *call, work time.Duration, err error, late bool) {
 	t.Runs += c.runs
+	t.Work += work
 	refused := errors.Is(err, clerk.ErrOverloaded) && !late
 	if err != nil && (!refused || t.Failure == "") {
 		t.Failure = err.Error()
@@ -187,6 +203,7 @@ func (t *tally) add(c *call, err error, late bool) {
 	switch {
 	case err == nil && !late:
 		t.Committed++
+		t.WorkDone += work
 	case errors.Is(err, clerk.ErrOutcomeUnknown):
 		t.Unknown++
 	case refused:
@@ -219,7 +236,7 @@ func (b *testbed) offer(load openLoop) (result tally) {
 			defer r.mu.Unlock()
 			result.Overrun = max(result.Overrun, min(now.Sub(deadline), now.Sub(next.thoughtUntil)))
 			if now.After(from) && now.Before(until) {
-				result.add(next, err, now.After(deadline))
+				result.add(next, b.workOf(next.job), err, now.After(deadline))
 			}
 		})
 		gap := 1.0
@@ -230,44 +247,66 @@ func (b *testbed) offer(load openLoop) (result tally) {
 	}
 	stop()
 	r.end()
-	result.Goodput = float64(result.Committed) / load.window.Seconds()
+	result.Goodput = result.usefulCommits() / load.window.Seconds()
 	return result
 }
 
 func seconds(count float64) time.Duration { return time.Duration(count * float64(time.Second)) }
 
-// result is what the search measures for one program.
-type result struct {
+// calibration determines the loads that a program is offered.
+type calibration struct {
 	Latency  time.Duration
 	Capacity float64
 	Callers  int // that reach the capacity
+	Windows  int // the length of the overload
+}
+
+// result is what the search measures for one program.
+type result struct {
+	calibration
 	// Direct and Wrapped are the overload, without and with a wrapper. Half has half of the capacity.
 	Direct, Wrapped, Half tally
 }
 
-// measure returns only the latency of a program whose deadline is too short for the targets.
-func (b *testbed) measure() (r result) {
-	if r.Latency = b.latency(); !r.qualifies(b.program) {
+// calibrate returns only the latency of a program whose deadline is too short for the targets.
+func (b *testbed) calibrate() calibration {
+	c := calibration{Latency: b.latency(), Windows: 1}
+	if c.qualifies(b.program) {
+		c.Capacity, c.Callers = b.capacity()
+	}
+	return c
+}
+
+// measure offers the loads of an earlier calibration, or of a new one if that is nil.
+func (b *testbed) measure(earlier *calibration) (r result) {
+	if earlier != nil {
+		r.calibration = *earlier
+	} else {
+		r.calibration = b.calibrate()
+	}
+	if !r.qualifies(b.program) {
 		return r
 	}
-	r.Capacity, r.Callers = b.capacity(1)
 	sample := seconds(sampleCalls / r.Capacity)
 	r.Half = b.offer(openLoop{
 		rate: r.Capacity / 2, deadline: 20 * r.Latency, window: max(2*sample, 40*r.Latency), wrapped: b.Wrapped,
 	})
-	window := max(2*b.Deadline, sample)
-	r.Direct, r.Wrapped = b.overload(r.Capacity, window)
-	if s := r.score(b.program); s.goodput < goodputTarget || s.wrapper < wrapperTarget {
-		r.Capacity, r.Callers = b.capacity(confirmationWindows)
-		r.Direct, r.Wrapped = b.overload(r.Capacity, confirmationWindows*window)
+	r.Direct, r.Wrapped = b.overload(r.calibration)
+	if s := r.score(b.program); r.Windows == 1 && (s.goodput < goodputTarget || s.wrapper < wrapperTarget) {
+		r.Windows = confirmationWindows
+		if earlier == nil {
+			r.Capacity = b.closedLoop(r.Callers, r.Windows)
+		}
+		r.Direct, r.Wrapped = b.overload(r.calibration)
 	}
 	return r
 }
 
 // overload runs a program only once if a wrapper cannot change it: with one function, or only HTTP clients.
-func (b *testbed) overload(capacity float64, window time.Duration) (direct, wrapped tally) {
+func (b *testbed) overload(c calibration) (direct, wrapped tally) {
+	window := max(2*b.Deadline, seconds(sampleCalls/c.Capacity))
 	load := openLoop{
-		rate: b.Load * capacity, deadline: b.Deadline, window: window,
+		rate: b.Load * c.Capacity, deadline: b.Deadline, window: time.Duration(c.Windows) * window,
 		warmUp: seconds(b.Deadline.Seconds() * (1 + 1/(b.Load-1))), // until the queues are full
 	}
 	direct = b.offer(load)
@@ -278,4 +317,4 @@ func (b *testbed) overload(capacity float64, window time.Duration) (direct, wrap
 	return direct, b.offer(load)
 }
 
-func (r result) qualifies(p program) bool { return p.Deadline >= slackMin*r.Latency }
+func (c calibration) qualifies(p program) bool { return p.Deadline >= slackMin*c.Latency }

@@ -25,6 +25,7 @@ var (
 	firstSeed    = flag.Uint64("seed", 1, "the first seed of TestSearch")
 	programCount = flag.Int("programs", 0, "the number of programs that TestSearch judges")
 	resultsFlag  = flag.String("results", "", "the directory in which TestSearch keeps its measurements")
+	baselineFlag = flag.String("baseline", "", "the -results of an earlier search, whose loads TestSearch offers again")
 )
 
 func TestMain(m *testing.M) { testutil.Main(m) }
@@ -63,31 +64,53 @@ func (s score) String() string {
 	return fmt.Sprintf("goodput %.2f, half load %.3f, wrapper %.2f", s.goodput, s.halfLoad, s.wrapper)
 }
 
-// measure runs a program, unless the directory results has its result.
-func measure(t *testing.T, p program, results string) (r result) {
-	file := filepath.Join(results, fmt.Sprint(p.Seed, ".json"))
-	if text, err := os.ReadFile(file); results != "" && err == nil && json.Unmarshal(text, &r) == nil {
+// directories has the values of -results and -baseline. Each may be empty.
+type directories struct{ results, baseline string }
+
+func resultFile(directory string, p program) string {
+	return filepath.Join(directory, fmt.Sprint(p.Seed, ".json"))
+}
+
+func readResult(directory string, p program) (r result, found bool) {
+	text, err := os.ReadFile(resultFile(directory, p))
+	found = directory != "" && err == nil && json.Unmarshal(text, &r) == nil
+	return r, found
+}
+
+// measure runs a program, unless its result is stored.
+func measure(t *testing.T, p program, in directories) result {
+	r, found := readResult(in.results, p)
+	if found {
 		return r
 	}
-	synctest.Test(t, func(t *testing.T) { r = newTestbed(t, p).measure() })
-	if results != "" && !t.Failed() {
+	var earlier *calibration
+	if in.baseline != "" {
+		baseline, found := readResult(in.baseline, p)
+		require.True(t, found, "%s has no result for seed %d; search the same seeds", in.baseline, p.Seed)
+		earlier = &baseline.calibration
+	}
+	synctest.Test(t, func(t *testing.T) { r = newTestbed(t, p).measure(earlier) })
+	if in.results != "" && !t.Failed() {
 		text, _ := json.Marshal(r) // it has only numbers and strings
-		require.NoError(t, os.MkdirAll(results, 0o700))
-		require.NoError(t, os.WriteFile(file, text, 0o600))
+		require.NoError(t, os.MkdirAll(in.results, 0o700))
+		require.NoError(t, os.WriteFile(resultFile(in.results, p), text, 0o600))
 	}
 	return r
 }
 
 // judge returns the score of a program, or false if its deadline is too short. No program may have less than half of
 // the goodput target, or wait beyond its deadline.
-func judge(t *testing.T, p program, results string) (score, bool) {
-	r := measure(t, p, results)
+func judge(t *testing.T, p program, in directories) (score, bool) {
+	r := measure(t, p, in)
 	if !r.qualifies(p) {
 		return score{}, false
 	}
 	s := r.score(p)
 	if t.Logf("seed %d: %v", p.Seed, s); !s.meetsTargets() {
 		t.Logf("missed: %v\n%+v", p, r)
+	}
+	if baseline, found := readResult(in.baseline, p); found {
+		t.Logf("baseline: %v", baseline.score(p))
 	}
 	assert.GreaterOrEqual(t, s.goodput, goodputTarget/2)
 	assert.LessOrEqual(t, s.overrun, 1.0, "round trips of waiting beyond the deadline")
@@ -141,7 +164,7 @@ func TestSomePrograms(t *testing.T) {
 	for name, p := range somePrograms() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, qualifies := judge(t, p, "")
+			s, qualifies := judge(t, p, directories{})
 			require.True(t, qualifies)
 			require.True(t, s.meetsTargets())
 		})
@@ -163,7 +186,7 @@ func TestSearch(t *testing.T) {
 				next++
 				t.Run(fmt.Sprint(seed), func(t *testing.T) {
 					t.Parallel()
-					if s, qualifies := judge(t, draw(seed), *resultsFlag); qualifies {
+					if s, qualifies := judge(t, draw(seed), directories{*resultsFlag, *baselineFlag}); qualifies {
 						mu.Lock()
 						defer mu.Unlock()
 						scores = append(scores, s)
