@@ -131,7 +131,10 @@ func TestShapeOfATransaction(t *testing.T) {
 func TestContradictoryOptions(t *testing.T) {
 	for message, options := range map[string]bench.Options{
 		"replaces the writes":          {Reads: 2, Writes: 1, WriteFraction: 0.5},
-		"2, need more than 0 and at":   {WriteFraction: 2},
+		"fraction: 2, need 0 to 1":     {WriteFraction: 2},
+		"read-only fraction: -1":       {ReadOnlyFraction: -1},
+		"fraction requires kind txn":   {Kind: bench.Put, ReadOnlyFraction: 1},
+		"with 1 or more reads":         {Writes: 1, ReadOnlyFraction: 0.5},
 		"adds require kind transfer":   {Bounded: true},
 		"adds cannot be combined with": {Kind: bench.Transfer, Bounded: true, Sequential: true},
 		"reads in sequence require":    {Kind: bench.Put, Sequential: true},

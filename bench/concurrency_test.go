@@ -2,6 +2,7 @@ package bench_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -51,4 +52,47 @@ func TestQueueTimeAddsUp(t *testing.T) {
 		b := result.Time
 		require.InEpsilon(t, b.Mean, b.Function+b.Reads+b.Queues+b.Timestamp+b.Commit+b.Backoff+b.FailedRuns, 0.01)
 	})
+}
+
+func TestReadOnlyFraction(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	modes := []bench.Concurrency{bench.OCC, bench.Queues, bench.Dependencies, bench.NoWait, bench.WaitDie}
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		t.Run(backend, func(t *testing.T) {
+			layout := cluster.Options{Coordinators: 1, Shards: 2, Replicas: 3, Backend: backend}
+			clustertest.Run(t, layout, func(t *testing.T, c *cluster.Cluster) {
+				for _, mode := range modes {
+					require.Zero(t, measureReadOnly(t, c, mode, 0), mode)
+					require.InDelta(t, 0.75, measureReadOnly(t, c, mode, 0.75), 0.24, mode)
+					require.Equal(t, 1.0, measureReadOnly(t, c, mode, 1), mode)
+				}
+			})
+		})
+	}
+}
+
+// measureReadOnly returns the fraction of the transactions of a verified run that wrote nothing.
+func measureReadOnly(t *testing.T, c *cluster.Cluster, mode bench.Concurrency, fraction float64) float64 {
+	const operations = 100
+	var writers atomic.Int64
+	target := targetOf(c)
+	dial := target.Dial
+	target.Dial = func(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error) {
+		record := hooks.Committed
+		hooks.Committed = func(commit clerk.Committed) {
+			record(commit)
+			if len(commit.Reads) > 0 && len(commit.Writes) > 0 {
+				writers.Add(1)
+			}
+		}
+		return dial(ctx, hooks)
+	}
+	result, err := bench.Run(t.Context(), target, bench.Options{
+		ReadOnlyFraction: fraction, Concurrency: mode, Keys: 16, AnyShards: true, Callers: 4, Think: time.Millisecond,
+		Operations: operations, Duration: time.Minute,
+	})
+	require.NoError(t, err, mode)
+	require.Equal(t, bench.Serializable, result.Verdict, mode)
+	require.GreaterOrEqual(t, result.Recorded, operations, "the checker sees the read-only transactions too")
+	return 1 - float64(writers.Load())/operations
 }

@@ -32,6 +32,9 @@ func (m *mixed) operation(ctx context.Context, c *caller) error {
 			unwritten := func(string) bool { return c.random.Float64() >= m.options.WriteFraction }
 			writes = slices.DeleteFunc(slices.Clone(oids), unwritten)
 		}
+		if m.options.ReadOnlyFraction > 0 && c.random.Float64() < m.options.ReadOnlyFraction {
+			writes = nil
+		}
 		return readAndWrite(ctx, c, oids[:m.options.Reads], writes, &m.options)
 	}
 }

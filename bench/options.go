@@ -82,6 +82,9 @@ type Options struct {
 	Writes int `json:"writes"`
 	// WriteFraction replaces Writes: a Transaction writes each key that it reads with this probability.
 	WriteFraction float64 `json:"write_fraction,omitempty"`
+	// ReadOnlyFraction is the probability that a Transaction omits all its writes. It still runs in Clerk.Update, and
+	// so under the Concurrency mode, unless Staleness is set.
+	ReadOnlyFraction float64 `json:"read_only_fraction,omitempty"`
 	// Sequential makes Transaction, Transfer and Retwis read one key after another, instead of all in one round.
 	Sequential bool `json:"sequential,omitempty"`
 	// Bounded makes Transfer use Txn.AddBounded instead of reads. Its values are decimal numbers, whatever ValueBytes.
@@ -235,8 +238,6 @@ func (o Options) Validate() error {
 		return fmt.Errorf("%w: kind %s requires a YCSB workload, and no other kind accepts one", ErrOptions, RunYCSB)
 	case o.Reads < 0 || o.Writes < 0 || keys > txn.KeysMax:
 		return fmt.Errorf("%w: %d reads and %d writes, need 0 to %d of each", ErrOptions, o.Reads, o.Writes, txn.KeysMax)
-	case !(o.WriteFraction >= 0 && o.WriteFraction <= 1): // 0 means that it is not set
-		return fmt.Errorf("%w: write fraction: %g, need more than 0 and at most 1", ErrOptions, o.WriteFraction)
 	case o.Shards < 1:
 		return fmt.Errorf("%w: a transaction touches at least 1 shard, not %d", ErrOptions, o.Shards)
 	case !(o.OneShard >= 0 && o.OneShard <= 1):
@@ -290,6 +291,8 @@ func (o Options) validateNumbers(keys int) error {
 		{"theta", o.Theta, 0, thetaMax},
 		{"rate", o.Rate, rateMin(o.Rate), rateMax},
 		{"offered load", o.Offered, rateMin(o.Offered), rateMax},
+		{"write fraction", o.WriteFraction, 0, 1},
+		{"read-only fraction", o.ReadOnlyFraction, 0, 1},
 		{"stall fraction", o.StallFraction, 0, 1},
 		{"seconds of think time", o.Think.Seconds(), 0, pauseMax.Seconds()},
 		{"seconds of a stall", o.Stall.Seconds(), 0, pauseMax.Seconds()},
@@ -315,6 +318,10 @@ func (o Options) validateCombinations() error {
 		text   string
 	}{
 		{o.WriteFraction > 0 && (o.Kind != Transaction || o.Writes > 0), "a write fraction replaces the writes of kind txn"},
+		{
+			o.ReadOnlyFraction > 0 && (o.Kind != Transaction || o.Reads == 0),
+			"a read-only fraction requires kind txn with 1 or more reads",
+		},
 		{o.Sequential && !drawsSeveral, "reads in sequence require kind txn, transfer or retwis"},
 		{o.Sequential && o.Staleness != nil, "reads in sequence cannot be combined with a staleness"},
 		{o.Bounded && o.Kind != Transfer, "bounded adds require kind transfer"},

@@ -35,7 +35,8 @@ func (o Options) staleness() time.Duration {
 }
 
 func (o Options) validateStaleness() error {
-	hasReads := o.Kind == Get || o.Kind == Retwis || o.Kind == Transaction && o.Writes == 0 || o.YCSB != nil && o.YCSB.Read+o.YCSB.Scan > 0
+	hasReads := o.Kind == Get || o.Kind == Retwis || (o.Kind == Transaction && o.Writes == 0) ||
+		o.ReadOnlyFraction > 0 || (o.YCSB != nil && o.YCSB.Read+o.YCSB.Scan > 0)
 	switch {
 	case o.Staleness == nil && o.ReadDeadline != 0:
 		return fmt.Errorf("%w: a read deadline requires a staleness; use 0 for current reads", ErrOptions)
@@ -46,7 +47,8 @@ func (o Options) validateStaleness() error {
 	case o.ReadDeadline < 0:
 		return fmt.Errorf("%w: read deadline: %v, need more than 0s", ErrOptions, o.ReadDeadline)
 	case !hasReads && o.Workload == nil:
-		return fmt.Errorf("%w: a staleness requires read-only operations: use kind %s or %s, %s with 0 writes, or a YCSB workload with reads or scans",
+		return fmt.Errorf("%w: a staleness requires read-only operations: use kind %s or %s, "+
+			"%s with 0 writes or a read-only fraction above 0, or a YCSB workload with reads or scans",
 			ErrOptions, Get, Retwis, Transaction)
 	}
 	return nil

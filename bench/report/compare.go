@@ -115,7 +115,7 @@ func changes(before, after Sweep, axes []string) (changed, flags []string, err e
 	}
 	older, newer := flagsOf(before.Runs[0].Setting), flagsOf(after.Runs[0].Setting)
 	for i, f := range newer {
-		if older[i] == f || slices.ContainsFunc(axes, func(knob string) bool { return slices.Contains(strings.Split(knob, "+"), f.name) }) {
+		if older[i] == f || slices.Contains(flagsSetBy(axes), f.name) {
 			continue
 		}
 		if !slices.Contains(clusterFlags(), f.name) {

@@ -72,6 +72,7 @@ func flagsOf(setting sweep.Setting) []option {
 		{"reads", given(txn, load.Reads)},
 		{"writes", given(txn && load.WriteFraction == 0, load.Writes)},
 		{"write-fraction", given(load.WriteFraction > 0, load.WriteFraction)},
+		{"read-only-fraction", given(load.ReadOnlyFraction > 0, load.ReadOnlyFraction)},
 		{"sequential", given(load.Sequential, true)},
 		{"bounded", given(load.Bounded, true)},
 		{"think", given(load.Think > 0, load.Think)},
@@ -126,6 +127,15 @@ func ycsbOf(workload *bench.YCSB) string {
 	return string(text)
 }
 
+// flagsSetBy returns the flags whose values depend on some knobs.
+func flagsSetBy(knobs []string) []string {
+	flags := strings.Split(strings.Join(knobs, "+"), "+")
+	if slices.Contains(flags, "write-fraction") { // a fraction of 0 is stored as --writes 0
+		flags = append(flags, "writes")
+	}
+	return flags
+}
+
 // sharedBy returns the flags that have one value in all runs, apart from some knobs. Where a flag names a file, it has a placeholder,
 // and another fact describes the file.
 func sharedBy(runs []sweep.Run, except []string) []Fact {
@@ -137,7 +147,7 @@ func sharedBy(runs []sweep.Run, except []string) []Fact {
 			}
 		}
 	}
-	except = strings.Split(strings.Join(except, "+"), "+")
+	except = flagsSetBy(except)
 	facts := []Fact{{Name: "The same in all runs"}}
 	for _, f := range flags {
 		if f.value == "" || slices.Contains(except, f.name) {

@@ -149,7 +149,7 @@ A client cannot verify the run alone: pass the files of all clients to viewline 
 	}
 	s.addDataFlags(command, "reads", "writes", "spread", "one-shard", "theta", "callers", "clerks", "rate",
 		"concurrency", "staleness", "read-deadline", "warm-up", "duration", "write-fraction", "sequential", "any-shards",
-		"think", "stall", "stall-fraction", "offered", "deadline", "mix", "consistent-reads")
+		"think", "stall", "stall-fraction", "offered", "deadline", "mix", "consistent-reads", "read-only-fraction")
 	command.Flags().IntVar(&s.Clients, "clients", 1, "number of client processes in the run")
 	return command
 }

@@ -82,6 +82,8 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.IntVar(&f.Writes, "writes", 2, "number of keys that a transaction writes, starting with those that it reads")
 	flags.Float64Var(&f.WriteFraction, "write-fraction", 0,
 		"instead of --writes, write each key that was read with this probability")
+	flags.Float64Var(&f.ReadOnlyFraction, "read-only-fraction", 0,
+		"fraction of the transactions (0 to 1) of --kind txn that only read")
 	flags.BoolVar(&f.Sequential, "sequential", false, "read the keys of a transaction one after another, not in one round")
 	flags.BoolVar(&f.Bounded, "bounded", false,
 		"with --kind transfer, check the balance with AddBounded instead of a read")
@@ -160,12 +162,12 @@ func (f *benchFlags) applyWorkload(changed func(flag string) bool) error {
 	if err := errors.Join(f.applyStandardWorkload(changed), f.checkUnusedFlags(changed)); err != nil {
 		return err
 	}
-	if f.WriteFraction != 0 {
+	if changed("write-fraction") {
 		f.Writes = 0
 	}
 	if f.Kind != bench.Transaction {
 		f.Reads, f.Writes = 0, 0
-	} else if f.Reads == 0 && f.WriteFraction != 0 {
+	} else if f.Reads == 0 && changed("write-fraction") {
 		return errors.New("--write-fraction requires --reads 1 or more")
 	} else if f.Reads == 0 && f.Writes == 0 {
 		return errors.New("--reads and --writes cannot both be 0")
@@ -182,7 +184,7 @@ func (f *benchFlags) checkUnusedFlags(changed func(flag string) bool) error {
 		flag, by string
 		active   bool
 	}{
-		{"writes", "write-fraction", f.WriteFraction != 0},
+		{"writes", "write-fraction", changed("write-fraction")},
 		{"spread", "any-shards", f.AnyShards},
 		{"callers", "offered", f.Offered != 0},
 		{"value-bytes", "bounded", f.Bounded},
@@ -192,7 +194,7 @@ func (f *benchFlags) checkUnusedFlags(changed func(flag string) bool) error {
 			return fmt.Errorf("--%s cannot be used with --%s", replaced.flag, replaced.by)
 		}
 	}
-	for _, flag := range []string{"reads", "writes", "write-fraction"} {
+	for _, flag := range []string{"reads", "writes", "write-fraction", "read-only-fraction"} {
 		if changed(flag) && f.Kind != bench.Transaction {
 			return fmt.Errorf("--%s requires --kind %s, not --kind %s", flag, bench.Transaction, f.Kind)
 		}
@@ -219,7 +221,7 @@ func (f *benchFlags) checkUnusedFlags(changed func(flag string) bool) error {
 // rejectZeros rejects an explicit 0 for flags where bench.Options would silently take 0 as the default.
 func rejectZeros(flags *pflag.FlagSet) (err error) {
 	positive := []string{
-		"callers", "clerks", "keys", "value-bytes", "spread", "duration", "read-deadline", "replicas", "write-fraction",
+		"callers", "clerks", "keys", "value-bytes", "spread", "duration", "read-deadline", "replicas",
 	}
 	flags.Visit(func(flag *pflag.Flag) {
 		if !slices.Contains(positive, flag.Name) {

@@ -46,6 +46,8 @@ func TestFlagsThatReplaceOthers(t *testing.T) {
 		"--writes cannot be used with --write-fraction": {"--writes=1", "--write-fraction=0.5"},
 		"--spread cannot be used with --any-shards":     {"--spread=1", "--any-shards"},
 		"--callers cannot be used with --offered":       {"--callers=8", "--offered=10"},
+		"cannot be used with --write-fraction":          {"--writes=1", "--write-fraction=0"},
+		"--read-only-fraction requires --kind txn":      {"--kind=put", "--read-only-fraction=0"},
 		"--bounded requires --kind transfer":            {"--bounded"},
 		"--sequential cannot be used with --bounded":    {"--kind=transfer", "--bounded", "--sequential"},
 		"--write-fraction requires --reads":             {"--reads=0", "--write-fraction=0.5"},

@@ -285,6 +285,7 @@ func addLoadSettings(o bench.Options, setting func(name string, value any)) {
 	}{
 		{"mix", o.Mix},
 		{"write-fraction", o.WriteFraction},
+		{"read-only-fraction", o.ReadOnlyFraction},
 		{"sequential", o.Sequential},
 		{"bounded", o.Bounded},
 		{"any-shards", o.AnyShards},

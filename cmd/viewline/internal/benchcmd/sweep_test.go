@@ -150,6 +150,7 @@ func TestReportedFlagsCanBePasted(t *testing.T) {
 		"--kind metadata", "--kind metadata --mix list-view --keys 10 --theta 0.9", "--consistent-reads",
 		"--kind retwis", "--kind add", "--placement hashtag", "--kind transfer", "--kind append", "--ycsb e --placement range", "--spread 2 --one-shard 0.5 --rate 100",
 		"--kind transfer --bounded --any-shards", "--offered 100 --deadline 50ms", "--ycsb a --theta 0", "--ycsb d --theta 1.2",
+		"--write-fraction 0", "--read-only-fraction 0.5", "--read-only-fraction 0.5 --staleness 1s",
 		"--reads 8 --write-fraction 0.5 --sequential --think 1ms --stall 1s --stall-fraction 0.1",
 		"--fault 'kill primary at 1s' --fault 'restart at 2s' --fault 'cut replica 2 of shard 2 at 3s' --fault 'transfer of coordinator at 4s'",
 	} {
@@ -192,5 +193,21 @@ func TestReplicaRegionsNeedNoClients(t *testing.T) {
 	for _, text := range []string{"replica 1 in eu", "replica 1 in eu\nclients in eu"} {
 		_, err := parseReplicaRegions(strings.NewReader(text))
 		require.NoError(t, err)
+	}
+}
+
+func TestFractionsVaryFromZeroToOne(t *testing.T) {
+	var f sweepFlags
+	for text, fraction := range map[string]float64{"0": 0, "0.5": 0.5, "1": 1} {
+		setting, err := f.setting(nil, map[string]string{"write-fraction": text})
+		require.NoError(t, err)
+		require.Equal(t, fraction, setting.Load.WriteFraction)
+		require.Equal(t, 2, setting.Load.Reads)
+		require.Zero(t, setting.Load.Writes)
+
+		setting, err = f.setting(nil, map[string]string{"read-only-fraction": text})
+		require.NoError(t, err)
+		require.Equal(t, fraction, setting.Load.ReadOnlyFraction)
+		require.Equal(t, 2, setting.Load.Writes)
 	}
 }
