@@ -1,8 +1,11 @@
 package bench
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
@@ -55,6 +58,16 @@ func (c Concurrency) validate() error {
 			ErrOptions, c, OCC, Queues, Dependencies, NoWait, WaitDie)
 	}
 	return nil
+}
+
+// clerkBackoff is the default of clerk.Options.BackoffMin.
+const clerkBackoff = time.Millisecond
+
+// EffectiveBackoff returns Backoff or, if that is 0, the default of the mode. It assumes that the clerks of the Target
+// have the default BackoffMin.
+func (o Options) EffectiveBackoff() time.Duration {
+	inMode := callopt.WithMode(context.Background(), o.Concurrency.clerkMode())
+	return cmp.Or(o.Backoff, callopt.BackoffOf(inMode), clerkBackoff)
 }
 
 // lockDeniedReason is the key in Result.Aborts for the runs that did not get a lock.

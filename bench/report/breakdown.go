@@ -58,7 +58,7 @@ func (m meanTime) largestPart() string {
 
 // breakdownAxis returns the knob whose values get a bar each. Without one, each panel has a single bar.
 func (d *data) breakdownAxis() (across axis, names []string) {
-	if across, ok := d.firstAxis(knobTheta, knobWarehouses, knobCallers, knobConcurrency, d.compared); ok {
+	if across, ok := d.firstAxis(knobTheta, knobWarehouses, knobCallers, d.modeKnob, d.compared); ok {
 		return across, across.values
 	}
 	return axis{values: []string{""}}, []string{"all operations"}

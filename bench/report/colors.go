@@ -18,8 +18,8 @@ func (d *data) color(knob, value string) int {
 	a, _ := d.axis(knob)
 	position := max(slices.Index(a.values, value), 0)
 	switch {
-	case knob == knobConcurrency:
-		return colorModes + modeRank(value)
+	case knob == d.modeKnob && d.hasDistinctModes():
+		return colorModes + d.rankOf(value)
 	case !slices.Contains(strings.Split(knob, "+"), knobBackend):
 		return position
 	}
@@ -46,7 +46,7 @@ func (d *data) seriesColors(v *view) (colors []int) {
 func (d *data) panelColors(v *view) (colors []int) {
 	knob := d.compared
 	if knob == "" && d.hasModes() {
-		knob = knobConcurrency
+		knob = d.modeKnob
 	}
 	for _, knobs := range v.shown {
 		colors = append(colors, d.color(knob, knobs[knob]))

@@ -63,7 +63,7 @@ func Compare(before, after Sweep) (Page, error) {
 		page.Facts = append(page.Facts, Fact{Name: "Left out", Value: fmt.Sprintf("%d runs whose setting only one of the sweeps has", left)})
 	}
 	page.Facts = slices.Concat(page.Facts, sharedBy(after.Runs, slices.Concat(axes, flags)), d.backends())
-	page.Facts = slices.Concat(page.Facts, d.lockingFacts(), d.workloadFacts())
+	page.Facts = slices.Concat(page.Facts, d.modeFacts(), d.workloadFacts())
 	return page, nil
 }
 

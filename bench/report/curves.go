@@ -15,7 +15,7 @@ import (
 const (
 	// xLogRatio is the ratio between the ends of a curve from which its horizontal axis is logarithmic.
 	xLogRatio = 16
-	// crossoversMax is the number of crossovers that an answer names.
+	// crossoversMax is the number of crossovers that the text of a plot names.
 	crossoversMax = 3
 )
 
@@ -44,7 +44,7 @@ func (d *data) missingCurves(page []Plot) (plots []Plot) {
 	return plots
 }
 
-// curve plots throughput against any quantity. Its answer names the crossovers, or else the trends.
+// curve plots throughput against any quantity. Its answer names the largest crossover, or else the trends.
 func (d *data) curve(across axis) (Plot, bool) {
 	v := d.view(across.knob)
 	throughput := func(p sweep.Point) sweep.Interval { return p.Throughput }
@@ -53,15 +53,23 @@ func (d *data) curve(across axis) (Plot, bool) {
 	if trends == "" {
 		return Plot{}, false
 	}
+	if len(v.highlighted()) > 2 { // too many trends for a paragraph
+		trends = ""
+		for _, end := range ends(len(across.values)) {
+			trends += throughputFigure().best(&v, lines, len(v.shown)-1, across.knob, across.values[end])
+		}
+	}
 	if !(sweep.Axis{Values: across.values}).Numbers() {
 		chart.X += " in ms"
 	}
 	chart.XLog = chart.Ticks[0] > 0 && slices.Max(chart.Ticks) >= xLogRatio*chart.Ticks[0]
-	return Plot{
+	plot := Plot{
 		ID: "throughput-by-" + across.knob, Title: fmt.Sprintf("How does throughput depend on --%s?", across.knob),
-		Answer: strings.TrimSpace(cmp.Or(d.answerCrossovers(&v, across), trends) + d.caveatRepeats()),
-		Chart:  chart, Notes: slices.Concat(d.noteModes(), d.noteBands(), v.notes()), CSV: d.throughputTable(),
-	}, true
+		Chart: chart, Notes: slices.Concat(d.noteBands(), v.notes()), CSV: d.throughputTable(),
+	}
+	d.addCrossovers(&plot, &v, across)
+	plot.Answer = strings.TrimSpace(cmp.Or(plot.Answer, trends) + d.caveatRepeats())
+	return plot, true
 }
 
 // answerTrends gives the ends of the lines in the last panel. The text has a leading space.
@@ -105,11 +113,11 @@ type crossover struct {
 	size float64 // the smaller of the two leads
 }
 
-// answerCrossovers names the largest crossovers, if the series are modes or other compared systems. The text has a
-// leading space.
-func (d *data) answerCrossovers(v *view, across axis) (text string) {
-	if v.series.knob != knobConcurrency && v.series.knob != d.compared {
-		return ""
+// addCrossovers adds the largest crossover to a plot's answer, and the next ones to its notes, if the series are modes
+// or other compared systems.
+func (d *data) addCrossovers(plot *Plot, v *view, across axis) {
+	if v.series.knob != d.modeKnob && v.series.knob != d.compared {
+		return
 	}
 	var all []crossover
 	for i, first := range v.series.values {
@@ -122,13 +130,16 @@ func (d *data) answerCrossovers(v *view, across axis) (text string) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b crossover) int { return cmp.Compare(b.size, a.size) })
-	for _, c := range all[:min(len(all), crossoversMax)] {
-		text += c.text
+	if len(all) == 0 {
+		return
+	}
+	plot.Answer += all[0].text
+	for _, c := range all[1:min(len(all), crossoversMax)] {
+		plot.Notes = append(plot.Notes, strings.TrimSpace(c.text))
 	}
 	if more := len(all) - crossoversMax; more > 0 {
-		text += fmt.Sprintf(" The plot has %s.", count(strconv.Itoa(more), "smaller crossover"))
+		plot.Notes = append(plot.Notes, fmt.Sprintf("The plot has %s.", count(strconv.Itoa(more), "smaller crossover")))
 	}
-	return text
 }
 
 // crossovers follows the ratio of a pair of lines through one panel. It skips the values at which neither leads.

@@ -5,9 +5,11 @@ package report
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
 )
 
@@ -22,6 +24,7 @@ func modeSweep(t *testing.T, knob string, values []string, rates map[string][]fl
 			header, runs = g.sweep(t)
 			for _, run := range runs {
 				run.Knobs = map[string]string{knob: value, knobConcurrency: mode}
+				run.Load.Concurrency = bench.Concurrency(mode)
 				run.Result.CommitsPerSecond = of[i]
 				all = append(all, run)
 			}
@@ -91,7 +94,7 @@ func TestLockingModes(t *testing.T) {
 		curve.Chart.Series)
 	require.Equal(t, []int{2, 3, 4, 5, 6}, curve.Chart.Colors)
 	require.Less(t, slices.Max(curve.Chart.Colors), colorOthers)
-	require.Contains(t, curve.Answer, "The plot has 4 smaller crossovers.")
+	require.Contains(t, curve.Notes, "The plot has 4 smaller crossovers.")
 	require.Contains(t, curve.Notes[0], "With wait-die locking")
 }
 
@@ -116,8 +119,46 @@ func TestMemoryIsComparedOnNewClustersOnly(t *testing.T) {
 		plotOf(t, page, "memory").Answer)
 }
 
-func TestMedianOfInverseRatiosIsTheInverse(t *testing.T) {
-	require.InDelta(t, 1, medianRatio([]float64{2, 0.5}), 1e-9)
-	require.InDelta(t, 2, medianRatio([]float64{9, 0, 2}), 1e-9)
-	require.InDelta(t, 1/medianRatio([]float64{8, 1, 2, 4}), medianRatio([]float64{0.125, 1, 0.5, 0.25}), 1e-9)
+func TestFiguresOfSeveralSettingsAreRanges(t *testing.T) {
+	header, runs := modeSweep(t, knobTheta, []string{"0", "1.2"},
+		map[string][]float64{"occ": {100, 100}, "dependencies": {100, 100}})
+	for _, run := range runs {
+		run.Result.HottestKey = 0.3
+		if run.Load.Concurrency == bench.OCC && run.Knobs[knobTheta] == "1.2" {
+			run.Result.HottestKey = 0.8
+			if run.Repeat == 1 {
+				run.Result.CommitsPerSecond = 140
+			}
+		}
+	}
+	page, text := pageOf(t, "ranges.html", header, runs)
+	require.Contains(t, page.Plots[0].Notes,
+		"The hottest key was in 30 % of the operations at skew 0 and 30 to 80 % of the operations at skew 1.2.")
+	require.Contains(t, text, "differs by 0 to 40 % between its runs")
+
+	header, runs = modeSweep(t, "reads", []string{"2", "8"},
+		map[string][]float64{"occ": {50, 150}, "dependencies": {100, 100}})
+	page, _ = pageOf(t, "ratio-ranges.html", header, runs)
+	require.Contains(t, plotOf(t, page, "ratios").Answer, "gives 50 % less to 50 % more throughput")
+
+	g := generated{backends: []string{"vr"}, callers: []int{16, 64}, thetas: []float64{0}, repeats: 1, factor: 1}
+	g.faults = true
+	header, runs = g.sweep(t)
+	for _, run := range runs {
+		longest := time.Duration(run.Load.Callers) * time.Second
+		run.Result.Series.Worst = slices.Repeat([]time.Duration{longest}, len(run.Result.Series.Commits))
+	}
+	page, _ = pageOf(t, "fault-ranges.html", header, runs)
+	require.Contains(t, plotOf(t, page, "timeline").Answer, "the longest operation takes 16 to 64 s")
+}
+
+func TestACurveOfManyModesNamesOnlyTheBest(t *testing.T) {
+	header, runs := modeSweep(t, "reads", []string{"2", "8"},
+		map[string][]float64{"occ": {200, 20}, "dependencies": {300, 30}, "no-wait": {100, 10}})
+	page, _ := pageOf(t, "best.html", header, runs)
+	require.Equal(t,
+		"With 2 reads, throughput is highest with dependencies: 300 commits/s, against 200 for the next best. "+
+			"With 8 reads, throughput is highest with dependencies: 30 commits/s, against 20 for the next best.",
+		page.Plots[0].Answer)
+	require.Regexp(t, `the default mode, [^.]* take turns`, page.Plots[0].Notes[0])
 }

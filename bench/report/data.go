@@ -32,6 +32,8 @@ type data struct {
 	axes   []axis // knobs with at least two values
 	// compared is the knob whose values appear side by side in each plot; empty: none.
 	compared string
+	// modeKnob is the knob that selects the concurrency mode, alone or with other flags.
+	modeKnob string
 }
 
 // axis is a knob with those of its values that are shown, in order.
@@ -41,7 +43,7 @@ type axis struct {
 }
 
 func newData(runs []sweep.Run) *data {
-	d := &data{all: runs}
+	d := &data{all: runs, modeKnob: knobConcurrency}
 	for _, run := range runs {
 		if run.Result.Verdict == serializable {
 			d.runs = append(d.runs, run)
@@ -64,8 +66,9 @@ func newData(runs []sweep.Run) *data {
 	d.axes = slices.DeleteFunc(d.axes, func(a axis) bool { return len(a.values) < 2 })
 	for _, a := range d.axes {
 		slices.SortFunc(a.values, runner.CompareValues)
-		if a.knob == knobConcurrency {
-			slices.SortStableFunc(a.values, func(x, y string) int { return modeRank(x) - modeRank(y) })
+		if selectsMode(a.knob) {
+			d.modeKnob = a.knob
+			slices.SortStableFunc(a.values, func(x, y string) int { return d.rankOf(x) - d.rankOf(y) })
 		}
 	}
 	slices.SortFunc(d.axes, func(a, b axis) int { return strings.Compare(a.knob, b.knob) })
@@ -89,7 +92,7 @@ func (d *data) chooseCompared() {
 		d.compared = d.axes[i].knob
 		slices.Reverse(d.axes[i].values) // leases before none
 	} else if _, plotted := d.firstAxis(knobTheta, knobWarehouses); !plotted && d.hasModes() {
-		d.compared = knobConcurrency
+		d.compared = d.modeKnob
 	}
 }
 
@@ -134,7 +137,7 @@ func (d *data) view(used ...string) view {
 	var v view
 	preferred := []string{d.compared, knobCallers, knobTheta}
 	if d.hasModes() {
-		preferred = slices.Insert(preferred, 0, knobConcurrency)
+		preferred = slices.Insert(preferred, 0, d.modeKnob)
 	}
 	for _, knob := range preferred {
 		if i := slices.IndexFunc(rest, func(a axis) bool { return a.knob == knob }); i >= 0 {

@@ -36,7 +36,7 @@ func (d *data) facts(header *sweep.Header) []Fact {
 		facts[0].Name = "Clients' machine"
 		facts = append(facts, Fact{Name: "Existing cluster", Value: name})
 	}
-	return slices.Concat(facts, sharedBy(d.all, axes), d.backends(), d.lockingFacts(), d.workloadFacts())
+	return slices.Concat(facts, sharedBy(d.all, axes), d.backends(), d.modeFacts(), d.workloadFacts())
 }
 
 // backends lists the effective log and leases of each backend, if the runs have several backends.
@@ -101,23 +101,22 @@ func describeSweep(s Sweep) Fact {
 	return Fact{Name: s.Name, Value: text + fmt.Sprintf("; %s, with a prior load average of at most %.1f", runs, busiest)}
 }
 
-// noisy is the relative spread between runs above which the page warns of noise.
-const noisy = 0.5
+// noisy is the spread between runs, in percent, above which the page warns of noise.
+const noisy = 50
 
 // noise says how much the runs of one setting differ.
 func (d *data) noise() Fact {
 	var widths []float64
 	for _, point := range d.points {
 		if point.Runs > 1 && point.Throughput.Median > 0 {
-			widths = append(widths, (point.Throughput.High-point.Throughput.Low)/point.Throughput.Median)
+			widths = append(widths, 100*(point.Throughput.High-point.Throughput.Low)/point.Throughput.Median)
 		}
 	}
 	if len(widths) == 0 {
 		return Fact{}
 	}
-	middle := sweep.IntervalOf(widths).Median
-	text := fmt.Sprintf("the throughput of one setting differs by %s %% between its runs (median of the settings)", formatPercent(100*middle))
-	if middle > noisy {
+	text := fmt.Sprintf("the throughput of one setting differs by %s %% between its runs", span(widths, formatPercent))
+	if sweep.IntervalOf(widths).Median > noisy { // most settings are noisy
 		text += "; this hides small differences, so measure on an idle machine"
 	}
 	return Fact{Name: "Noise", Value: text}

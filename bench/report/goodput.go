@@ -30,7 +30,8 @@ func (d *data) goodput() (Plot, bool) {
 		Chart: chart, Notes: slices.Concat([]string{note}, d.noteBands(), v.notes()), CSV: t.String(),
 	}
 	answered := plot.Answer != ""
-	plot.Answer += d.answerCrossovers(&v, across) + d.caveatRepeats()
+	d.addCrossovers(&plot, &v, across)
+	plot.Answer += d.caveatRepeats()
 	return plot, answered
 }
 

@@ -54,6 +54,37 @@ func TestLockingStatesItsTermsAndStaleReads(t *testing.T) {
 	}
 }
 
+// Every release stores a default backoff as 0. If a default changes, their results must still show these values.
+func TestDefaultBackoffsAreNamed(t *testing.T) {
+	for mode, want := range map[bench.Concurrency]string{
+		"": "1ms for dependencies", bench.OCC: "1ms for occ", bench.Queues: "1ms for queues",
+		bench.NoWait: "300µs for no-wait", bench.WaitDie: "1ms for wait-die",
+	} {
+		s := backoffSweep(t, mode, "0s")
+		page, _ := pageOf(t, "default-backoff.html", s.Header, s.Runs)
+		require.Contains(t, page.Facts, Fact{Name: "Backoff", Value: want})
+		require.Contains(t, resultsOf(s).CSV(), "# Backoff: "+want)
+	}
+	require.Equal(t, "1ms or 30ms for occ", sweep.Backoffs(backoffSweep(t, bench.OCC, "30ms", "0s", "1ms").Runs))
+}
+
+func TestModesWithTheirOwnBackoffs(t *testing.T) {
+	chartOf := func(first, second string) Chart {
+		header, runs := modeSweep(t, knobTheta, []string{"0", "1.2"},
+			map[string][]float64{first: {9, 3}, second: {8, 2}})
+		for _, run := range runs {
+			run.Knobs["concurrency+backoff"] = run.Knobs[knobConcurrency]
+			delete(run.Knobs, knobConcurrency)
+		}
+		page, _ := pageOf(t, "joined.html", header, runs)
+		return plotOf(t, page, "p99-by-theta").Chart
+	}
+	chart := chartOf("dependencies+1ms", "occ+30ms")
+	require.Equal(t, []string{"plain OCC (backoff 30ms)", "dependencies (backoff 1ms)"}, chart.Series)
+	require.Equal(t, []int{2, 4}, chart.Colors)
+	require.Equal(t, []int{0, 1}, chartOf("occ+1ms", "occ+30ms").Colors)
+}
+
 func TestBackoffHasACurve(t *testing.T) {
 	s := backoffSweep(t, bench.NoWait, "100us", "1ms", "10ms")
 	page, _ := pageOf(t, "backoff.html", s.Header, s.Runs)

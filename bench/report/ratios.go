@@ -2,7 +2,6 @@ package report
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -131,7 +130,7 @@ func (d *data) ratios(compared axis) []sweep.Ratio {
 	}
 	ratios := sweep.Ratios(d.runs, compared.knob, compared.values[0], compared.values[1])
 	slices.SortStableFunc(ratios, func(a, b sweep.Ratio) int {
-		return modeRank(a.Others[knobConcurrency]) - modeRank(b.Others[knobConcurrency])
+		return d.rankOf(a.Others[d.modeKnob]) - d.rankOf(b.Others[d.modeKnob])
 	})
 	return ratios
 }
@@ -171,7 +170,7 @@ func answerRatios(names []string, results [][]outcome) string {
 		if len(ratios) == 0 {
 			continue
 		}
-		text := difference(medianRatio(ratios)) + " " + m.name
+		text := span(ratios, difference) + " " + m.name
 		switch {
 		case few:
 		case settings > 1 && wins[0]+wins[1] == 0:
@@ -185,7 +184,7 @@ func answerRatios(names []string, results [][]outcome) string {
 	}
 	text := fmt.Sprintf("Compared with %s, %s gives %s.", names[1], names[0], list(parts))
 	if settings > 1 {
-		text += " These are medians of the settings."
+		text += " The ranges cover all settings."
 		if reversed := reversal(names, results[0]); reversed != "" {
 			text = reversed + " " + text
 		} else {
@@ -198,13 +197,7 @@ func answerRatios(names []string, results [][]outcome) string {
 	return text
 }
 
-// medianRatio returns the geometric mean of the two middle ratios. The arithmetic one favors the first side.
-func medianRatio(ratios []float64) float64 {
-	sorted := slices.Sorted(slices.Values(ratios))
-	return math.Sqrt(sorted[(len(sorted)-1)/2] * sorted[len(sorted)/2])
-}
-
-// reversal names the best setting of each value, if each has the higher throughput in some. A median would hide that.
+// reversal names the best setting of each value, if each has the higher throughput in some.
 func reversal(names []string, results []outcome) string {
 	var parts []string
 	for side, name := range names {

@@ -87,7 +87,11 @@ func (d *data) plots() (plots []Plot) {
 	add(d.latency())
 	add(d.timeline())
 	add(d.memory())
-	return slices.Insert(plots, leading, d.missingCurves(plots)...)
+	plots = slices.Insert(plots, leading, d.missingCurves(plots)...)
+	if len(plots) > 0 {
+		plots[0].Notes = append(d.noteModes(), plots[0].Notes...)
+	}
+	return plots
 }
 
 // Write writes the page as HTML. All text from the sweep is escaped.

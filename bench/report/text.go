@@ -20,6 +20,10 @@ func describeValue(knob, value string) string {
 		for i := range knobs {
 			values[i] = describeValue(knobs[i], values[i])
 		}
+		if selectsMode(knob) {
+			at := slices.Index(knobs, knobConcurrency)
+			return values[at] + " (" + strings.Join(slices.Concat(values[:at], values[at+1:]), " + ") + ")"
+		}
 		return strings.Join(values, ", ")
 	}
 	switch knob {
@@ -122,6 +126,16 @@ func formatPercent(percent float64) string {
 		return fmt.Sprintf("%.0f", percent)
 	}
 	return fmt.Sprintf("%.2g", percent)
+}
+
+// span formats the range of some values, or one value if both ends look the same. A figure that covers several settings
+// is a span, because their median may be far from every run.
+func span(values []float64, format func(float64) string) string {
+	low := format(slices.Min(values))
+	if high := format(slices.Max(values)); high != low {
+		return low + " to " + high
+	}
+	return low
 }
 
 // list joins parts: a, b and c.

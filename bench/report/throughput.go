@@ -35,7 +35,7 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 		plot.Chart.XLog = true
 	}
 	answered := plot.Answer != ""
-	plot.Answer += d.answerCrossovers(&v, across)
+	d.addCrossovers(&plot, &v, across)
 	return plot, answered
 }
 
@@ -302,14 +302,14 @@ func (d *data) noteMeasuredHottest(across axis) []string {
 		var shares []float64
 		for _, p := range d.points {
 			if p.Knobs[across.knob] == across.values[end] && p.HottestKey.Median > 0 {
-				shares = append(shares, p.HottestKey.Median)
+				shares = append(shares, 100*p.HottestKey.Median)
 			}
 		}
 		if len(shares) == 0 {
 			return nil
 		}
 		where := with(describeValue(across.knob, across.values[end]))
-		parts = append(parts, formatPercent(100*sweep.IntervalOf(shares).Median)+" % of the operations"+where)
+		parts = append(parts, span(shares, formatPercent)+" % of the operations"+where)
 	}
 	return []string{"The hottest key was in " + list(parts) + "."}
 }
@@ -322,7 +322,10 @@ func (d *data) noteHottest(across axis) []string {
 	}
 	keys := d.points[0].Setting.Load.WithDefaults().Keys
 	theta, err := strconv.ParseFloat(across.values[len(across.values)-1], 64)
-	if _, varies := d.axis("keys"); varies || err != nil || keys < 2 || keys > 10_000_000 {
+	varies := slices.ContainsFunc(d.points, func(p sweep.Point) bool {
+		return p.Setting.Load.WithDefaults().Keys != keys
+	})
+	if varies || err != nil || keys < 2 || keys > 10_000_000 {
 		return nil
 	}
 	sum := 0.0

@@ -163,23 +163,41 @@ const answersMax = 4
 // impact is the effect of a fault in each run that had it, in seconds.
 type impact struct {
 	what                  string
-	outage, slow, longest []float64
+	outage, slow, longest bySetting
+}
+
+// bySetting holds a figure of each run, by the run's knobs.
+type bySetting map[string][]float64
+
+func (s bySetting) add(run sweep.Run, took time.Duration) {
+	setting := sweep.KnobsOf(run.Knobs)
+	s[setting] = append(s[setting], took.Seconds())
+}
+
+// medians returns the median of each setting.
+func (s bySetting) medians() (all []float64) {
+	for _, values := range s {
+		all = append(all, sweep.IntervalOf(values).Median)
+	}
+	return all
 }
 
 // answerFaults describes each fault's effect on throughput and latency.
 func (d *data) answerFaults() string {
 	var parts []string
 	for _, f := range d.impacts() {
-		slow, outage, longest := sweep.IntervalOf(f.slow).Median, sweep.IntervalOf(f.outage).Median, sweep.IntervalOf(f.longest).Median
-		if slow == 0 || len(parts) == answersMax {
+		slow := f.slow.medians()
+		if slices.Max(slow) == 0 || len(parts) == answersMax {
 			continue
 		}
-		effects := []string{fmt.Sprintf("throughput is back at %s after %s s", percent(recoveredShare), number(slow))}
-		if outage > 0 {
-			effects = append(effects, fmt.Sprintf("nothing commits for %s s", number(outage)))
+		effects := []string{
+			fmt.Sprintf("throughput is back at %s after %s s", percent(recoveredShare), span(slow, number)),
 		}
-		if longest > 0 {
-			effects = append(effects, fmt.Sprintf("the longest operation takes %s s", number(longest)))
+		if outage := f.outage.medians(); slices.Max(outage) > 0 {
+			effects = append(effects, fmt.Sprintf("nothing commits for %s s", span(outage, number)))
+		}
+		if longest := f.longest.medians(); slices.Max(longest) > 0 {
+			effects = append(effects, fmt.Sprintf("the longest operation takes %s s", span(longest, number)))
 		}
 		parts = append(parts, fmt.Sprintf("After %s, %s.", f.what, list(effects)))
 	}
@@ -234,7 +252,8 @@ func addImpact(all []*impact, run sweep.Run, i int, choices []axis) []*impact {
 	}
 	at := slices.IndexFunc(all, func(f *impact) bool { return f.what == what })
 	if at < 0 {
-		at, all = len(all), append(all, &impact{what: what})
+		at = len(all)
+		all = append(all, &impact{what: what, outage: bySetting{}, slow: bySetting{}, longest: bySetting{}})
 	}
 	longest := time.Duration(0)
 	for i, worst := range series.Worst {
@@ -243,7 +262,9 @@ func addImpact(all []*impact, run sweep.Run, i int, choices []axis) []*impact {
 		}
 	}
 	f := all[at]
-	f.outage, f.slow, f.longest = append(f.outage, none.Seconds()), append(f.slow, recovered.Seconds()), append(f.longest, longest.Seconds())
+	f.outage.add(run, none)
+	f.slow.add(run, recovered)
+	f.longest.add(run, longest)
 	return all
 }
 

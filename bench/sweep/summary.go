@@ -26,6 +26,8 @@ type Point struct {
 	Knobs   map[string]string `json:"knobs"`
 	Setting Setting           `json:"setting"`
 	Runs    int               `json:"runs"`
+	// Backoff is the effective one, also if the setting leaves it to the mode.
+	Backoff time.Duration `json:"backoff_ns"`
 	// Throughput is in commits per second; P50, P99 and Max are in milliseconds.
 	Throughput      Interval `json:"throughput"`
 	P50             Interval `json:"p50_ms"`
@@ -77,7 +79,7 @@ func Summarise(runs []Run) []Point {
 	for _, same := range groups(runs, "") {
 		values := func(of func(Run) float64) Interval { return IntervalOf(runner.Values(same, of)) }
 		points = append(points, Point{
-			Knobs: same[0].Knobs, Setting: same[0].Setting, Runs: len(same),
+			Knobs: same[0].Knobs, Setting: same[0].Setting, Runs: len(same), Backoff: same[0].Load.EffectiveBackoff(),
 			Throughput: values(throughput), P50: values(p50), P99: values(p99), Max: values(longest), AbortsPerCommit: values(abortsPerCommit), CPU: values(cpu),
 			HottestKey: values(func(r Run) float64 { return r.Result.HottestKey }),
 			Reads:      summariseReads(same), Calls: summariseCalls(same),

@@ -3,8 +3,12 @@ package sweep
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/viewline/viewline/bench"
 )
 
 // Terms are the effective settings of a backend.
@@ -25,6 +29,25 @@ func (t Terms) String() string {
 		return fmt.Sprintf("the %s log and leases", t.Log)
 	}
 	return fmt.Sprintf("the %s log and no leases", t.Log)
+}
+
+// Backoffs names the effective backoffs of each concurrency mode, as in "300µs for no-wait; 3ms or 30ms for occ".
+func Backoffs(runs []Run) string {
+	byMode := map[bench.Concurrency][]time.Duration{}
+	for _, run := range runs {
+		mode := cmp.Or(run.Load.Concurrency, bench.Dependencies)
+		byMode[mode] = append(byMode[mode], run.Load.EffectiveBackoff())
+	}
+	var parts []string
+	for _, mode := range slices.Sorted(maps.Keys(byMode)) {
+		slices.Sort(byMode[mode])
+		var values []string
+		for _, backoff := range slices.Compact(byMode[mode]) {
+			values = append(values, backoff.String())
+		}
+		parts = append(parts, fmt.Sprintf("%s for %s", strings.Join(values, " or "), mode))
+	}
+	return strings.Join(parts, "; ")
 }
 
 // Comparison is two values of a knob whose ratios are worth showing.
@@ -74,6 +97,7 @@ func Comparisons(runs []Run, axis Axis) (all []Comparison) {
 		}
 	}
 	backends := slices.Contains(strings.Split(axis.Knob, "+"), "backend")
+	modes := slices.Contains(strings.Split(axis.Knob, "+"), "concurrency")
 	for i, first := range axis.Values {
 		for _, second := range axis.Values[i+1:] {
 			c := Comparison{Knob: axis.Knob, Values: [2]string{first, second}, Terms: [2]Terms{terms[first], terms[second]}}
@@ -83,7 +107,7 @@ func Comparisons(runs []Run, axis Axis) (all []Comparison) {
 			if !backends { // each pair of runs has one backend, whichever ran first
 				c.Terms = [2]Terms{}
 			}
-			if i == 0 || c.Backends() || axis.Knob == "concurrency" {
+			if i == 0 || c.Backends() || modes {
 				all = append(all, c)
 			}
 		}

@@ -21,14 +21,25 @@ func (a *app) warn(warning string) {
 }
 
 // runsWarning is sweep.Warning for the runs of `viewline bench`.
-func runsWarning(results []*bench.Result) string {
+func runsWarning(results []*bench.Result) string { return sweep.Warning(asRuns(results)) }
+
+// backoffNote returns a paragraph with the backoff of each mode, or "" if there are no runs.
+func backoffNote(runs []sweep.Run) string {
+	if len(runs) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("\nBackoff: %s.\n", sweep.Backoffs(runs))
+}
+
+// asRuns converts the results of `viewline bench`, except for baselines, to the runs of a sweep.
+func asRuns(results []*bench.Result) []sweep.Run {
 	var runs []sweep.Run
 	for _, r := range results {
 		if r.Verdict != bench.Baseline {
 			runs = append(runs, sweep.Run{Setting: sweep.Setting{Load: r.Options}, Result: r})
 		}
 	}
-	return sweep.Warning(runs)
+	return runs
 }
 
 // briefTable prints the default table of `viewline bench`.

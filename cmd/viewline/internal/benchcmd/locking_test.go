@@ -3,6 +3,7 @@
 package benchcmd
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 )
 
 func TestLockingNote(t *testing.T) {
@@ -29,4 +31,21 @@ func TestSweepVariesTheBackoff(t *testing.T) {
 
 	_, err = f.setting(nil, map[string]string{"backoff": "1s"})
 	require.ErrorContains(t, err, "seconds of backoff: 1, need 0 to 0.1")
+}
+
+func TestEveryOutputNamesTheBackoff(t *testing.T) {
+	results := []*bench.Result{{Options: bench.Options{Concurrency: bench.NoWait}, Verdict: bench.Serializable}}
+	patterns := map[string]string{"table": "Backoff: 300µs for no-wait", "json": `"backoff_ns": ?300000`}
+	for output, want := range patterns {
+		for _, wide := range []bool{false, true} {
+			var text strings.Builder
+			a := &app{&cli.App{Streams: cli.Streams{Out: &text, Err: &text}}}
+			a.Output = output
+			require.NoError(t, a.writeAllRuns(&benchFlags{wide: wide}, results))
+			require.Regexp(t, want, text.String())
+			text.Reset()
+			require.NoError(t, a.writeSweep("results", &sweep.Header{}, asRuns(results), wide))
+			require.Regexp(t, want, text.String())
+		}
+	}
 }

@@ -53,13 +53,19 @@ func (a *app) writeRun(f *benchFlags, result *bench.Result) error {
 type jsonRun struct {
 	*bench.Result
 	Cluster *bench.OwnOptions `json:"cluster,omitempty"`
+	// Backoff is the effective one, also if the options leave it to the mode.
+	Backoff time.Duration `json:"backoff_ns,omitempty"`
 }
 
 func (f *benchFlags) withCluster(result *bench.Result) jsonRun {
-	if !f.temporary || result.Verdict == bench.Baseline {
+	if result.Verdict == bench.Baseline {
 		return jsonRun{Result: result}
 	}
-	return jsonRun{result, &f.cluster}
+	run := jsonRun{Result: result, Backoff: result.Options.EffectiveBackoff()}
+	if f.temporary {
+		run.Cluster = &f.cluster
+	}
+	return run
 }
 
 // writeAllRuns prints all runs, unless writeRun has already streamed them.
@@ -88,7 +94,7 @@ func (a *app) writeAllRuns(f *benchFlags, results []*bench.Result) error {
 	if err := a.writeRunDetails(results, f.wide); err != nil {
 		return err
 	}
-	_, err := fmt.Fprint(a.Out, summary, trendSummary(results), lockingNote(results))
+	_, err := fmt.Fprint(a.Out, backoffNote(asRuns(results)), summary, trendSummary(results), lockingNote(results))
 	return err
 }
 

@@ -399,8 +399,8 @@ func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Ru
 	if err := write(header.Plan, runs); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.Out, "%sfor a report with plots: viewline bench report %s\n",
-		sweepLockingNote(runs), keytext.ShellQuote(directory))
+	_, err := fmt.Fprintf(a.Out, "%s%sfor a report with plots: viewline bench report %s\n",
+		backoffNote(runs), sweepLockingNote(runs), keytext.ShellQuote(directory))
 	return err
 }
 
