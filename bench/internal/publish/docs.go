@@ -131,7 +131,7 @@ func speedTable(etcd, postgres resultFile) string {
 	return runner.MarkdownTable([]string{"workload", "callers", "viewline : etcd", "viewline : PostgreSQL"}, rows)
 }
 
-// buildsOf names the builds of the README's figures, and says so if they differ or include busy runs.
+// buildsOf names the builds of the README's figures, and says so if they differ or include busy or short runs.
 func buildsOf(files ...resultFile) string {
 	var builds []string
 	text := "The figures and the plot are from commit " + files[0].commit() + ".\n"
@@ -143,6 +143,11 @@ func buildsOf(files ...resultFile) string {
 	}
 	if slices.ContainsFunc(files, resultFile.hasBusyRuns) {
 		text += "They include runs on a busy host.\n"
+	}
+	for _, f := range files {
+		if short := f.find(`(\d+ of \d+) runs may be too short`); short != "" {
+			text += fmt.Sprintf("%s %s runs may be too short.\n", short, f.name)
+		}
 	}
 	return text
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -31,6 +32,28 @@ func TestDocsHaveTheMeasuredFigures(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, string(have), "%s differs from docs/results; run: make readme", name)
 	}
+}
+
+func TestReadmeSweepHasTheBackoffsOfItsPlot(t *testing.T) {
+	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
+	require.NoError(t, err)
+	const settings = `bench sweep .*--vary concurrency\+backoff=([\wµ+,-]+)`
+	match := regexp.MustCompile(settings).FindStringSubmatch(string(readme))
+	require.NotNil(t, match, "the README's sweep sets no backoffs")
+	published := strings.Split((&resultSet{root: root}).read("contention").find(settings), ",")
+	published = slices.DeleteFunc(published, func(setting string) bool { return modeOf(setting) == "queues" })
+	require.ElementsMatch(t, published, strings.Split(match[1], ","))
+	require.Contains(t, published, "dependencies+"+bench.Options{}.EffectiveBackoff().String(), "untuned")
+}
+
+func TestCaptionsKeepEveryWarning(t *testing.T) {
+	run := sweep.Run{BusyRetries: 2, Result: &bench.Result{Max: time.Minute}}
+	run.Load.Duration = time.Second
+	run.Result.Interference = bench.Interference{Stolen: 0.3, Others: 0.3}
+	notes := buildNote + "a1.\n" + disturbedNote + "# Warning: " + sweep.Warning([]sweep.Run{run}) + ".\n" +
+		"# Warning: the disk was full.\n"
+	require.Contains(t, sources(resultFile{name: "x", notes: notes}),
+		"(includes busy runs; 2 runs repeated; 1 of 1 runs may be too short; the disk was full)")
 }
 
 func TestPlan(t *testing.T) {

@@ -128,8 +128,28 @@ func (f resultFile) hasBusyRuns() bool {
 	return strings.Contains(f.notes, disturbedNote) || strings.Contains(f.notes, "the machine was busy during")
 }
 
-// sources returns a table's caption: its files with their method, and their build. Files with the same method share it.
-// It fails unless the files are from one known commit.
+// warnings returns every warning of a file. Those that the page explains are abbreviated.
+func (f resultFile) warnings() (all []string) {
+	abbreviations := []struct{ pattern, short string }{
+		{`^the (host kept stealing|machine was busy during) .*`, "includes busy runs"},
+		{`^(\d+ runs?) \w+ repeated, .*`, "$1 repeated"},
+		{`^(.* may be too short) .*`, "$1"},
+	}
+	for _, line := range regexp.MustCompile(`(?m)^# Warning: (.*?)\.?$`).FindAllStringSubmatch(f.notes, -1) {
+		for warning := range strings.SplitSeq(line[1], "; ") {
+			for _, a := range abbreviations {
+				warning = regexp.MustCompile(a.pattern).ReplaceAllString(warning, a.short)
+			}
+			if !slices.Contains(all, warning) {
+				all = append(all, warning)
+			}
+		}
+	}
+	return all
+}
+
+// sources returns a table's caption: its files with their warnings and method, and their build. Files with the same
+// method share it. It fails unless the files are from one known commit.
 func sources(files ...resultFile) string {
 	var parts, links []string
 	for i, f := range files {
@@ -137,8 +157,8 @@ func sources(files ...resultFile) string {
 			f.set.fail(fmt.Errorf("%s.csv: the results of one table must name the same build", f.name))
 		}
 		link := fmt.Sprintf("[%s.csv](../results/%[1]s.csv)", f.name)
-		if f.hasBusyRuns() {
-			link += " (includes busy runs)"
+		if warnings := f.warnings(); len(warnings) > 0 {
+			link += " (" + strings.Join(warnings, "; ") + ")"
 		}
 		links = append(links, link)
 		if i+1 == len(files) || files[i+1].method() != f.method() {
