@@ -28,6 +28,7 @@ class Call:
         self.is_hard = is_hard
         # The connection to a gateway that has state of the call. A load balancer may send another one elsewhere.
         self.pinned: deque[Connection] = deque()
+        self.failures = 0  # the attempts of its requests that have failed transiently
         self._id = secrets.token_hex(8)
         self._began = self._function_began = self._function_ended = time.monotonic()
         self.deadline = self._began + timeout

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from datetime import timedelta
 from typing import Concatenate, ParamSpec, TypeVar, cast
 
+from ._affinity import Affinity
 from ._call import Call, reserve_of
 from ._commit import Commit
 from ._connection import Endpoint
@@ -75,6 +76,8 @@ class Client(Reader):
             at most half of timeout if there are several gateways.
         idempotency_ttl: Seconds for which the cluster must remember a commit's result. Retries stop after half of it.
         allow_plaintext_token: Send the token even to http URLs that are not on loopback.
+        turns: Let transactions take turns at hot keys. Otherwise they retry with backoff, as they also do while a load
+            balancer spreads the requests of their turns over several gateways.
     """
 
     def __init__(
@@ -87,6 +90,7 @@ class Client(Reader):
         socket_timeout: float | None = None,
         idempotency_ttl: float = 600,
         allow_plaintext_token: bool = False,
+        turns: bool = True,
     ) -> None:
         endpoints = [Endpoint(url) for url in ([gateways] if isinstance(gateways, str) else gateways)]
         if len({endpoint.tls for endpoint in endpoints}) != 1:
@@ -107,6 +111,7 @@ class Client(Reader):
         self._transport = Transport(endpoints, token, ssl_context, timeout, socket_timeout)
         self._idempotency_ttl = idempotency_ttl
         self._hot_keys = HotKeys()
+        self._affinity = Affinity(turns)
         self._hard_timeout: float | None = None
 
     def within(self, seconds: float) -> "Client":
@@ -129,7 +134,7 @@ class Client(Reader):
         The function runs again after a conflict, so it must have no side effects. An exception aborts the transaction.
         """
         call = self._begin_call()
-        turn = Turn(self._transport, call, self._hot_keys)
+        turn = Turn(self._transport, call, self._hot_keys, self._affinity)
         # A run that begins later would probably be cut off during its commit, and leave the outcome unknown.
         run_seconds_min = reserve_of(call.timeout) / 2
         failure: Error

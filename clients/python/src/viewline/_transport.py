@@ -124,9 +124,18 @@ class Transport:
 
         No retry begins in the call's last `reserve` seconds.
         """
+
+        def counted(endpoint: Endpoint, deadline: float) -> T:
+            try:
+                return attempt(endpoint, deadline)
+            except TRANSIENT_ERRORS as error:
+                if not isinstance(error, Error) or error.code != _PENDING:
+                    call.failures += 1
+                raise
+
         if call.time_left() <= 0:
             raise UnavailableError(call.timeout_message())
-        return self.retry_until(call.deadline - reserve, call.deadline, self.first_endpoint(call), attempt)
+        return self.retry_until(call.deadline - reserve, call.deadline, self.first_endpoint(call), counted)
 
     def retry_until(self, stop: float, deadline: float, first: Endpoint, attempt: Callable[[Endpoint, float], T]) -> T:
         """Make at least one attempt. None begins after stop, and none lasts beyond the deadline."""

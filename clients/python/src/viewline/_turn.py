@@ -3,7 +3,8 @@
 import http.client
 import time
 
-from ._call import Call
+from ._affinity import Affinity
+from ._call import Call, reserve_of
 from ._commit import Commit, check_access
 from ._encoding import JSON
 from ._errors import ConflictError, LimitExceededError, UnavailableError, from_code
@@ -14,8 +15,10 @@ from ._transport import TURN_HEADER, Transport
 _SEEN_MAX = 10_000
 _OLD_SEEN_MAX = 1000  # of gateways up to 1.2.0
 _RELEASE_SECONDS_MAX = 1
-# A lost turn blocks keys until it expires. A call that has lost this many asks for no more.
+# A lost turn blocks keys until it expires. A call that has lost this many, for any reason, asks for no more.
 _LOSSES_MAX = 2
+# A gateway keeps an idle turn for 10 s. The rest is a margin for the delays of a response and the next request.
+_IDLE_SECONDS_MAX = 5
 # A first run that has read more keys than this, or a range, begins no turn.
 _REREAD_KEYS_MAX = 64
 
@@ -35,11 +38,15 @@ class Turn:
     a conflict it keeps the place that it has reached as the turn of the next run.
     """
 
-    def __init__(self, transport: Transport, call: Call, hot_keys: HotKeys) -> None:
+    def __init__(self, transport: Transport, call: Call, hot_keys: HotKeys, affinity: Affinity) -> None:
         self._transport = transport
         self._call = call
         self._hot_keys = hot_keys
+        self._affinity = affinity
         self._token: str | None = None
+        # The time and the call's failures when the token arrived.
+        self._received_at = 0.0
+        self._failures = 0
         self._reads_wait = False
         self._losses = 0
         # The keys that this run and the previous one have read, in base64.
@@ -66,6 +73,8 @@ class Turn:
 
     def _try_read_in_turn(self, request: JSON) -> JSON | None:
         """Return None if the read must do without a turn."""
+        if not self._token and not self._may_ask():
+            return None
         try:
             if self._reads_wait:
                 return self._read_in_turn(request)
@@ -81,8 +90,9 @@ class Turn:
         return None
 
     def _read_in_turn(self, request: JSON) -> JSON:
+        is_fresh = self._is_fresh()
         response = self._transport.read(self._call, request, {TURN_HEADER: self._token or "new"})
-        self._receive(response.get("turn"))
+        self._receive(response.get("turn"), is_fresh)
         return response
 
     def _begin(self, request: JSON) -> JSON | None:
@@ -119,26 +129,31 @@ class Turn:
         check_access(self._transport, self._call, idempotency_ttl)
         if self._token and reads not in (_OLD_SEEN_MAX, _SEEN_MAX) and self._call.time_left() > 0:
             commit = Commit({**request, "seen": [*request["seen"], self._token]}, idempotency_ttl)
+            is_fresh = self._is_fresh()
             self._token = None  # the commit ends the turn
             try:
-                return commit.send(self._transport, self._call)
+                timestamp = commit.send(self._transport, self._call)
             except ConflictError as error:
                 reraise_from_handler(error)
-                self._receive(error._turn)
+                self._receive(error._turn, is_fresh)
                 if self._token:
                     raise
+            else:
+                self._affinity.record_found()
+                return timestamp
         # Without its turn, the transaction can still commit if its reads are valid.
         self.release()
-        headers = {TURN_HEADER: "new"} if reads and self._losses < _LOSSES_MAX else {}
+        headers = {TURN_HEADER: "new"} if reads and self._may_ask() else {}
         try:
             return Commit(request, idempotency_ttl).send(self._transport, self._call, headers)
         except ConflictError as error:
             reraise_from_handler(error)
-            self._token = error._turn
+            self._hold(error._turn)
             raise
 
     def prepare_retry(self) -> None:
-        self._may_begin, self._reads_wait = False, self._losses < _LOSSES_MAX
+        self._may_begin = False
+        self._reads_wait = True
         self._previous_versions, self._versions = self._versions, {}
 
     def end_call(self) -> None:
@@ -164,7 +179,28 @@ class Turn:
             while call.pinned:
                 self._transport.recycle(call.pinned.pop())
 
-    def _receive(self, token: str | None) -> None:
+    def _may_ask(self) -> bool:
+        return self._losses < _LOSSES_MAX and self._affinity.allows_turns(time.monotonic())
+
+    def _is_fresh(self) -> bool:
+        """Report whether the call has a turn that has not been idle for long enough to expire."""
+        return self.is_held() and time.monotonic() - self._received_at < _IDLE_SECONDS_MAX
+
+    def _may_have_ended(self) -> bool:
+        """Report whether a failed request, or the approach of the deadline, may have ended the turn."""
+        return self._call.failures != self._failures or self._call.time_left() < 2 * reserve_of(self._call.timeout)
+
+    def _hold(self, token: str | None) -> None:
         self._token = token
+        self._received_at = time.monotonic()
+        self._failures = self._call.failures
+
+    def _receive(self, token: str | None, was_fresh: bool) -> None:
+        """Take the token of a response. was_fresh is the result of _is_fresh before the request."""
+        if was_fresh and token:
+            self._affinity.record_found()
+        elif was_fresh and not self._may_have_ended():
+            self._affinity.record_loss(self._received_at, time.monotonic())
+        self._hold(token)
         if not token:
             self._reads_wait, self._losses = False, self._losses + 1
