@@ -2,22 +2,27 @@
 # The programs that the tests use besides Go. A test whose program is missing is skipped.
 
 # Each entry is PROGRAM:DEBIAN-PACKAGE.
-programs=(chromium:chromium curl:curl node:nodejs npm:npm promtool:prometheus python3:python3 strace:strace)
-PATH=$PATH:$PWD/bin/prometheus/usr/bin
+programs=(chromium:chromium curl:curl nginx:nginx node:nodejs npm:npm promtool:prometheus python3:python3 strace:strace)
+PATH=$PATH:$PWD/bin/prometheus/usr/bin:$PWD/bin/nginx/usr/sbin
 
 is_installed() { command -v "$1" >/dev/null; }
 
 can_install() { is_installed apt-get && [ "$EUID" = 0 ]; }
 
+# unpack_program PACKAGE PATH extracts one program into bin/PACKAGE. Installing the package would start a server.
+unpack_program() {
+  mkdir -p "bin/$1"
+  (cd "bin/$1" && rm -f ./*.deb && apt-get download "$1")
+  dpkg-deb --fsys-tarfile "bin/$1"/*.deb | tar -x -C "bin/$1" "$2"
+}
+
 install_package() {
   apt-get update -q
-  if [ "$1" = prometheus ]; then # only unpacked, because the package would start a server
-    mkdir -p bin/prometheus
-    (cd bin/prometheus && rm -f ./*.deb && apt-get download prometheus)
-    dpkg-deb --fsys-tarfile bin/prometheus/*.deb | tar -x -C bin/prometheus ./usr/bin/promtool
-  else
-    apt-get install -q -y --no-install-recommends "$1"
-  fi
+  case $1 in
+  nginx) unpack_program nginx ./usr/sbin/nginx ;;
+  prometheus) unpack_program prometheus ./usr/bin/promtool ;;
+  *) apt-get install -q -y --no-install-recommends "$1" ;;
+  esac
 }
 
 # install_programs fails if an installation does, so that a machine which can run every test skips none.
