@@ -18,6 +18,10 @@ const (
 	predicted
 	// intent is set if the transaction has announced its write when it read the key.
 	intent
+	// repeated replaces predicted in a retry whose previous run has written the key.
+	repeated
+
+	guessed = predicted | repeated
 )
 
 // queue is the wait queue of one key. It exists only while it has entries.
@@ -25,8 +29,7 @@ type queue struct {
 	key     string
 	entries []entry  // sorted by priority
 	first   [1]entry // initial storage of entries
-	// readOnly is set if the last transaction that read the key without a write intent did not write it.
-	readOnly bool
+	doubts  doubts
 }
 
 type entry struct {
@@ -34,14 +37,6 @@ type entry struct {
 	access      access
 	// inUse is set from the read of the key, or the commit request, until the run ends.
 	inUse bool
-}
-
-// accessOf returns the declared or predicted access of an entry.
-func (q *queue) accessOf(e entry) access {
-	if e.access&predicted != 0 && !q.readOnly {
-		return e.access | writes
-	}
-	return e.access
 }
 
 // position returns the number of entries with an earlier priority.
@@ -136,11 +131,15 @@ func (s search) yieldsTo(r *Reservation) bool {
 	return !r.suspended && !(s.anonymous && r.owner.Kind == Anonymous) && r.owner.Priority.Compare(s.priority) < 0
 }
 
+// ignoresReads reports whether the request may write the keys and ranges that another run only reads.
+func (s search) ignoresReads(own access, other *Reservation) bool {
+	return other.run.Optimistic && own&intent == 0 // rule: OptimisticBlocksNobody, IntentAwaitsReaders
+}
+
 // conflicts reports whether the request's access to a key conflicts with an entry.
 func (s search) conflicts(own access, q *queue, e entry) bool {
 	other := q.accessOf(e)
-	// rule: OptimisticBlocksNobody, IntentAwaitsReaders
-	if other&writes == 0 && e.reservation.run.Optimistic && own&intent == 0 {
+	if other&writes == 0 && s.ignoresReads(own, e.reservation) {
 		return false
 	}
 	isOvertaken := e.reservation.overtaken && !e.reservation.isBlocked // rule: SnapshotPassesBlocked
@@ -158,6 +157,9 @@ func (t *Table) keyBlocker(s search, key string, own access) Blocker {
 			}
 			s.passed++
 		}
+		if r := s.excessWriter(q, own); r != nil {
+			return Blocker{r, key}
+		}
 		if r := s.youngerWriter(q); r != nil { // rule: AwaitYoungerWriter
 			return Blocker{r, key}
 		}
@@ -166,7 +168,7 @@ func (t *Table) keyBlocker(s search, key string, own access) Blocker {
 		return Blocker{}
 	}
 	for _, r := range slices.Backward(t.scanners) {
-		if s.yieldsTo(r) && r.ranges.contains(key) {
+		if s.yieldsTo(r) && !s.ignoresReads(own, r) && r.ranges.contains(key) {
 			return Blocker{r, key}
 		}
 	}

@@ -216,7 +216,7 @@ func (t *Table) charge(r *Reservation, bytes int) bool {
 }
 
 // AddRead reserves a key that a transaction is about to read. Until Declare, the transaction is expected to write the
-// key too, unless the last transaction that read the key without a write intent did not.
+// key too, unless such guesses are in doubt.
 func (t *Table) AddRead(r *Reservation, key string) {
 	if e := t.entry(r, key); e != nil && e.access&reads == 0 {
 		e.access |= reads | predicted
@@ -231,7 +231,7 @@ func (t *Table) AddExpected(r *Reservation, key string, written bool) {
 	}
 	e.access = e.access&^predicted | reads
 	if written {
-		e.access |= writes
+		e.access |= repeated
 	}
 }
 
@@ -265,7 +265,7 @@ func (t *Table) AddRange(r *Reservation, scanned txn.Range) {
 // Declare replaces the keys and ranges of a reservation with those of a commit request.
 func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
 	for _, q := range r.queues {
-		q.entryOf(r).access &= intent
+		q.entryOf(r).access &= intent | repeated
 	}
 	add := func(key string, a access) {
 		if e := t.entry(r, key); e != nil {
@@ -282,6 +282,12 @@ func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
 		add(commit.Writes[i].OID, writes)
 	}
 	t.removeEntries(r, func(q *queue) bool { return q.entryOf(r).access&(reads|writes) == 0 })
+	for _, q := range r.queues {
+		if own := q.entryOf(r); own.access&repeated != 0 {
+			own.access &^= repeated
+			t.observeGuess(q, repeated, own.access&writes != 0) // rule: RetriesAreDoubted
+		}
+	}
 	t.removeRanges(r)
 	for _, scanned := range unionOf(commit.Ranges, make([]txn.Range, 0, 4)) {
 		t.AddRange(r, scanned)
@@ -299,14 +305,7 @@ func (t *Table) Observe(r *Reservation, commit *txn.Transaction) {
 			continue
 		}
 		_, written := slices.BinarySearchFunc(commit.Writes, q.key, func(w txn.WriteEntry, key string) int { return strings.Compare(w.OID, key) })
-		if !written && !q.readOnly {
-			for _, e := range q.entries {
-				if e.access&predicted != 0 { // no other entry has changed
-					t.wake(e.reservation)
-				}
-			}
-		}
-		q.readOnly = !written
+		t.observeGuess(q, predicted, written)
 	}
 }
 

@@ -286,5 +286,17 @@ func blocks(a, b *Reservation) bool {
 				slices.ContainsFunc(reader.ranges, func(r txn.Range) bool { return r.Contains(q.key) }))
 		})
 	}
-	return !a.suspended && a.owner.Priority.Compare(b.owner.Priority) < 0 && (readsWriteOf(a, b) || readsWriteOf(b, a))
+	isAhead := func(r *Reservation) bool { return !r.suspended && r.owner.Priority.Compare(b.owner.Priority) < 0 }
+	exceedsDoubt := slices.ContainsFunc(b.queues, func(q *queue) bool {
+		var ahead []*Reservation
+		for _, e := range q.entries {
+			if e.access&guessed != 0 && isAhead(e.reservation) && (e.inUse || e.reservation.awaited == q) {
+				ahead = append(ahead, e.reservation)
+			}
+		}
+		own := q.entryOf(b).access
+		doubt := int(*q.doubts.of(own))
+		return own&guessed != 0 && doubt < min(len(ahead), doubtMax) && slices.Contains(ahead, a)
+	})
+	return isAhead(a) && (readsWriteOf(a, b) || readsWriteOf(b, a) || exceedsDoubt)
 }

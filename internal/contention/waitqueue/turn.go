@@ -46,7 +46,12 @@ func (t *Table) TakeTurn(r *Reservation, keys []string) (blocker Blocker) {
 		}
 	}
 	for i := 0; i < len(queues) && !blocker.Found(); i++ {
-		blocker = t.keyBlocker(readBy(r), queues[i].key, queues[i].entryOf(r).access)
+		q := queues[i]
+		own := q.entryOf(r).access
+		if own&repeated != 0 {
+			own = q.accessOf(*q.entryOf(r))
+		}
+		blocker = t.keyBlocker(readBy(r), q.key, own)
 	}
 	t.setTurn(r, queues, blocker)
 	return blocker
@@ -66,10 +71,15 @@ func (t *Table) TakeRetryTurn(r *Reservation) (blocker Blocker) {
 	return blocker
 }
 
-// EndRun marks the keys of a transaction as unused, because its retry must read them again.
+// EndRun marks the keys of a transaction as unused, because its retry must read them again. Whether it
+// writes them again is then a guess.
 func (t *Table) EndRun(r *Reservation) {
 	for _, q := range r.queues {
-		q.entryOf(r).inUse = false
+		e := q.entryOf(r)
+		e.inUse = false
+		if e.access == reads|writes {
+			e.access = reads | repeated
+		}
 	}
 	r.youngerTurns, r.lastYounger = 0, Priority{}
 	t.wake(r)
@@ -107,6 +117,8 @@ func (s search) passes(own access, q *queue, e entry) bool {
 		return own&writes != 0 // rule: CommitIgnoresUnused
 	case s.passed == passedMax: // rule: FewArePassed
 		return false
+	case own&(writes|predicted) == 0 && s.reader.run.Optimistic && r.run.Optimistic: // rule: OptimisticReadPasses
+		return true
 	// rule: OnlyLastWaitPasses, SameKeyKeepsOrder, NextIsNotPassed
 	case !s.reader.run.LastWait || r.awaited == q || r.isNext():
 		return false

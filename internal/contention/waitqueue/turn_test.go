@@ -98,6 +98,12 @@ func TestExceptionsToTheOrderOfAge(t *testing.T) {
 			}
 			return s.read(1, Run{}, "A b") && isDoomed("r:a w:a") && !isDoomed("w:a") && !isDoomed("r:b w:b")
 		}},
+		{"a writer ignores a scan", RuleOptimisticBlocksNobody, scanBlocksNoWriter},
+		{"a reader passes a waiting writer", RuleOptimisticReadPasses, func(s stage) bool {
+			return s.read(1, Run{}, "A") && !s.read(2, optimistic, "A B") && s.read(3, optimistic, "b")
+		}},
+		{"retries that write nothing form no convoy", RuleRetriesAreDoubted, func(s stage) bool { return s.retry(64) <= 7 }},
+		{"one of them starts few writers", RuleDoubtAdmitsFew, func(s stage) bool { return s.retry(8) > 2 }},
 		{"a reader does not starve", RuleFewYoungerTurns, readerGetsItsTurn},
 		{"a renewal does not wait", RuleUrgentDoesNotWait, func(s stage) bool {
 			return s.read(2, last, "A") && s.read(1, Run{Urgent: true}, "A")
@@ -112,6 +118,38 @@ func TestExceptionsToTheOrderOfAge(t *testing.T) {
 			}
 		})
 	}
+}
+
+func scanBlocksNoWriter(s stage) bool {
+	s.read(1, Run{Optimistic: true}, "")
+	s.AddRange(s.Get(ownerOf(1).ID), txn.Range{From: "a", To: "c"})
+	return s.mayCommit(2, "b")
+}
+
+// retry returns the number of turns that some rejected writers of a key need, if their retries only read it.
+func (s stage) retry(count int) (turns int) {
+	var ready []uint64
+	for n := 1; n <= count; n++ {
+		s.EndRun(declare(s.Table, ownerOf(n), "r:a w:a"))
+		ready = append(ready, uint64(n))
+	}
+	for ; !s.Empty() && turns < count; turns++ {
+		var running []*Reservation
+		for ; len(ready) > 0; ready = append(ready[1:], takeAll(s.Table)...) {
+			r := s.Get(ownerOf(int(ready[0])).ID)
+			if blocker := s.TakeRetryTurn(r); blocker.Found() {
+				s.Wait(ready[0], r, blocker, start())
+			} else {
+				running = append(running, r)
+			}
+		}
+		for _, r := range running {
+			s.Declare(r, commitOf("r:a"))
+			s.Release(r)
+		}
+		ready = takeAll(s.Table)
+	}
+	return turns
 }
 
 // readerGetsItsTurn lets first runs take a key one after another. Their writes are guesses, which no reader blocks.
@@ -138,6 +176,9 @@ type modelCall struct {
 	// pending has the shards that have not answered the current round, and waitsAt those at which it is blocked.
 	pending, waitsAt map[byte]bool
 	versions         map[string]int // that it has read
+	// tries is the number of tries left. isTrying is set during one, and awaitsOne during the wait that follows.
+	tries               int
+	isTrying, awaitsOne bool
 }
 
 type turnModel struct {
@@ -161,6 +202,7 @@ func (m *turnModel) addCall(n int) {
 			call.rounds = append(call.rounds, keys)
 		}
 	}
+	call.tries = m.random.IntN(5)
 	m.calls[uint64(n)] = call
 	m.beginRun(call)
 }
@@ -183,6 +225,8 @@ func (m *turnModel) beginRound(call *modelCall) {
 	for shard, table := range m.shards {
 		run.LastWait = run.LastWait && (call.pending[byte(shard)] || table.Get(call.owner.ID) == nil)
 	}
+	call.isTrying = call.round == 0 && len(call.pending) > 1 && call.tries > 0
+	run.LastWait = run.LastWait || call.isTrying
 	for shard, table := range m.shards {
 		if call.pending[byte(shard)] || table.Get(call.owner.ID) != nil {
 			table.Describe(table.Open(call.owner, start(), timeout), run)
@@ -218,7 +262,10 @@ func (m *turnModel) read(id uint64, call *modelCall, shard byte) {
 			table.AddExpected(own, key, call.written[key])
 		}
 	}
-	if blocker := table.TakeTurn(own, keys); blocker.Found() {
+	if blocker := table.TakeTurn(own, keys); blocker.Found() && call.isTrying {
+		m.failTry(call, shard)
+		return
+	} else if blocker.Found() {
 		table.Wait(id, own, blocker, start())
 		call.waitsAt[shard] = true
 		return
@@ -226,10 +273,27 @@ func (m *turnModel) read(id uint64, call *modelCall, shard byte) {
 	for _, key := range keys {
 		call.versions[key] = m.versions[key]
 	}
+	if call.awaitsOne {
+		call.awaitsOne = false
+		m.beginRound(call)
+	}
 	if delete(call.pending, shard); len(call.pending) == 0 {
 		call.round++
 		m.beginRound(call)
 	}
+}
+
+// failTry releases all keys of a call, which then waits at one shard.
+func (m *turnModel) failTry(call *modelCall, busy byte) {
+	run := m.shards[busy].Get(call.owner.ID).run
+	for _, table := range m.shards {
+		table.Release(table.Get(call.owner.ID))
+	}
+	m.shards[busy].Describe(m.shards[busy].Open(call.owner, start(), timeout), run)
+	call.tries--
+	call.isTrying = false
+	call.awaitsOne = true
+	call.pending = map[byte]bool{busy: true}
 }
 
 // commit makes a blocked commit wait if it has one shard, and otherwise rejects it.
@@ -241,6 +305,9 @@ func (m *turnModel) commit(id uint64, call *modelCall) bool {
 		}
 		part := parts[key[0]]
 		part.Reads, valid = append(part.Reads, txn.ReadEntry{OID: key}), valid && call.versions[key] == m.versions[key]
+		if id%3 == 0 { // its writes depend on the values
+			call.written[key] = call.versions[key]%2 == 0
+		}
 		if call.written[key] {
 			part.Writes = append(part.Writes, txn.WriteEntry{OID: key})
 		}
