@@ -56,7 +56,7 @@ func (u *updateCall) beginView(t *Txn, isRetry bool) {
 		t.view.retry = new(t.local)
 		t.view.conflicts = u.conflictKeys
 	}
-	t.local = localValues{previous: t.local.previous, refusal: t.local.refusal} // rule: OnlySnapshotValues
+	t.local = localValues{previous: t.local.previous} // rule: OnlySnapshotValues
 }
 
 func (u *updateCall) rememberConflict(verdict txn.Verdict) {
@@ -142,7 +142,7 @@ func (t *Txn) expectsConflict(oids []string, intent readIntent) bool {
 func (t *Txn) takeTurn(ctx context.Context, oids []string, intent readIntent) error {
 	turn := t.beginAuxiliary()
 	defer turn.Abort()
-	turn.local = localValues{previous: t.local.previous, refusal: t.local.refusal, known: map[string]readValue{}}
+	turn.local = localValues{previous: t.local.previous, known: map[string]readValue{}}
 	var expected []string
 	if t.view.retry != nil {
 		turn.local = *t.view.retry

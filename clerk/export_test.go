@@ -39,7 +39,5 @@ const (
 	RuleRejectionHasValues        = ruleRejectionHasValues
 	RuleKnownValuesExpire         = ruleKnownValuesExpire
 	RuleOptionalKeyRefusesNothing = ruleOptionalKeyRefusesNothing
-	RuleNeededKeyRefuses          = ruleNeededKeyRefuses
-	RuleSkipSilentShard           = ruleSkipSilentShard
 	RuleLeaveSilentShard          = ruleLeaveSilentShard
 )

@@ -149,45 +149,32 @@ func (t *Txn) admitCommit(ctx context.Context, shards []txn.ShardID) error {
 }
 
 // blockage says whether older transactions have blocked a round of requests until its end.
-type blockage struct {
-	shard txn.ShardID
-	// blocked is set if the call is still in a queue, and hotKey if a shard has removed it from one.
-	blocked bool
-	hotKey  []byte
-}
+type blockage struct{ turns.Blockage }
 
 func (b *blockage) add(p *readPart) {
-	b.blocked = b.blocked || p.response.GetBlocked()
-	if b.hotKey == nil && (p.response.GetBlocked() || len(p.response.GetHotKey()) > 0) {
-		b.shard, b.hotKey = p.shard, p.response.GetHotKey()
+	b.Queued = b.Queued || p.response.GetBlocked()
+	if b.HotKey == nil && (p.response.GetBlocked() || len(p.response.GetHotKey()) > 0) {
+		b.Shard = p.shard
+		b.HotKey = p.response.GetHotKey()
 	}
 }
 
-// checkWait reports whether a round of requests must be repeated, or returns an ErrOverloaded if the call has no time left
-// to wait. It ends the turn of a round that would not wait.
-func (r *reservations) checkWait(wait blockage) (again bool, err error) {
-	if r == nil || !wait.blocked && wait.hotKey == nil {
-		return false, nil
-	}
+// checkWait returns an ErrOverloaded if a call is blocked, and has no time left to wait.
+func (r *reservations) checkWait(wait blockage) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch r.turns.CheckWait(wait.shard, wait.hotKey, r.moment()) {
-	case turns.Repeat:
-		return true, nil
-	case turns.Release:
-		r.endTurn()
-		return wait.blocked, nil
-	default:
-		return false, wait.refusal(time.Duration(r.turns.TotalWait()))
+	if wait.Found() && !r.turns.WaitsAgain(wait.Blockage, r.moment()) {
+		return wait.refusal(time.Duration(r.turns.TotalWait()))
 	}
+	return nil
 }
 
 func (b *blockage) refusal(waited time.Duration) error {
 	key := "a hot key"
-	if b.hotKey != nil {
-		key = "the hot key " + keytext.Quote(string(b.hotKey))
+	if b.HotKey != nil {
+		key = "the hot key " + keytext.Quote(string(b.HotKey))
 	}
-	return refusalError{hotKey: string(b.hotKey), reason: fmt.Errorf(
+	return refusalError{hotKey: string(b.HotKey), reason: fmt.Errorf(
 		"the call waited %v for its turn at %s of shard %d, and could not finish in time",
-		waited.Round(time.Millisecond), key, b.shard)}
+		waited.Round(time.Millisecond), key, b.Shard)}
 }

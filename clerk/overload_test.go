@@ -16,45 +16,56 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// readAtASlowQueue makes a call whose reads are reported as blocked just as their wait ends, as over a slow link or by
-// a shard of an earlier release. Its turn comes after some of them.
-func readAtASlowQueue(t *testing.T, omitted omit.Set, blockedReads int) (err error) {
+// A shard of release 1.0.0 does not end a wait, and reports an overdue read as blocked.
+func TestOverdueCallLeavesAnOlderShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startTimestampShard(t)
-		omitted.Apply(c)
 		s.shard = func(request *pb.Request) *pb.Response {
-			if request.GetRead() == nil || blockedReads == 0 {
+			if request.GetRead() == nil {
 				return s.serve(request)
 			}
-			blockedReads--
 			limit, _ := wire.QueueLimit(request)
 			time.Sleep(limit + time.Millisecond)
 			return &pb.Response{Reserved: true, Blocked: true, Body: &pb.Response_Read{Read: &pb.ReadResponse{}}}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
-		err = c.Update(ctx, func(tx *Txn) error {
+		require.ErrorIs(t, c.Update(ctx, func(tx *Txn) error {
 			_, err := tx.Get(ctx, "a")
 			return err
-		})
+		}), ErrOverloaded)
 		time.Sleep(time.Second) // the shard may be in a request
 	})
-	return err
 }
 
-func TestBlockedCallAsksOnceMore(t *testing.T) {
-	require.NoError(t, readAtASlowQueue(t, 0, 1))
-	if omit.Enabled {
-		require.ErrorIs(t, readAtASlowQueue(t, omit.Of(turns.RuleShardEndsWait), 1), ErrOverloaded)
-	}
+// A retry that is refused while it reads ahead does not ask again, which would displace the call whose turn it is.
+func TestRefusedRetryDoesNotReturn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c := startTimestampShard(t)
+		omit.Of(ruleNeededKeyRefuses).Apply(c)
+		var reads atomic.Int64
+		s.shard = refusingShard(s.serve, &reads)
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		call := c.newUpdateCall(ctx)
+		call.reservations.beginRetry(false)
+		retry := call.begin(localValues{previous: footprint{reads: []string{"a", "b"}}}, true)
+		_, err := retry.Get(ctx, "a")
+		require.ErrorIs(t, err, ErrOverloaded)
+		require.Equal(t, omit.Enabled, reads.Load() > 1)
+	})
 }
 
-func TestOverdueCallLeavesAnOlderShard(t *testing.T) {
-	require.ErrorIs(t, readAtASlowQueue(t, 0, 1000), ErrOverloaded)
-	if omit.Enabled {
-		err := readAtASlowQueue(t, omit.Of(turns.RuleOlderShardIsLeft), 1000)
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.NotErrorIs(t, err, ErrOverloaded)
+// refusingShard counts reads, and ends their waits at the key a.
+func refusingShard(serve func(*pb.Request) *pb.Response, reads *atomic.Int64) func(*pb.Request) *pb.Response {
+	return func(request *pb.Request) *pb.Response {
+		response := serve(request)
+		if limit, _ := wire.QueueLimit(request); request.GetRead() != nil {
+			reads.Add(1)
+			time.Sleep(limit)
+			response.HotKey = []byte("a")
+		}
+		return response
 	}
 }
 
@@ -65,15 +76,7 @@ func TestSmallGainDoesNotResumeAWait(t *testing.T) {
 		s, c := startTimestampShard(t)
 		omit.Of(turns.RuleSmallGainDoesNotResume).Apply(c)
 		var reads atomic.Int64
-		s.shard = func(request *pb.Request) *pb.Response {
-			response := s.serve(request)
-			if limit, _ := wire.QueueLimit(request); request.GetRead() != nil {
-				reads.Add(1)
-				time.Sleep(limit)
-				response.HotKey = []byte("a")
-			}
-			return response
-		}
+		s.shard = refusingShard(s.serve, &reads)
 		began := time.Now()
 		ctx := callopt.WithSchedule(t.Context(), callopt.Schedule{Deadline: func() time.Time {
 			return began.Add(time.Duration(200+10*min(reads.Load(), 1)) * time.Millisecond)
@@ -94,7 +97,4 @@ func TestRoundsAverageFollowsManyCalls(t *testing.T) {
 		}
 		require.Equal(t, rounds, average.get())
 	}
-	omit.Of(ruleRoundsAreCapped).Apply(&average)
-	average.add(1000)
-	require.Equal(t, omit.Enabled, average.get() > 1, "after one long call")
 }

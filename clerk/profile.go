@@ -42,10 +42,9 @@ func (c *Clerk) roundsAt(shard txn.ShardID) *roundsAverage {
 
 func (a *roundsAverage) get() int { return 1 + int(a.extraThousandths.Load()+500)/1000 }
 
-// add counts at most twice the average, so that a single long call does not delay the others.
 func (a *roundsAverage) add(rounds int) {
 	old := 1000 + a.extraThousandths.Load()
-	if step := (min(1000*int64(rounds), 2*old) - old) / 8; step != 0 { // rule: RoundsAreCapped
+	if step := (1000*int64(rounds) - old) / 8; step != 0 {
 		a.extraThousandths.Store(old - 1000 + step)
 	}
 }

@@ -213,7 +213,8 @@ func (r *reservations) awaitUnblocked(ctx context.Context, watch *stopwatch) err
 	defer watch.start(stageQueued).end()
 	r.beginWait()
 	for ctx.Err() == nil {
-		shards, limited, stop := r.responsiveShards(ctx, r.shardsToRenew((*turns.Call).RenewAll))
+		shards := r.shardsToRenew((*turns.Call).RenewAll)
+		limited, stop := r.whileResponsive(ctx, shards)
 		round := &readRound{onHeld: r.onHeld()}
 		for _, shard := range shards {
 			round.parts = append(round.parts, readPart{shard: shard})
@@ -226,10 +227,9 @@ func (r *reservations) awaitUnblocked(ctx context.Context, watch *stopwatch) err
 		for i := range round.parts {
 			wait.add(&round.parts[i])
 		}
-		interrupted := limited.Err() != nil
 		stop()
 		r.recordWait(r.clerk.env.Now().Sub(sent))
-		if again, err := r.checkWait(wait); err != nil || !again && !interrupted {
+		if err := r.checkWait(wait); err != nil || !wait.Found() {
 			return err
 		}
 	}

@@ -101,31 +101,24 @@ func (u *updateCall) retryValues() localValues {
 	if u.reservations.mode == callopt.ModeOCC {
 		return localValues{}
 	}
-	return localValues{previous: u.rejected, known: u.newest, knownAt: u.clerk.env.Now(), refusal: u.refusal}
+	return localValues{previous: u.rejected, known: u.newest, knownAt: u.clerk.env.Now()}
 }
 
 // readAhead reads the keys of the previous run together with the first keys that a retry asks for. They enter the read
 // set only when the function reads them. Its only error is a refusal at one of those first keys: after any other
 // failure, the function's own reads may still succeed.
 func (t *Txn) readAhead(ctx context.Context, oids []string) error {
-	if refusal := t.local.refusal; slices.Contains(oids, refusal.hotKey) {
-		return t.clerk.readError(ctx, refusal)
-	}
 	if t.local.known != nil || len(t.local.previous.reads) == 0 || len(oids) == 0 { // rule: ReadAhead
 		return nil
 	}
 	t.local.known = map[string]readValue{}
 	needed := t.clerk.shardsOf(oids, nil)
 	optional := t.clerk.shardsOf(t.local.previous.reads, slices.Clone(needed))[len(needed):]
-	optional, ctx, stop := t.reservations().responsiveShards(ctx, optional)
+	ctx, stop := t.reservations().whileResponsive(ctx, optional)
 	defer stop()
-	current := t.clerk.router.Map()
-	keys := slices.DeleteFunc(slices.Concat(oids, t.local.previous.reads), func(oid string) bool {
-		return !slices.Contains(needed, current.Locate(oid)) && !slices.Contains(optional, current.Locate(oid))
-	})
 	ahead := t.beginAuxiliary()
 	ahead.local.previous = t.local.previous
-	err := ahead.fetch(ctx, keys, plainRead)
+	err := ahead.fetch(ctx, slices.Concat(oids, t.local.previous.reads), plainRead)
 	t.takeTimestampsOf(ahead)
 	// rule: OptionalKeyRefusesNothing, NeededKeyRefuses
 	if refusal, refused := errors.AsType[refusalError](err); refused && slices.Contains(oids, refusal.hotKey) {
@@ -146,8 +139,6 @@ type localValues struct {
 	// known has the values from the rejection of the previous run, or from readAhead. They arrived at knownAt.
 	known   map[string]readValue
 	knownAt time.Time
-	// refusal is the error of a read of its hotKey, if it has one.
-	refusal refusalError
 }
 
 // readLocally adds the known and cached values to the reads, and returns the remaining keys. A write intent must

@@ -50,14 +50,6 @@ const (
 	ruleSharedSnapshotStays
 	// ruleConditionsAreValidated: a run with a condition is validated, even if it writes nothing.
 	ruleConditionsAreValidated
-	// ruleConsistentRetryTakesTurns: a retry takes its turn before it reads from a snapshot.
-	ruleConsistentRetryTakesTurns
-	// ruleHotKeysTakeTurns: so does a first run, at a contended key that calls usually write.
-	ruleHotKeysTakeTurns
-	// ruleScanTakesTurn: so does a scan of a range in which the call has had a conflict.
-	ruleScanTakesTurn
-	// ruleSharedSnapshotFollowsTurn: the retry of a run that has called Txn.Snapshot begins with its turn.
-	ruleSharedSnapshotFollowsTurn
 	// ruleTurnAdvancesSnapshot: a turn advances the snapshot, so that a function can read a hot key late.
 	ruleTurnAdvancesSnapshot
 	// ruleAdvancesAreLimited: the reads of a run are linear in its keys.
@@ -65,13 +57,10 @@ const (
 	// ruleSnapshotIsReadAhead: a retry reads the keys of the previous run from its snapshot in one round.
 	ruleSnapshotIsReadAhead
 
-	// When a turn ends.
+	// The remaining rules are special cases of turns. A call holds only the keys that it is using.
 
 	// ruleTurnEndsWithCall: a call that returns without a commit releases its keys.
 	ruleTurnEndsWithCall
-
-	// Which reads wait.
-
 	// ruleRarelyWrittenIsShared: first runs do not take turns at a key that few calls write.
 	ruleRarelyWrittenIsShared
 	// ruleGuessUnseenWrites: after a remote client's failed run, the retry expects to write the keys that usually are.
@@ -79,7 +68,7 @@ const (
 	// ruleRetryExpectsItsWrites: a retry tells the shard which of its keys the previous run wrote.
 	ruleRetryExpectsItsWrites
 
-	// What a retry reads.
+	// A turn is as long as its function needs, and no longer.
 
 	// ruleReadAhead: a retry reads the keys of the previous run in one round.
 	ruleReadAhead
@@ -94,13 +83,17 @@ const (
 	// ruleNeededKeyRefuses: a retry is refused at once for a key that it has asked for. After a second read, it would
 	// seem to have had its turn.
 	ruleNeededKeyRefuses
-	// ruleSkipSilentShard: a retry does not wait for a shard of the previous run that is known to be silent.
-	ruleSkipSilentShard
-	// ruleLeaveSilentShard: a retry stops waiting for a shard of the previous run that becomes silent.
+	// ruleLeaveSilentShard: a retry stops waiting for a shard of the previous run that is silent.
 	ruleLeaveSilentShard
 
-	// The rounds of reads that the gate expects.
+	// A consistent run that cannot afford to lose keeps the order of age.
 
-	// ruleRoundsAreCapped: one call with many rounds does not delay the admission of others.
-	ruleRoundsAreCapped
+	// ruleConsistentRetryTakesTurns: a retry takes its turn before it reads from a snapshot.
+	ruleConsistentRetryTakesTurns
+	// ruleHotKeysTakeTurns: so does a first run, at a contended key that calls usually write.
+	ruleHotKeysTakeTurns
+	// ruleScanTakesTurn: so does a scan of a range in which the call has had a conflict.
+	ruleScanTakesTurn
+	// ruleSharedSnapshotFollowsTurn: the retry of a run that has called Txn.Snapshot begins with its turn.
+	ruleSharedSnapshotFollowsTurn
 )

@@ -3,6 +3,7 @@ package clerk
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -37,19 +38,39 @@ func (r *reservations) beginRound(oids []string, intent readIntent) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rounds++
-	if shard := r.turns.BeginRound(oids, shards, intent == writeIntent, r.moment()); shard != 0 {
+	for _, shard := range r.turns.BeginRound(oids, shards, intent == writeIntent, r.moment()) {
 		r.notify(shard, r.renewal())
 	}
 }
 
-// repeatRound is called before a blocked read is sent again.
-func (r *reservations) repeatRound(oids []string) {
-	shards := r.clerk.shardsOf(oids, make([]txn.ShardID, 0, 4))
+// continueRound is called after the responses to a read of some keys. It returns those that must be read next, or an
+// ErrOverloaded if the call has no time left to wait.
+func (r *reservations) continueRound(oids []string, result readResult) (next []string, err error) {
+	if r == nil {
+		return nil, nil
+	}
+	current := r.clerk.router.Map()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if shard := r.turns.RepeatRound(shards); shard != 0 {
+	r.turns.Waited(int64(result.waited))
+	step := r.turns.AfterRead(result.Blockage, int64(result.roundTrip), r.moment())
+	if step.Refuse {
+		return nil, result.refusal(time.Duration(r.turns.TotalWait()))
+	}
+	if step.Release {
+		r.endTurn()
+	}
+	if step.Read == turns.NoKeys {
+		return nil, nil
+	}
+	next = slices.DeleteFunc(slices.Clone(oids), func(oid string) bool { return !step.Reads(current.Locate(oid)) })
+	if len(next) == 0 { // the keys have moved
+		next = oids
+	}
+	for _, shard := range r.turns.RepeatRound(r.clerk.shardsOf(next, make([]txn.ShardID, 0, 4))) {
 		r.notify(shard, r.renewal())
 	}
+	return next, nil
 }
 
 // onHeld returns the route.Call.OnHeld of a request, which is nil unless older transactions may be waiting for the run.
@@ -59,7 +80,7 @@ func (r *reservations) onHeld() func() {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.turns.AwaitedAt() == 0 {
+	if !r.turns.IsAwaited() {
 		return nil
 	}
 	return r.suspendPromise
@@ -70,7 +91,7 @@ func (r *reservations) onHeld() func() {
 func (r *reservations) suspendPromise() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if shard := r.turns.AwaitedAt(); shard != 0 {
+	for _, shard := range r.turns.AwaitedAt() {
 		request := r.renewal()
 		request.RunFlags &^= wire.RunLastWait
 		r.notify(shard, request)
@@ -103,10 +124,7 @@ func (r *reservations) resumeFunction() {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var at turns.Moment
-	if len(r.turns.Held()) > 0 { // other calls need not read the clock
-		at = r.moment()
-	}
+	at := r.moment()
 	if checkAt := r.turns.ResumeFunction(at); checkAt != 0 {
 		if r.turnTimer == nil {
 			r.turnTimer = r.clerk.takeTurnTimer(r)
@@ -119,12 +137,8 @@ func (r *reservations) resumeFunction() {
 func (r *reservations) checkTurn() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	at := r.moment()
-	switch release, checkAt := r.turns.CheckTurn(at); {
-	case release:
+	if r.turns.IsTurnOver(r.now()) {
 		r.endTurn()
-	case checkAt != 0 && r.turnTimer != nil:
-		r.turnTimer.Reset(time.Duration(checkAt - at.Now))
 	}
 }
 
@@ -205,12 +219,6 @@ func (r *reservations) isGranted() bool {
 	return r.turns.IsGranted()
 }
 
-func (r *reservations) pauseAfterLosses() time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return time.Duration(r.turns.PauseAfterLosses(r.moment()))
-}
-
 // beginWait is called before a retry waits for its turn.
 func (r *reservations) beginWait() {
 	r.mu.Lock()
@@ -218,13 +226,13 @@ func (r *reservations) beginWait() {
 	r.turns.BeginWait()
 }
 
-// beginRetry begins the next run, after a conflict on some keys.
-func (r *reservations) beginRetry(conflicts []string) {
+// beginRetry begins the next run.
+func (r *reservations) beginRetry(hasTurn bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.firstShard = 0
 	r.rounds = 0
-	r.turns.BeginRetry(conflicts, r.now())
+	r.turns.BeginRetry(hasTurn, r.now())
 }
 
 // recordCall adds a call that has ended to the profiles of its keys.
@@ -234,9 +242,14 @@ func (r *reservations) recordCall(ctx context.Context, err error) {
 	if _, refused := errors.AsType[refusalError](err); refused && r.turns.RefusedAt() != 0 {
 		r.clerk.router.CountRefusal(uint32(r.turns.RefusedAt()))
 	}
-	if r.turns.IsContended() {
-		canceled := errors.Is(ctx.Err(), context.Canceled)
-		r.turns.End(turns.Outcome{Failed: err != nil, Canceled: canceled, OutOfTime: ranOutOfTime(ctx, err)}, r.now())
+	switch {
+	case !r.turns.IsContended():
+	case err == nil:
+		r.turns.End(turns.Succeeded, r.now())
+	case ranOutOfTime(ctx, err) && !errors.Is(ctx.Err(), context.Canceled):
+		r.turns.End(turns.OutOfTime, r.now())
+	default:
+		r.turns.End(turns.Failed, r.now())
 	}
 }
 

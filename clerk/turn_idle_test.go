@@ -2,6 +2,7 @@ package clerk_test
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,10 +23,13 @@ func TestKeysAreNotKeptIdle(t *testing.T) {
 		{"reader of a key that is often written", delayByAnUnexpectedReader, 170, rules(turns.RuleLearnWrites)},
 		{"reads in sequence", delayByReadsInSequence, 145, rules(turns.RuleLearnKeys)},
 		{"waiter for another key", timeAtAnIdleKey, 40, rules(turns.RulePromiseLastWait)},
+		{"waiter at another shard", delayByAWaiter, 40, rules(turns.RuleWaitWithoutKeys)},
+		{"two keys that are never free together", timeAtAlternatingKeys, 1000, rules(turns.RuleTriesEnd)},
+		{"refresh if stale", timeOfARefresh, 130, nil},
 		{"keys in opposite orders", timeInADeadlock, 60, rules(turns.RulePromiseIsWithdrawn)},
 		{"run that is held back", timeBehindAHeldRun, 70, rules(turns.RuleHeldRunIsNotAwaited)},
-		{"blind write at another shard", timeBehindAWaitingRetry, 70, rules(turns.RuleRetryWaitHasNoPromise)},
-		{"move during a read", timeBehindASplitRead, 500, rules(turns.RulePromiseFollowsMoves)},
+		{"blind write at another shard", timeBehindAWaitingRetry, 70, nil},
+		{"move during a read", timeBehindASplitRead, 500, nil},
 	})
 }
 
@@ -87,6 +91,42 @@ func timeAtAnIdleKey(s *turnStage) float64 {
 	return millis(s.commit(s.start(s.own, 0, rewrite(s.c))).took)
 }
 
+// delayByAWaiter measures the key a while a slow call that needs it waits for b.
+func delayByAWaiter(s *turnStage) float64 {
+	function := inOrder(rewrite(s.a, s.b), think(s.between(10*ms, 40*ms)))
+	s.teach(function)
+	s.occupy(s.b, s.between(100*ms, 400*ms))
+	s.start(s.own, 0, function)
+	time.Sleep(6 * ms)
+	return s.delayAt(s.a)
+}
+
+// timeAtAlternatingKeys keeps a and b busy with younger calls, whose turns end at different times.
+func timeAtAlternatingKeys(s *turnStage) float64 {
+	takes := s.between(20*ms, 30*ms)
+	s.teach(rewrite(s.a, s.b), think(takes))
+	var isDone atomic.Bool
+	defer isDone.Store(true)
+	for _, key := range []string{s.a, s.b, s.a, s.b} {
+		s.running.Go(func() {
+			for began := time.Now(); !isDone.Load() && time.Since(began) < 1500*ms; {
+				s.commit(s.start(s.other, 0, rewrite(key), think(takes)))
+			}
+		})
+		time.Sleep(takes / 2)
+	}
+	return millis(s.commit(s.start(s.own, 0, rewrite(s.a, s.b), think(takes))).took)
+}
+
+// timeOfARefresh lets all running calls write a rarely written key. Their retries find it fresh.
+func timeOfARefresh(s *turnStage) float64 {
+	s.teachReads(s.a, 10*ms)
+	began := time.Now()
+	calls := s.startMany(24+s.random.IntN(16), s.own, 0, read(s.a), think(10*ms), inRun(1, write(s.a)))
+	assert.Zero(s.t, failedPercent(calls...))
+	return millis(time.Since(began))
+}
+
 // timeInADeadlock lets an older call hold b and wait for a, while a younger one holds a and waits for b.
 func timeInADeadlock(s *turnStage) float64 {
 	s.start(s.own, 0, rewrite(s.a), inRun(1, think(s.between(12*ms, 25*ms))), intend(s.b))
@@ -140,10 +180,9 @@ func TestRunsAreNotWastedInVain(t *testing.T) {
 		{"reader with little time", lostByAReader(3, 1), 50, rules(turns.RuleWasteNeedsTime)},
 		{"writer on two shards", lostByAWriter, 50, rules(turns.RuleWriterIsProtected)},
 		{"intent, and a key that is only read", retriedDespiteAnIntent, 50, rules(turns.RuleIntentKeepsOrder)},
-		{"hot key and keys of its own", retriedWithColdKeys, 50, rules(turns.RuleOnlyHotKeysAreLearned)},
+		{"hot key and keys of its own", retriedWithColdKeys, 50, nil},
 		{"successor of a learning run", retriedBehindALearner, 50, rules(turns.RuleLearnerSkipsCommit)},
-		{"older calls queue for another key", lostToLateArrivals, 50, rules(turns.RuleLoserPauses)},
-		{"remote reads in sequence", retriedRemotely, 50, rules(turns.RuleRemoteCallKeepsFirstTurn)},
+		{"older calls queue for another key", lostToLateArrivals, 50, nil},
 		{"reader among intents", retriedAmongIntents, 50, rules(turns.RuleIntentIsNoGuess)},
 		{"error before the writes", lostAfterAnError, 50, rules(turns.RuleOptimismNeedsWrites)},
 		{"successor of such a call", retriedBehindAnError, 50, rules(clerk.RuleGuessUnseenWrites)},
@@ -205,13 +244,6 @@ func lostToLateArrivals(s *turnStage) float64 {
 	assert.Less(s.t, call.took, longest*3/2)
 	s.t.Log(call.runs, "runs")
 	return percentOf([]*turnCall{call}, func(c *turnCall) bool { return c.err != nil || c.runs > 24 })
-}
-
-func retriedRemotely(s *turnStage) float64 {
-	function := s.teachHotSequence()
-	s.occupy(s.a, 120*ms)
-	ctx, _ := s.scheduled(time.Minute, false)
-	return retriedPercent(s.startIn(ctx, s.own, 0, function))
 }
 
 func retriedAmongIntents(s *turnStage) float64 {

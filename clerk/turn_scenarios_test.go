@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/contention/turns"
@@ -24,20 +23,18 @@ func TestTurnsBlockOthersBriefly(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"stall after a queue", delayByAStall(longQueue), 60, rules(turns.RuleTurnEnds, turns.RuleRunExcludesWaits)},
 		{"stall after a slow call", delayByAStall(oneSlowCall), 60, rules(turns.RuleIgnoreLongest)},
-		{"stall after two others", delayByAStall(twoStalls), 60, rules(turns.RuleIgnoreTwoStalls)},
-		{"stall in the retry of a new clerk", delayByAStalledRetry, 60, rules(turns.RuleOwnRunLimitsTurn)},
 		{"stall after slow readers", delayByAStall(slowReaders), 60, rules(turns.RulePreferWrittenKey)},
 		{"stall after slow failures", delayByAStall(slowFailures), 60, rules(turns.RuleOnlyCommittedRuns)},
-		{"stall after endless calls", delayByAStall(endlessCalls), 60, rules(turns.RuleOnlyCoverableRuns)},
 		{"stall after cold keys", delayByAStall(manyColdKeys), 60, rules(turns.RuleSkipUncontended)},
-		{"stall after cancellations", delayByAStall(cancellations), 60, rules(turns.RuleSkipCancelled)},
-		{"stall after refusals", delayByAStall(refusals), 60, rules(turns.RuleSkipRefused)},
-		{"stall after refused retries", delayByAStall(refusedRetries), 60, rules(clerk.RuleNeededKeyRefuses)},
-		{"stall beyond the deadline", delayBeyondTheDeadline, 80, rules(turns.RuleTurnEndsAtDeadline)},
+		{"stall after cancellations", delayByAStall(cancellations), 60, nil},
+		{"stall after refusals", delayByAStall(refusals), 60, nil},
+		{"stall after refused retries", delayByAStall(refusedRetries), 60, nil},
+		{"stall on a new key", delayOnANewKey, 60, rules(turns.RuleNewKeyHasClerksRun)},
+		{"second stall of a call", delayByASecondStall, 60, rules(turns.RuleOneLongRunIsAStall)},
 		{"cancelled call", delayByACancelledCall, 60, rules(clerk.RuleTurnEndsWithCall)},
 		{"second key is busy", delayByABlockedRun, 60, rules(
 			turns.RuleFirstRunDoesNotWait, turns.RuleLostTurnReservesNothing)},
-		{"endless retry", delayByAnEndlessRetry, 1000, rules(turns.RuleTimeoutIgnoresHopelessRun)},
+		{"endless retry", delayByAnEndlessRetry, 1000, rules(turns.RuleTurnIgnoresHopelessRun)},
 		{"shared key", delayAtASharedKey, 40, rules(clerk.RuleRarelyWrittenIsShared)},
 		{"retry only reads", delayByAReadingRetry, 60, rules(clerk.RuleRetryExpectsItsWrites)},
 		{"renewal", delayOfARenewal, 400, rules(turns.RuleLateRenewalGoesFirst)},
@@ -50,8 +47,8 @@ func delayByAStall(before func(*turnStage)) func(*turnStage) float64 {
 		s.teach(rewrite(s.a))
 		before(s)
 		s.running.Wait()
-		s.start(s.own, 0, read(s.a, s.c), write(s.a), inRun(1, think(s.between(130*ms, 190*ms))))
-		time.Sleep(4 * ms)
+		s.start(s.own, 0, read(s.c), rewrite(s.a), inRun(1, think(s.between(130*ms, 190*ms))))
+		time.Sleep(6 * ms)
 		return s.delayAt(s.a)
 	}
 }
@@ -64,17 +61,6 @@ func oneSlowCall(s *turnStage) {
 	s.commit(s.start(s.own, 0, rewrite(s.a), think(s.between(80*ms, 400*ms))))
 }
 
-func twoStalls(s *turnStage) {
-	longQueue(s)
-	oneSlowCall(s)
-	oneSlowCall(s)
-}
-
-func delayByAStalledRetry(s *turnStage) (delay float64) {
-	s.commit(s.start(s.own, 0, rewrite(s.a), s.conflictAt(s.a), inRun(2, do(func() { delay = s.delayAt(s.a) }))))
-	return delay
-}
-
 func slowReaders(s *turnStage) { s.teach(read(s.b, s.c), write(s.b), think(s.between(80*ms, 400*ms))) }
 
 func slowFailures(s *turnStage) {
@@ -85,12 +71,11 @@ func slowFailures(s *turnStage) {
 	}
 }
 
-func endlessCalls(s *turnStage) { s.teach(rewrite(s.a), think(timeouts.ReservationMax+100*ms)) }
-
 func manyColdKeys(s *turnStage) {
 	for call := range 40 {
 		s.commit(s.start(s.own, 0, read(coldKeys(fmt.Sprint(call), 64)...)))
 	}
+	s.teach(read("cold"), think(s.between(80*ms, 120*ms)))
 }
 
 func cancellations(s *turnStage) {
@@ -121,10 +106,18 @@ func coldKeys(prefix string, count int) (keys []string) {
 	return keys
 }
 
-func delayBeyondTheDeadline(s *turnStage) float64 {
-	s.start(s.own, s.between(10*ms, 40*ms), rewrite(s.a), think(190*ms))
+func delayOnANewKey(s *turnStage) float64 {
+	s.teach(rewrite(s.c))
+	s.start(s.own, 0, rewrite(s.a), inRun(1, think(s.between(130*ms, 190*ms))))
 	time.Sleep(4 * ms)
 	return s.delayAt(s.a)
+}
+
+func delayByASecondStall(s *turnStage) (delay float64) {
+	s.teach(rewrite(s.a))
+	s.commit(s.start(s.own, 0, rewrite(s.a), inRun(1, think(s.between(60*ms, 90*ms))), s.conflictAt(s.a),
+		inRun(2, do(func() { delay = s.delayAt(s.a) }))))
+	return delay
 }
 
 func delayByACancelledCall(s *turnStage) float64 {
@@ -186,17 +179,15 @@ func delayOfARenewal(s *turnStage) float64 {
 func TestTurnsSaveRuns(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"slower than usual", retriedIfSlower(20*ms, 60*ms), 50, rules(
-			turns.RuleTurnAllowsVariation, turns.RulePreferLongerWork)},
-		{"always slow", retriedIfSlower(150*ms, 250*ms), 50, rules(turns.RuleTimeoutCoversUsualRun)},
+			turns.RuleTurnAllowsVariation)},
+		{"always slow", retriedIfSlower(150*ms, 250*ms), 50, rules(turns.RuleTimeoutCoversTurn)},
 		{"pause", retriedAfterAPause, 50, rules(turns.RuleTurnAllowsPause)},
 		{"mixed lengths", retriedAmongFastCalls, 50, rules(turns.RuleCoverSlowFunctions)},
 		{"intent at a busy key", retriedAfterAWait, 50, rules(
 			turns.RuleIntentWaits, turns.RuleTurnEndsOnlyInFunction, turns.RuleTurnExcludesWaits,
 			turns.RuleReadsRenew)},
 		{"intent after a lost turn", retriedAfterALostTurn, 50, rules(turns.RuleIntentRejoins)},
-		{"burst after a reader", retriedInABurst(oneReader), 50, rules(turns.RuleRareNeedsCalls)},
-		{"burst after late calls", retriedInABurst(lateCalls), 50, rules(turns.RuleUnknownWritesAreNoReads)},
-		{"distant clerk", retriedFromAfar, 50, rules(turns.RuleTimeoutCoversRoundTrip)},
+		{"burst after late calls", retriedInABurst(lateCalls), 50, nil},
 	})
 }
 
@@ -205,12 +196,11 @@ func (s *turnStage) challenge(key string) action {
 	return inRun(1, do(func() { s.start(s.other, 0, rewrite(key)) }))
 }
 
-// retriedIfSlower runs a function for twice the usual time of its slower key.
+// retriedIfSlower runs a function for twice the usual time of its key.
 func retriedIfSlower(least, most time.Duration) func(*turnStage) float64 {
 	return func(s *turnStage) float64 {
 		usual := s.between(least, most)
-		s.teach(rewrite(s.a))
-		s.teach(rewrite(s.c), think(usual))
+		s.teach(rewrite(s.a), think(usual))
 		return retriedPercent(s.start(s.own, 0, rewrite(s.a, s.c), s.challenge(s.a), think(2*usual)))
 	}
 }
@@ -253,8 +243,6 @@ func retriedInABurst(before func(*turnStage)) func(*turnStage) float64 {
 	}
 }
 
-func oneReader(s *turnStage) { s.commit(s.start(s.own, 0, read(s.a))) }
-
 func lateCalls(s *turnStage) {
 	for range 6 {
 		timeout := s.between(20*ms, 60*ms)
@@ -262,15 +250,10 @@ func lateCalls(s *turnStage) {
 	}
 }
 
-func retriedFromAfar(s *turnStage) float64 {
-	s.replaceOwn(s.between(250*ms, 350*ms))
-	return retriedPercent(s.rewriteUntil(s.start(s.own, 0, intend(s.a)), s.other, s.a, 100*ms))
-}
-
 // The harm is the number of runs of a call.
 func TestRetriesDoNotStarve(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"slow function", runsOfASlowFunction, 3.5, rules(turns.RuleTurnGrows, turns.RuleTimeoutCoversOwnRun)},
+		{"slow function", runsOfASlowFunction, 3.5, rules(turns.RuleTurnGrows, turns.RuleTimeoutCoversTurn)},
 		{"two busy keys", runsOnTwoBusyKeys, 3.5, rules(turns.RuleRetryWaits)},
 		{"late read", runsWithALateRead, 2.5, rules(clerk.RuleKnownValuesExpire)},
 	})
@@ -326,12 +309,10 @@ func readsOfARetry(moreKeys int) func(*turnStage) float64 {
 // The harm is the percentage of calls that fail although they have enough time.
 func TestCallsThatFitAreNotRefused(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"short burst", lostInABurst(24, 3*ms, 145), 12, rules(turns.RuleMarginIsAShare, turns.RuleTotalExcludesWait)},
-		{"long burst", lostInABurst(30, 140*ms, 109), 2, rules(turns.RuleMarginIsBounded)},
+		{"short burst", lostInABurst(24, 3*ms, 145), 12, rules(turns.RuleTotalExcludesWait)},
 		{"burst after slow calls on its key", lostAfterSlowCalls, 20, rules(
 			turns.RuleSomeTimeToWait, turns.RuleRefreshEstimate, turns.RuleWaitResumes)},
 		{"burst after slow calls on another key", lostAfterUnrelatedCalls, 1, nil},
-		{"blocked commit", lostAtTheCommit, 50, rules(turns.RuleCommitNeedsARoundTrip)},
 		{"renewal on a slow key", lostRenewal, 50, rules(turns.RuleRenewalIsNotRefused)},
 		{"fast retry on a slow key", lostInAFastRetry, 50, rules(turns.RuleRetryExpectsOwnRun)},
 	})
@@ -360,14 +341,6 @@ func lostAfterUnrelatedCalls(s *turnStage) float64 {
 	return lostInABurst(count, takes, 150)(s)
 }
 
-// lostAtTheCommit blocks the commit of a slow function for half of its remaining time.
-func lostAtTheCommit(s *turnStage) float64 {
-	takes := s.between(300*ms, 500*ms)
-	s.start(s.other, 0, think(takes-20*ms), intend(s.a), think(70*ms))
-	time.Sleep(4 * ms)
-	return failedPercent(s.start(s.own, takes+100*ms, think(takes), write(s.a)))
-}
-
 func lostRenewal(s *turnStage) float64 {
 	timeout := s.between(200*ms, 300*ms)
 	s.teach(rewrite(s.a), think(timeout))
@@ -386,7 +359,7 @@ func lostInAFastRetry(s *turnStage) float64 {
 // The harm is the time that a hopeless call takes, as a percentage of its timeout.
 func TestHopelessCallsAreRefusedEarly(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"wait before a retry", timeOfAHopelessRetry, 90, rules(turns.RuleRetryNeedsARun)},
+		{"wait before a retry", timeOfAHopelessRetry, 90, nil},
 		{"slower than usual", timeOfASlowerCall, 95, rules(turns.RuleMargin)},
 	})
 }
@@ -474,10 +447,8 @@ func TestRetryNeedsOnlyItsOwnKeys(t *testing.T) {
 		}...)
 	}
 	playTurnScenarios(t, append(scenarios,
-		turnScenario{"shard has been silent", timeAfterASilence, 50, rules(clerk.RuleSkipSilentShard)},
-		turnScenario{"key is busy", lostToAnUnneededKey(false), 50, rules(clerk.RuleOptionalKeyRefusesNothing)},
-		turnScenario{"key is busy before the retry", lostToAnUnneededKey(true), 50, rules(turns.RuleRefusalIsPostponed)},
-		turnScenario{"busy key is needed again", timeOfAPostponedRefusal, 97, nil}))
+		turnScenario{"key is busy", lostToAnUnneededKey, 50, rules(clerk.RuleOptionalKeyRefusesNothing)},
+		turnScenario{"busy key is needed again", timeOfARefusedRetry, 97, nil}))
 }
 
 func killShard(s *turnStage)  { assert.NoError(s.t, s.cluster.Kill(2, 1)) }
@@ -513,23 +484,9 @@ func timeWithoutAShard(fail func(*turnStage), waits bool, timeoutMin time.Durati
 	}
 }
 
-// timeAfterASilence returns the time of a retry in milliseconds.
-func timeAfterASilence(s *turnStage) float64 {
-	var began time.Time
-	call := s.followPointer(0, false, func() {
-		clustertest.Unreachable(s.t, s.cluster, 2)
-		s.start(s.own, 2*timeouts.Unreachable, read(s.b)).wait()
-		began = time.Now()
-	})
-	assert.NoError(s.t, call.err)
-	return millis(time.Since(began))
-}
-
 // lostToAnUnneededKey returns 100 if the call fails.
-func lostToAnUnneededKey(waits bool) func(*turnStage) float64 {
-	return func(s *turnStage) float64 {
-		return failedPercent(s.followPointer(s.between(200*ms, 400*ms), waits, s.queueOlderCalls))
-	}
+func lostToAnUnneededKey(s *turnStage) float64 {
+	return failedPercent(s.followPointer(s.between(200*ms, 400*ms), false, s.queueOlderCalls))
 }
 
 // queueOlderCalls occupies the key b for 600 ms.
@@ -541,7 +498,7 @@ func (s *turnStage) queueOlderCalls() {
 	time.Sleep(4 * ms)
 }
 
-func timeOfAPostponedRefusal(s *turnStage) float64 {
+func timeOfARefusedRetry(s *turnStage) float64 {
 	timeout := s.between(200*ms, 400*ms)
 	call := s.start(s.own, timeout, read(s.a, s.b), s.conflictAt(s.a),
 		inRun(1, do(s.queueOlderCalls)), write(s.c)).wait()
@@ -595,9 +552,8 @@ func TestScheduleOfARemoteCall(t *testing.T) {
 		{"has run before", retriedAfterARemoteRun, 50, rules(turns.RuleTurnCoversRemoteRun)},
 		{"deadline passes in a wait", keptBeyondTheDeadline, 50, nil},
 		{"deadline moves in a wait", lostToAnOldDeadline, 50, rules(turns.RuleWaitResumes)},
-		{"deadline moves in a turn", delayBeyondAMovedDeadline, 120, rules(turns.RuleTurnFollowsDeadline)},
 		{"function outlasts the deadline", retriedByAnExcludedFunction, 50, rules(
-			turns.RuleWaitExcludesFunction, turns.RuleTurnOutlastsExtendedDeadline)},
+			turns.RuleWaitExcludesFunction)},
 	})
 }
 
@@ -645,14 +601,6 @@ func lostToAnOldDeadline(s *turnStage) float64 {
 	time.Sleep(timeout / 2)
 	setTimeout(5 * timeout)
 	return failedPercent(call)
-}
-
-func delayBeyondAMovedDeadline(s *turnStage) float64 {
-	ctx, setTimeout := s.scheduled(20*ms, false)
-	s.startIn(ctx, s.own, 0, rewrite(s.a), inRun(1, think(190*ms)))
-	time.Sleep(10 * ms)
-	setTimeout(s.between(30*ms, 60*ms))
-	return s.delayAt(s.a)
 }
 
 // retriedByAnExcludedFunction waits for half of its time, and then runs a function that is longer than all of it.

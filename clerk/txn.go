@@ -291,28 +291,38 @@ func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error
 	t.prefetchTimestamp()
 	t.reservations().beginRound(oids, intent)
 	defer t.reservations().resumeFunction()
-	for {
+	for next := oids; ; {
 		t.reservations().renew()
-		blocked, err := t.readOnce(ctx, oids, intent)
+		result, err := t.readOnce(ctx, next, intent)
+		if err == nil {
+			if next, err = t.reservations().continueRound(oids, result); err != nil {
+				err = t.clerk.readError(ctx, err)
+			}
+		}
 		if err != nil {
 			for _, p := range t.clerk.split(oids).parts { // a read that was abandoned may have reserved its keys
 				t.reservations().record(p.shard, nil)
 			}
 		}
-		if err != nil || !blocked {
+		if err != nil || len(next) == 0 {
 			return err
 		}
-		t.reservations().repeatRound(oids)
-		t.prefetch.discard() // it would be too old
+		t.piggybacked = 0 // the timestamps would be too old
+		t.prefetch.discard()
 		t.prefetch.request(t.clerk)
 	}
 }
 
-// readOnce sends one read to each shard of the keys. It reports whether any of them is still blocked by an
-// older transaction. All of them must be repeated then, since the values may have changed.
-func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (blocked bool, err error) {
+// readResult describes the responses of readOnce.
+type readResult struct {
+	blockage
+	// waited is the time in queues, and roundTrip the rest.
+	waited, roundTrip time.Duration
+}
+
+// readOnce sends one read to each shard of the keys.
+func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (result readResult, err error) {
 	sent, queued, longestWait := t.clerk.env.Now(), false, time.Duration(0)
-	var wait blockage
 	var onHeld func()
 	if t.reads.len()+len(t.local.known) > 0 { // otherwise the run uses no key yet
 		onHeld = t.reservations().onHeld()
@@ -325,11 +335,10 @@ func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (b
 		return t.reservations().annotate(request)
 	}, func(p *readPart) error {
 		t.reservations().record(p.shard, p.response)
-		wait.add(p)
+		result.add(p)
 		longestWait = max(longestWait, p.queued())
 		response := p.response.GetRead()
 		if p.response.GetBlocked() && t.reservations() != nil {
-			blocked = true
 			return nil
 		}
 		if len(response.GetValues()) != len(p.oids) {
@@ -345,20 +354,16 @@ func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (b
 		}
 		return nil
 	})
-	if (queued || blocked || wait.hotKey != nil) && t.reservations() != nil {
-		if blocked || longestWait == 0 { // it has read nothing, or an older node has not reported the wait
-			longestWait = t.clerk.env.Now().Sub(sent)
+	took := t.clerk.env.Now().Sub(sent)
+	result.roundTrip = took - longestWait
+	if (queued || result.Found()) && t.reservations() != nil {
+		if result.Queued || longestWait == 0 { // it has read nothing, or an older node has not reported the wait
+			longestWait = took
 		}
-		t.reservations().recordWait(longestWait)
+		result.waited = longestWait
 	}
 	t.watch().recordQueued(longestWait)
-	if err != nil {
-		return false, err
-	}
-	if blocked, err = t.reservations().checkWait(wait); err != nil {
-		return false, t.clerk.readError(ctx, err)
-	}
-	return blocked, nil
+	return result, err
 }
 
 // Put writes a key when the transaction commits. The key need not have been read. The value is copied. Put returns a

@@ -25,8 +25,8 @@ const selfConflictRuns = 2
 // until the transaction commits or ctx ends. The function may therefore run several times and must not have side
 // effects. In a run that does not commit, its reads may be stale, mutually inconsistent, or written by a transaction
 // that does not commit either. Calls that use the same hot keys take turns, mostly the oldest first. A run that
-// takes much longer than is usual for its keys loses its turn. Its retry gets a longer one, so it is not starved. A
-// function that only reads a busy key can need four runs.
+// takes much longer than is usual for its keys loses its turn. Later retries get longer ones, so it is not starved.
+// A function that only reads a busy key can need four runs.
 //
 // Options.ConsistentReads gives every run a consistent state. With or without it, a transaction that writes nothing is
 // not logged, and never has an unknown outcome.
@@ -94,8 +94,6 @@ type updateCall struct {
 	boundsConflicts int
 	// rejected describes the last run that a shard has rejected.
 	rejected footprint
-	// refusal has a hotKey if it has been postponed; see postponeRefusal.
-	refusal refusalError
 	// backoffMax limits backoff.
 	backoffMax   time.Duration
 	lockAge      locktable.Age // see beginLocking
@@ -138,7 +136,7 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 		}
 		previous, local = conflict, u.retryValues()
 		u.rememberConflict(conflict.Verdict)
-		u.reservations.beginRetry(conflict.Verdict.OIDs)
+		u.reservations.beginRetry(u.newest != nil || !u.rejected.onlyGets)
 		u.reservations.resumeFunction()
 	}
 }
@@ -175,19 +173,10 @@ func (u *updateCall) chooseRetry() retryMode {
 
 // awaitRetry returns when the function should run again, or ctx has ended. Its only error is ErrOverloaded.
 func (u *updateCall) awaitRetry(ctx context.Context) error {
-	// Only gets restore a whole reservation, so other calls must keep theirs.
-	if pause := u.reservations.pauseAfterLosses(); pause > 0 && u.rejected.onlyGets {
-		defer u.watch.start(stageBackoff).end()
-		u.newest = nil
-		u.reservations.release()
-		_ = env.Sleep(ctx, u.clerk.env, pause) // it fails only if ctx has ended
-		u.reservations.recordWait(pause)
-		return nil
-	}
 	switch u.chooseRetry() {
 	case retryNow:
 	case retryWhenUnblocked:
-		return u.postponeRefusal(u.reservations.awaitUnblocked(ctx, u.watch))
+		return u.reservations.awaitUnblocked(ctx, u.watch)
 	case retryAfterBackoff:
 		defer u.watch.start(stageBackoff).end()
 		_ = u.clerk.backoff(ctx, u.backoff) // it fails only if ctx has ended

@@ -27,8 +27,6 @@ func (w *watchMerge) keepPosition(before []*watchedShard, s *watchedShard) *watc
 	return s
 }
 
-func (a *roundsAverage) SetOmitted(rules omit.Set) { a.omitted = rules }
-
 type ruleSet = omit.Set
 
 func (r *reservations) omits(rule omit.Rule) bool { return r.clerk.omitted.Has(rule) }

@@ -81,7 +81,7 @@ func TestRandomWorkloads(t *testing.T) {
 		w := drawWorkload(seed)
 		got, ratio := againstOCC(t, w)
 		t.Logf("seed %d: %.2f of OCC; %+v; %+v", seed, ratio, got, w)
-		assert.Greater(t, ratio, 0.4, "seed %d", seed)
+		assert.Greater(t, ratio, 0.5, "seed %d", seed)
 		assert.LessOrEqual(t, got.runsMax, 20, "seed %d: a call starves", seed)
 		assert.Zero(t, got.refused+got.late+got.unknown, "seed %d", seed)
 		ratios, logarithms = append(ratios, ratio), logarithms+math.Log(ratio)
@@ -90,7 +90,7 @@ func TestRandomWorkloads(t *testing.T) {
 	short, _ := slices.BinarySearch(ratios, 0.8)
 	t.Logf("worst %.2f, median %.2f, geometric mean %.2f, best %.2f; %d of %d below 0.8",
 		ratios[0], ratios[count/2], math.Exp(logarithms/float64(count)), ratios[count-1], short, count)
-	assert.LessOrEqual(t, short, count/5)
+	assert.LessOrEqual(t, short, count/10)
 }
 
 // TestWorkloadsThatHoldTheirTurnsLong has the workloads that lose to OCC unless turns are short.
@@ -103,6 +103,24 @@ func TestWorkloadsThatHoldTheirTurnsLong(t *testing.T) {
 		w.Shards, w.Clerks, w.Callers, w.WarmUp, w.Window = 2, 4, 32, 300*ms, 700*ms
 		_, ratio := againstOCC(t, w)
 		assert.Greater(t, ratio, 1.2, name)
+	}
+}
+
+// TestWorkloadsThatFormChains has the workloads that lose to OCC if calls wait for calls that do not use their keys.
+func TestWorkloadsThatFormChains(t *testing.T) {
+	for name, w := range map[string]workload{
+		"slow and wide":    {Keys: 200, Reads: 16, Written: 0.1, Think: 20 * ms, Shards: 4},
+		"slow transfers":   {Keys: 10, Reads: 2, Written: 1, Think: 20 * ms, Shards: 2},
+		"refresh if stale": {Keys: 100_000, Reads: 2, Written: 1, Scans: 1, Refresh: 50 * ms, Shards: 4},
+	} {
+		w.Order = together
+		w.RoundTrip = ms
+		w.Clerks = 4
+		w.Callers = 32
+		w.WarmUp = 30 * w.uncontended()
+		w.Window = 80 * w.uncontended()
+		_, ratio := againstOCC(t, w)
+		assert.Greater(t, ratio, 0.85, name)
 	}
 }
 

@@ -4,12 +4,12 @@
 //
 // A Call is a state machine without a lock, a clock or I/O. Its driver, the clerk, reports the events of each run:
 //
-//	BeginRound, Reserved, Waited, CheckWait, ResumeFunction   for each round of reads
+//	BeginRound, Reserved, Waited, AfterRead, ResumeFunction   for each round of reads
 //	BeginCommit, Committed                                    for the commit
-//	BeginWait, BeginRetry                                     after a conflict
+//	BeginWait, WaitsAgain, BeginRetry                         after a conflict
 //
 // The results are the Flags of each request, the shards at which to renew or release reservations, and the time of
-// the next CheckTurn. End adds the call to the Profiles of its keys, from which later calls learn.
+// the next IsTurnOver. End adds the call to the Profiles of its keys, from which later calls learn.
 //
 // Times and durations are in nanoseconds. Times are positive, and 0 means none. rules.go lists the special cases.
 package turns
@@ -55,9 +55,11 @@ type Call struct {
 	granted bool
 	// retries is the number of runs before the current one.
 	retries int
-	// promisedTo is the shard that has last been told that the call waits nowhere else, or 0.
-	promisedTo txn.ShardID
-	held       []Reservation
+	// tries counts those that have failed.
+	tries int64
+	// hasPromised is set if the shards were last told that the call waits nowhere else.
+	hasPromised bool
+	held        []Reservation
 }
 
 // Reservation names a shard at which the call may have reserved keys.
@@ -70,19 +72,26 @@ type Reservation struct {
 type runState struct {
 	// began is when the run began, plus the time that it has been blocked.
 	began int64
-	// turnBegan is 0 until the run holds a reservation. It also moves by the time blocked, like commitBegan.
-	turnBegan, commitBegan int64
-	// inFunction is set while the caller's code runs.
-	inFunction bool
+	// turnBegan is 0 until the run holds a reservation. It also moves by the time blocked.
+	turnBegan int64
+	// turnEnd is valid in the function, and 0 if the turn has no limit.
+	turnEnd int64
+	// isCommitting is set from the run's first attempt to commit.
+	isCommitting bool
+	// resumed is when the caller's code has continued, or 0 during a read or a commit. function is its time so far.
+	resumed, function int64
 	// unqueued is set once the run has given up its reservations.
 	unqueued bool
-	// wontWait is set if the current round of reads must not wait for its turn.
-	wontWait bool
+	// mode belongs to the current read, and busyShard is where its last try has failed.
+	mode      readMode
+	busyShard txn.ShardID
+	// usesKeys is set once the run may have keys that a repeated read would not reserve again.
+	usesKeys bool
 	// lastWait is set if the run is not expected to wait at another shard.
 	lastWait bool
-	// isOverdue is set if the last request had no time left to wait.
-	isOverdue bool
-	hasIntent bool
+	// atOneShard is set if all its keys are at one shard.
+	atOneShard bool
+	hasIntent  bool
 }
 
 // Begin starts the first run of a zero Call.
@@ -113,6 +122,13 @@ func (c *Call) PriorityTime() int64 {
 // Held returns the call's reservations. The result is valid until the next event.
 func (c *Call) Held() []Reservation { return c.held }
 
+func (c *Call) heldShards() (shards []txn.ShardID) {
+	for _, reservation := range c.held {
+		shards = append(shards, reservation.Shard)
+	}
+	return shards
+}
+
 // Reserved notes a reservation that a shard has confirmed, or may have made for a request without a response.
 func (c *Call) Reserved(shard txn.ShardID, confirmed bool, now int64) {
 	c.granted = c.granted || confirmed
@@ -124,10 +140,11 @@ func (c *Call) Reserved(shard txn.ShardID, confirmed bool, now int64) {
 	c.held = append(c.held, Reservation{Shard: shard, renewed: now})
 }
 
-// Released notes that the driver has released all reservations. The run's further reads bypass the queues.
+// Released notes that the driver has released all reservations. Unless that follows a try, the run's further
+// reads bypass the queues.
 func (c *Call) Released() {
 	c.held = nil
-	c.run.unqueued = true
+	c.run.unqueued = c.run.mode != waitAtOneShard
 	c.run.turnBegan = 0
 }
 
@@ -153,14 +170,14 @@ func (c *Call) renew(ageMin, now int64) (shards []txn.ShardID) {
 // BeginCommit ends the measurement of a run. The writes are sorted by key. It reports whether this is the run's first
 // attempt to commit.
 func (c *Call) BeginCommit(writes []txn.WriteEntry, now int64) (isFirst bool) {
-	isFirst = c.run.commitBegan == 0
+	c.leaveFunction(now)
+	isFirst = !c.run.isCommitting
 	if isFirst {
 		c.addRun(now-c.run.began, writes)
 	}
 	c.granted = false
-	c.run.wontWait = false
-	c.run.inFunction = false
-	c.run.commitBegan = now
+	c.run.mode = waitEverywhere
+	c.run.isCommitting = true
 	return isFirst
 }
 
@@ -172,12 +189,9 @@ func (c *Call) Committed(shards []txn.ShardID) {
 // IsGranted reports whether the last commit was rejected by a shard that keeps a reservation for the retry.
 func (c *Call) IsGranted() bool { return c.granted }
 
-// BeginRetry begins the next run, after a conflict on some keys.
-func (c *Call) BeginRetry(conflicts []string, now int64) {
-	if c.isRetry() && len(conflicts) > 0 {
-		c.history.lostAt = conflicts[0]
-	}
-	c.run = runState{began: now}
+// BeginRetry begins the next run. hasTurn is set if it already has its turn at the keys of the previous one.
+func (c *Call) BeginRetry(hasTurn bool, now int64) {
+	c.run = runState{began: now, usesKeys: hasTurn}
 	c.retries++
 }
 

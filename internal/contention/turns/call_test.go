@@ -1,6 +1,7 @@
 package turns
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -17,8 +18,10 @@ const (
 // letterProfiles has the profiles of keys of one letter.
 type letterProfiles struct{ table ProfileTable }
 
-func (p *letterProfiles) Estimate(key string) Estimate  { return p.table.Estimate(uint64(key[0])) }
-func (p *letterProfiles) Add(key string, sample Sample) { p.table.Add(uint64(key[0]), sample) }
+func letterOf(key string) uint64 { return uint64((key + " ")[0]) }
+
+func (p *letterProfiles) Estimate(key string) Estimate  { return p.table.Estimate(letterOf(key)) }
+func (p *letterProfiles) Add(key string, sample Sample) { p.table.Add(letterOf(key), sample) }
 
 // holding returns a call that has reserved the key a at shard 1, after calls that wrote it in runs of these lengths.
 func holding(options Options, earlierRuns ...int64) *Call {
@@ -34,7 +37,7 @@ func holding(options Options, earlierRuns ...int64) *Call {
 	for _, run := range earlierRuns {
 		c := begin()
 		c.BeginCommit([]txn.WriteEntry{{OID: "a"}}, start+run)
-		c.End(Outcome{}, start+run)
+		c.End(Succeeded, start+run)
 	}
 	return begin()
 }
@@ -42,42 +45,92 @@ func holding(options Options, earlierRuns ...int64) *Call {
 func TestEndOfATurn(t *testing.T) {
 	usual := []int64{10 * ms, 10 * ms}
 	for name, test := range map[string]struct {
-		call           *Call
-		deadline, want int64
+		call *Call
+		want int64
 	}{
-		"no estimate":       {holding(Options{}), 0, 0},
-		"only a deadline":   {holding(Options{}), start + 50*ms, start + 50*ms},
-		"usual run":         {holding(Options{}, usual...), start + 50*ms, start + 32*ms},
-		"after one stall":   {holding(Options{}, 10*ms, 900*ms), 0, start + 32*ms},
-		"early deadline":    {holding(Options{}, usual...), start + 5*ms, start + 5*ms},
-		"extended deadline": {holding(Options{ExcludesFunction: true}, usual...), start + 5*ms, start + 32*ms},
-		"slow remote run":   {holding(Options{FirstRun: 40 * ms}, usual...), 0, start + 80*ms},
+		"no estimate":     {holding(Options{}), 0},
+		"usual run":       {holding(Options{}, usual...), start + 32*ms},
+		"after one stall": {holding(Options{}, 10*ms, 900*ms), start + 32*ms},
+		"slow remote run": {holding(Options{IsRemote: true, FirstRun: 40 * ms}, usual...), start + 80*ms},
 	} {
-		assert.Equal(t, test.want, test.call.ResumeFunction(Moment{start, test.deadline}), name)
-		release, checkAt := test.call.CheckTurn(Moment{start + ms, test.deadline})
-		assert.False(t, release, name)
-		assert.Equal(t, test.want, checkAt, name)
-		release, _ = test.call.CheckTurn(Moment{max(test.want, start), test.deadline})
-		assert.Equal(t, test.want != 0, release, name)
+		assert.Equal(t, test.want, test.call.ResumeFunction(Moment{Now: start}), name)
+		assert.False(t, test.call.IsTurnOver(start+ms), name)
+		assert.Equal(t, test.want != 0, test.call.IsTurnOver(max(test.want, start)), name)
 	}
 }
 
+// trying returns the retry of a function of three round trips, which has two tries, at its read of the shards 1 and 2.
+func trying() *Call {
+	c := holding(Options{})
+	c.SetRoundTrip(ms)
+	c.ResumeFunction(Moment{Now: start})
+	c.BeginCommit(nil, start+3*ms)
+	c.BeginRetry(false, start)
+	c.BeginRound([]string{"a", "b"}, []txn.ShardID{1, 2}, false, Moment{Now: start})
+	return c
+}
+
+func TestStepsOfATry(t *testing.T) {
+	type exchange struct {
+		blocked Blockage
+		after   int64
+		want    Step
+	}
+	busy := exchange{Blockage{Shard: 2, HotKey: []byte("b")}, 0, Step{Release: true, Read: KeysAtShard, Shard: 2}}
+	queued := Blockage{Shard: 2, Queued: true}
+	turn := exchange{want: Step{Read: KeysElsewhere, Shard: 2}}
+	inOrder := Step{Read: AllKeys}
+	for name, script := range map[string][]exchange{
+		"free keys":      {{}},
+		"one wait":       {busy, {queued, 0, Step{Read: KeysAtShard, Shard: 2}}, turn, {}},
+		"no tries left":  {busy, turn, busy, {want: inOrder}, {queued, 0, inOrder}, {}},
+		"old priority":   {busy, {queued, reservationMax, inOrder}},
+		"shard of 1.0.0": {{queued, 0, inOrder}, {}},
+		"deadline":       {busy, {busy.blocked, 2 * reservationMax, Step{Refuse: true}}},
+	} {
+		c := trying()
+		for i, next := range script {
+			at := Moment{Now: start + next.after, Deadline: start + 2*reservationMax}
+			step := c.AfterRead(next.blocked, ms, at)
+			require.Equal(t, next.want, step, "%s: step %d", name, i)
+			if step.Release {
+				c.Released()
+			}
+			if step.Read != NoKeys {
+				c.RepeatRound(slices.DeleteFunc([]txn.ShardID{1, 2}, func(s txn.ShardID) bool { return !step.Reads(s) }))
+				flags := c.Request(true, at)
+				assert.Equal(t, PlaceByAge, flags.Place, name)
+				assert.Equal(t, step.Read != AllKeys, flags.LastWait, name)
+				assert.Equal(t, step.Read == KeysElsewhere, flags.WaitMax == 0, name)
+			}
+		}
+	}
+}
+
+func TestTryWithdrawsItsPromiseEverywhere(t *testing.T) {
+	c := trying()
+	c.Reserved(2, true, start)
+	assert.Equal(t, []txn.ShardID{1, 2}, c.BeginRound([]string{"c"}, []txn.ShardID{3}, false, Moment{Now: start}))
+}
+
 func TestFlagsOfASecondRead(t *testing.T) {
+	first := []txn.ShardID{1}
 	for name, test := range map[string]struct {
-		retries      int
-		isIntent     bool
-		shard, renew txn.ShardID
-		want         Flags
+		retries  int
+		isIntent bool
+		shard    txn.ShardID
+		renew    []txn.ShardID
+		want     Flags
 	}{
 		"same shard":    {shard: 1, want: Flags{Optimistic: true, LastWait: true, LimitsWait: true}},
 		"another shard": {shard: 2, want: Flags{Optimistic: true, LimitsWait: true}},
-		"write intent":  {isIntent: true, shard: 2, renew: 1},
-		"retry":         {retries: 1, shard: 2, renew: 1, want: Flags{ReserveAll: true, Optimistic: true}},
+		"write intent":  {isIntent: true, shard: 2, renew: first},
+		"retry":         {retries: 1, shard: 2, renew: first, want: Flags{ReserveAll: true, Optimistic: true}},
 		"late retry":    {retries: optimisticRuns, shard: 1, want: Flags{ReserveAll: true, LastWait: true}},
 	} {
 		c := holding(Options{})
 		for range test.retries {
-			c.BeginRetry(nil, start)
+			c.BeginRetry(false, start)
 		}
 		at := Moment{Now: start}
 		assert.Equal(t, test.renew, c.BeginRound([]string{"b"}, []txn.ShardID{test.shard}, test.isIntent, at), name)
@@ -89,7 +142,7 @@ func TestFirstRunGivesUpItsKeysAtABusyOne(t *testing.T) {
 	c := holding(Options{})
 	at := Moment{Now: start}
 	c.BeginRound([]string{"b"}, []txn.ShardID{2}, false, at)
-	require.Equal(t, Release, c.CheckWait(2, []byte("b"), at))
+	require.Equal(t, Step{Release: true}, c.AfterRead(Blockage{Shard: 2, HotKey: []byte("b")}, 0, at))
 	c.Released()
 	assert.Empty(t, c.Held())
 	assert.Equal(t, PlaceNone, c.Request(true, at).Place)
@@ -102,22 +155,23 @@ func TestEndOfAWait(t *testing.T) {
 	for name, test := range map[string]struct {
 		sent, answered int64
 		hotKey         []byte
-		want           WaitAction
+		again          bool
 	}{
-		"queued with time left":    {0, 100 * ms, nil, Repeat},
-		"queued at the limit":      {0, 180 * ms, nil, Repeat},
-		"queued although overdue":  {180 * ms, 181 * ms, nil, Refuse},
-		"removed at the limit":     {0, 180 * ms, []byte("a"), Refuse},
-		"removed with little time": {0, 170 * ms, []byte("a"), Refuse},
-		"removed with much time":   {0, 100 * ms, []byte("a"), Repeat},
+		"queued with time left":    {0, 100 * ms, nil, true},
+		"queued at the limit":      {0, 180 * ms, nil, false},
+		"queued although overdue":  {180 * ms, 181 * ms, nil, false},
+		"removed at the limit":     {0, 180 * ms, []byte("a"), false},
+		"removed with little time": {0, 170 * ms, []byte("a"), false},
+		"removed with much time":   {0, 100 * ms, []byte("a"), true},
 	} {
 		const deadline = start + 200*ms
 		c := holding(Options{})
 		c.Waited(test.sent)
 		assert.Equal(t, 180*ms-test.sent, c.Request(true, Moment{start + test.sent, deadline}).WaitMax, name)
 		c.Waited(test.answered - test.sent)
-		assert.Equal(t, test.want, c.CheckWait(1, test.hotKey, Moment{start + test.answered, deadline}), name)
-		assert.Equal(t, test.want == Refuse, c.RefusedAt() == 1, name)
+		blocked := Blockage{Shard: 1, Queued: test.hotKey == nil, HotKey: test.hotKey}
+		assert.Equal(t, test.again, c.WaitsAgain(blocked, Moment{start + test.answered, deadline}), name)
+		assert.Equal(t, !test.again, c.RefusedAt() == 1, name)
 	}
 }
 
@@ -134,7 +188,7 @@ func TestOnlyOldReservationsAreRenewed(t *testing.T) {
 func TestProfileTableForgetsOldKeys(t *testing.T) {
 	var table ProfileTable
 	for hash := range uint64(2*profilesMax + 1) {
-		table.Add(hash, Sample{})
+		table.Add(hash, Sample{work: work{run: ms}})
 	}
 	assert.Zero(t, table.Estimate(profilesMax-1).calls)
 	assert.Equal(t, 1, table.Estimate(profilesMax).calls)

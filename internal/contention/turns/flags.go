@@ -35,7 +35,8 @@ type Flags struct {
 
 // Request notes that a request is about to be sent, and returns its flags.
 func (c *Call) Request(isRead bool, at Moment) Flags {
-	flags := Flags{ReserveAll: c.isRetry(), Extension: c.extension()}
+	flags := Flags{ReserveAll: c.isRetry()}
+	flags.Extension = min(c.turnLength(at), reservationMax)                       // rule: TimeoutCoversTurn
 	if c.options.IsRenewal && at.Now-c.PriorityTime() >= c.options.RenewalDelay { // rule: LateRenewalGoesFirst
 		flags.Place = PlaceFirst
 	}
@@ -46,34 +47,23 @@ func (c *Call) Request(isRead bool, at Moment) Flags {
 	switch {
 	case isRead && c.run.unqueued: // rule: LostTurnReservesNothing
 		flags.Place = PlaceNone
-	case isRead && c.run.wontWait:
+	case isRead && (c.run.mode == learn || c.run.mode == try):
 		flags.LimitsWait = true
 	case at.Deadline != 0:
 		flags.LimitsWait = true
 		flags.WaitMax = c.timeToWait(at)
-		c.run.isOverdue = flags.WaitMax < millisecond
 	}
 	return flags
 }
 
-// extension covers twice the longest run so far, so every retry of a slow function is protected for longer than the
-// run that failed.
-func (c *Call) extension() int64 {
-	var covered int64
-	covered = max(covered, c.history.longestRun) // rule: TimeoutCoversOwnRun
-	covered = max(covered, c.history.usual.run)  // rule: TimeoutCoversUsualRun
-	covered += c.roundTrip                       // rule: TimeoutCoversRoundTrip
-	return min(2*covered, reservationMax)
-}
-
 func (c *Call) isOptimistic(at Moment) bool {
 	run := c.retries
-	if c.run.commitBegan != 0 { // a rejection begins the turn of the next run
+	if c.run.isCommitting { // a rejection begins the turn of the next run
 		run++
 	}
 	switch {
 	case run >= optimisticRuns: // rule: OptimismEnds
-	case !c.run.lastWait && writerShare*len(c.history.writes) >= len(c.history.keys): // rule: WriterIsProtected
+	case !c.run.atOneShard && writerShare*len(c.history.writes) >= len(c.history.keys): // rule: WriterIsProtected
 	case c.history.endedEarly: // rule: OptimismNeedsWrites
 	default:
 		return c.canWasteRuns(at)

@@ -1,9 +1,6 @@
 package turns
 
-import (
-	"math/bits"
-	"slices"
-)
+import "math/bits"
 
 // The clerk cannot tell one function from another: wrappers and gateways pass all of them through the same code. So it
 // learns from the calls that have used the same keys.
@@ -15,10 +12,12 @@ const (
 	profilesMax = 1024
 	// ProfiledKeysMax is the number of keys of one read or call that have profiles.
 	ProfiledKeysMax = 64
-	// A key is rarely written if fewer than rareWritesPercent of at least rareWritesCallsMin calls have written it.
-	rareWritesPercent, rareWritesCallsMin = 30, 4
-	// A first run expects to read more hot keys if followedMin of the calls that began with its key have done so.
-	followedMin = 2
+	// A key is rarely or usually written if the share of the calls that write it is outside these limits.
+	rareWritesPercent, usualWritesPercent = 30, 75
+	// oftenCallsMin is the number of calls from which a key is known to be contended.
+	oftenCallsMin = 4
+	// allKeys is no valid key. Its profile has all contended calls of the clerk.
+	allKeys = ""
 )
 
 // work describes how long a call takes.
@@ -27,6 +26,8 @@ type work struct {
 	run int64
 	// total is the time of the whole call, with its retries, but without its longest wait.
 	total int64
+	// function is the part of run in the caller's code, after the first read.
+	function int64
 }
 
 // Estimate is what the profile of a key predicts for the next call. The zero value means that nothing is known.
@@ -35,24 +36,17 @@ type Estimate struct {
 	calls int
 	// writesPercent is the share of the calls that have written the key.
 	writesPercent int
-	// followedByHotKeys counts those that have begun with it, and then read a key that isHot.
-	followedByHotKeys int
-	// isHot is set if a call has lost its turn at the key.
-	isHot bool
-	// writesVary is set if some calls have only read it, and others have written it without a write intent.
+	// readsFollow is set if a call has begun with the key, and then spent most of its first run in reads.
+	readsFollow bool
+	// writesVary is set if any guess about the next call's write would often be wrong.
 	writesVary bool
 }
 
 // IsRarelyWritten reports whether most calls are known to only read the key.
-func (e Estimate) IsRarelyWritten() bool {
-	if e.calls < rareWritesCallsMin { // rule: RareNeedsCalls
-		return false
-	}
-	return e.writesPercent < rareWritesPercent
-}
+func (e Estimate) IsRarelyWritten() bool { return e.calls > 0 && e.writesPercent < rareWritesPercent }
 
 // IsOftenWritten reports whether the key is known to be contended, and not rarely written.
-func (e Estimate) IsOftenWritten() bool { return e.calls >= rareWritesCallsMin && !e.IsRarelyWritten() }
+func (e Estimate) IsOftenWritten() bool { return e.calls >= oftenCallsMin && !e.IsRarelyWritten() }
 
 // or returns the estimate that says more about a call that reads both keys. That is the one of the key that is written
 // more often: unrelated functions share the keys that they only read.
@@ -64,24 +58,28 @@ func (e Estimate) or(other Estimate) Estimate {
 }
 
 func (e Estimate) saysLessThan(other Estimate) bool {
-	if other.writesPercent != e.writesPercent { // rule: PreferWrittenKey
-		return other.total > 0 && other.writesPercent > e.writesPercent
-	}
-	return other.total > e.total // rule: PreferLongerWork
+	return other.total > 0 && other.writesPercent > e.writesPercent // rule: PreferWrittenKey
 }
 
-// Sample is how one call has used a key.
+// Sample is how one call has used a key. Of a call that was late, only the total is known.
 type Sample struct {
 	work
-	written, intended, lost, followed bool
+	written, intended, followed bool
 }
 
 // profile has the last calls that have read a contended key.
 type profile struct {
 	Estimate
-	runs, totals                      [profileCalls]int64
-	written, intended, lost, followed uint16 // a bit for each call
-	next                              int
+	runs, totals                durations
+	written, intended, followed uint16 // a bit for each of runs
+}
+
+// durations has the latest sample first.
+type durations [profileCalls]int64
+
+func (d *durations) add(sample int64) {
+	copy(d[1:], d[:])
+	d[0] = sample
 }
 
 // shift adds a bit, and drops the oldest.
@@ -93,29 +91,25 @@ func shift(history uint16, set bool) uint16 {
 }
 
 func (p *profile) add(sample Sample) {
-	p.runs[p.next] = sample.run
-	p.totals[p.next] = sample.total
-	p.next = (p.next + 1) % profileCalls
+	p.totals.add(sample.total)
+	p.total = secondLongest(&p.totals) // rule: CoverSlowFunctions
+	if sample.run == 0 {
+		return
+	}
+	p.runs.add(sample.run)
+	p.run = secondLongest(&p.runs) // rule: IgnoreLongest
+	p.function = sample.function
 	p.calls = min(p.calls+1, profileCalls)
 	p.written = shift(p.written, sample.written)
-	p.lost = shift(p.lost, sample.lost)
-	p.followed = shift(p.followed, sample.followed)
 	p.intended = shift(p.intended, sample.intended) // rule: IntentIsNoGuess
-
-	runs := p.runs
-	if p.calls >= profileCalls/2 { // rule: IgnoreTwoStalls
-		runs[slices.Index(runs[:], slices.Max(runs[:]))] = 0
-	}
-	p.run = secondLongest(&runs)       // rule: IgnoreLongest
-	p.total = secondLongest(&p.totals) // rule: CoverSlowFunctions
+	p.followed = shift(p.followed, sample.followed)
+	p.readsFollow = p.followed != 0
 	p.writesPercent = 100 * bits.OnesCount16(p.written) / p.calls
-	p.writesVary = p.writesPercent < 100 && p.written&^p.intended != 0
-	p.followedByHotKeys = bits.OnesCount16(p.followed)
-	p.isHot = p.lost != 0
+	p.writesVary = p.IsOftenWritten() && p.writesPercent <= usualWritesPercent && p.written&^p.intended != 0
 }
 
 // secondLongest covers the slowest of the functions that use a key regularly. No single call affects it.
-func secondLongest(samples *[profileCalls]int64) (second int64) {
+func secondLongest(samples *durations) (second int64) {
 	longest := int64(0)
 	for _, sample := range samples {
 		second = max(second, min(longest, sample))

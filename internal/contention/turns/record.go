@@ -13,14 +13,15 @@ type callRecord struct {
 	// keys are the first keys that the call has read, and usual their estimate.
 	keys  []string
 	usual Estimate
-	// firstRound counts those of the keys that the first read has asked for.
-	firstRound int
-	// lostAt is the key at which the call has last lost its turn: in its first run by giving up, or later by a
-	// conflict.
+	// firstRound counts those of the keys that the first read has asked for. laterReads is the time of the other reads
+	// of the first run, and readsAreLong is set if a retry, which needs one round, would take less than half as long.
+	firstRound   int
+	laterReads   int64
+	readsAreLong bool
+	// lostAt is the key at which the first run has given up its turn.
 	lostAt string
-	// writesVary is set if only some calls write one of the keys, and hotKeysFollow if its calls go on to other hot
-	// keys.
-	writesVary, hotKeysFollow bool
+	// writesVary and readsFollow are set if they hold for the Estimate of any key.
+	writesVary, readsFollow bool
 	// usesIntents is set once a run has had a write intent.
 	usesIntents bool
 	// endedEarly is set if a run has returned an error, so that it has not shown its writes.
@@ -30,16 +31,17 @@ type callRecord struct {
 
 	// waited is the call's total time in queues, and wait that of its current or last wait.
 	waited, wait, longestWait int64
-	// awaitsRetry is set during a wait that follows a rejected commit.
-	awaitsRetry bool
 	// refusedAt is the shard at which a wait has used up the call's time, or 0.
 	refusedAt txn.ShardID
 
-	// lastRun is the duration of the last run that has reached its commit, and writes are those of that run.
-	lastRun    int64
-	writes     []txn.WriteEntry
-	longestRun int64 // of the runs that a timeout could cover
-	turnMin    int64 // twice the longest run of all
+	// lastRun is the duration of the last run that has reached its commit. lastFunction and writes belong to it too.
+	lastRun, lastFunction        int64
+	writes                       []txn.WriteEntry
+	longestRun, secondLongestRun int64
+	// readTrip is the time of the last read, without its wait.
+	readTrip int64
+	// clerkWork is the estimate of allKeys, if the call's own keys have none.
+	clerkWork work
 
 	firstKeys [2]string // the initial storage of keys
 }
@@ -58,10 +60,13 @@ func (c *Call) addKeys(keys []string) {
 			h.keys = append(h.keys, key)
 			h.usual = h.usual.or(next)
 			h.writesVary = h.writesVary || next.writesVary
-			h.hotKeysFollow = h.hotKeysFollow || next.followedByHotKeys >= followedMin
+			h.readsFollow = h.readsFollow || next.readsFollow
 		}
 	}
 	h.firstRound = cmp.Or(h.firstRound, len(h.keys))
+	if h.usual.run == 0 { // rule: NewKeyHasClerksRun
+		h.clerkWork = c.options.Profiles.Estimate(allKeys).work
+	}
 }
 
 // refreshEstimate takes the calls into account that have ended during a wait.
@@ -72,22 +77,34 @@ func (c *Call) refreshEstimate() {
 	}
 }
 
+// usualWork returns the estimate that limits turns and tries. It does not limit a wait, because the calls on other keys
+// must not cause a refusal.
+func (c *Call) usualWork() work {
+	if c.history.usual.run == 0 {
+		return c.history.clerkWork
+	}
+	return c.history.usual.work
+}
+
 // addRun adds a run that has reached its commit.
 func (c *Call) addRun(took int64, writes []txn.WriteEntry) {
+	if !c.isRetry() {
+		c.history.readsAreLong = 2*c.history.laterReads > took+2*c.history.readTrip
+	}
 	c.history.lastRun = max(took, 1)
+	c.history.lastFunction = c.run.function
 	c.history.writes = writes
-	c.history.awaitsRetry = false
 	c.coverRun(took)
 }
 
 // coverRun makes the call's later turns long enough for a run. One that is longer than any timeout would block other
 // calls in vain.
 func (c *Call) coverRun(took int64) {
-	c.history.turnMin = max(c.history.turnMin, 2*took)
-	c.history.longestRun = max(c.history.longestRun, took)
-	if c.history.longestRun > reservationMax { // rule: TimeoutIgnoresHopelessRun
-		c.history.longestRun = 0
+	if took > reservationMax { // rule: TurnIgnoresHopelessRun
+		return
 	}
+	c.history.secondLongestRun = max(c.history.secondLongestRun, min(c.history.longestRun, took))
+	c.history.longestRun = max(c.history.longestRun, took)
 }
 
 // FunctionFailed notes that a run has returned an error, before its reads are validated.
@@ -98,57 +115,40 @@ func (c *Call) IsContended() bool {
 	return c.history.contended // rule: SkipUncontended (true)
 }
 
-// Outcome is how a call has ended. The zero value is a commit.
-type Outcome struct {
-	Failed bool
-	// Canceled is set if the caller has canceled it, and OutOfTime if it was refused or has missed its deadline.
-	Canceled, OutOfTime bool
-}
+// Outcome is how a call has ended.
+type Outcome uint8
+
+// The outcomes of a call.
+const (
+	Succeeded Outcome = iota
+	OutOfTime         // it was refused, or has missed its deadline
+	Failed
+)
 
 // End adds the call to the profiles of its keys.
 func (c *Call) End(outcome Outcome, now int64) {
-	h := &c.history
-	switch {
-	case !c.IsContended():
-		return
-	case outcome.Canceled: // rule: SkipCancelled
-		return
-	case outcome.OutOfTime && h.refusedAt != 0 && h.wait == h.longestWait: // it never had its turn; rule: SkipRefused
+	if !c.IsContended() {
 		return
 	}
-	sample := Sample{work: c.measure(outcome, now), intended: h.usesIntents}
-	followed := slices.ContainsFunc(h.keys[h.firstRound:], c.isHot)
-	writesAreUnknown := h.lastRun == 0 || (h.endedEarly && outcome.Failed && c.options.IsRemote)
+	h := &c.history
+	sample := Sample{work: work{total: now - c.options.Began}, intended: h.usesIntents}
+	sample.total -= h.longestWait // rule: TotalExcludesWait
+	hadTurn := h.refusedAt == 0 || h.wait < h.longestWait
+	switch {
+	case outcome == OutOfTime && hadTurn: // rule: LateCallDoubles
+		sample.total *= 2 // it needed more than it had left, by an unknown amount
+	case outcome != Succeeded: // rule: OnlyCommittedRuns
+		return
+	default:
+		sample.run = h.lastRun
+		sample.function = h.lastFunction
+	}
+	c.options.Profiles.Add(allKeys, sample)
 	for i, key := range h.keys {
-		sample.lost = key == h.lostAt
-		sample.followed = followed && i < h.firstRound
+		sample.followed = h.readsAreLong && i < h.firstRound
 		_, sample.written = slices.BinarySearchFunc(h.writes, key, func(w txn.WriteEntry, key string) int {
 			return strings.Compare(w.OID, key)
 		})
-		if writesAreUnknown { // the call then confirms the estimate; rule: UnknownWritesAreNoReads
-			sample.written = !c.options.Profiles.Estimate(key).IsRarelyWritten()
-		}
 		c.options.Profiles.Add(key, sample)
 	}
-}
-
-// measure returns the work of a call that has ended.
-func (c *Call) measure(outcome Outcome, now int64) work {
-	measured := work{total: now - c.options.Began}
-	measured.total -= c.history.longestWait // rule: TotalExcludesWait
-	if outcome.OutOfTime {
-		measured.total *= 2 // it needed more than it had left, by an unknown amount; rule: LateCallDoubles
-	}
-	switch {
-	case outcome.Failed: // a function that waits for its own turn never commits; rule: OnlyCommittedRuns
-	case c.history.lastRun > reservationMax: // rule: OnlyCoverableRuns
-	default:
-		measured.run = c.history.lastRun
-	}
-	return measured
-}
-
-// isHot reports whether this call or a recent one has lost its turn at a key.
-func (c *Call) isHot(key string) bool {
-	return key == c.history.lostAt || c.options.Profiles.Estimate(key).isHot // rule: OnlyHotKeysAreLearned (true)
 }

@@ -10,24 +10,21 @@ import (
 // A run that holds reservations blocks other calls, and those hold their other keys meanwhile. This file keeps such
 // chains short. A run gives up its reservations, and continues as in plain OCC, in two cases:
 //
-//   - It takes much longer than the runs on its keys usually do, or its deadline has passed.
+//   - It takes much longer than the runs on its keys usually do.
 //   - It is a first run, and would have to wait for a key before it knows what it needs: it holds another key, or the
-//     calls on this one vary. It only learns its keys and writes then, and its retry waits for all of them at once.
+//     calls on this one vary or go on reading. It only learns its keys and writes then, and its retry waits for all of
+//     them at once.
 
 const (
 	// A turn lasts turnFactor times the usual run, plus turnSlack for the scheduler and the garbage collector.
 	turnFactor = 3
 	turnSlack  = 2 * millisecond
-	// After promptRetriesMax retries, a call pauses for 1/pauseShare of its age, and at most pauseMax.
-	promptRetriesMax = 8
-	pauseShare       = 4
-	pauseMax         = 1000 * millisecond
 )
 
-// BeginRound precedes the requests that read some keys at their shards. It returns a shard that needs a renewal
-// first, to withdraw the promise of Flags.LastWait, or 0.
-func (c *Call) BeginRound(keys []string, shards []txn.ShardID, isIntent bool, at Moment) (renew txn.ShardID) {
-	c.run.inFunction = false
+// BeginRound precedes the requests that read some keys at their shards. It returns the shards that need a renewal
+// first, to withdraw the promise of Flags.LastWait.
+func (c *Call) BeginRound(keys []string, shards []txn.ShardID, isIntent bool, at Moment) (renew []txn.ShardID) {
+	c.leaveFunction(at.Now)
 	c.history.wait = 0
 	c.addKeys(keys)
 	if isIntent {
@@ -35,16 +32,29 @@ func (c *Call) BeginRound(keys []string, shards []txn.ShardID, isIntent bool, at
 		c.run.unqueued = false // rule: IntentRejoins
 		c.history.usesIntents = true
 	}
-	c.run.wontWait = c.mustLearn(at)
+	isFirst := !c.run.usesKeys && !c.run.unqueued && !c.history.usesIntents
+	switch {
+	case c.mustLearn(at):
+		c.run.mode = learn
+	case isFirst && len(shards) > 1 && c.hasTry(at): // rule: WaitWithoutKeys
+		c.run.mode = try
+	default:
+		c.run.mode = waitEverywhere
+	}
+	c.run.usesKeys = true
 	return c.updatePromise(shards)
 }
 
-// RepeatRound is BeginRound for a blocked read that is sent again. A move may have spread its keys over several shards.
-func (c *Call) RepeatRound(shards []txn.ShardID) (renew txn.ShardID) {
-	if c.run.lastWait { // rule: PromiseFollowsMoves
-		return c.updatePromise(shards)
+// RepeatRound is BeginRound for the further requests of a read. A try or a move may have changed its shards.
+func (c *Call) RepeatRound(shards []txn.ShardID) (renew []txn.ShardID) {
+	return c.updatePromise(shards)
+}
+
+func (c *Call) leaveFunction(now int64) {
+	if c.run.resumed != 0 {
+		c.run.function += now - c.run.resumed
 	}
-	return 0
+	c.run.resumed = 0
 }
 
 // mustLearn reports whether the run should learn its keys and writes instead of waiting.
@@ -56,14 +66,10 @@ func (c *Call) mustLearn(at Moment) bool {
 		return false
 	case len(c.held) > 0: // rule: FirstRunDoesNotWait
 		return true
-	case !c.canWasteRuns(at):
-		return false
 	case c.history.writesVary: // rule: LearnWrites
-		return true
-	case c.options.IsRemote: // rule: RemoteCallKeepsFirstTurn
-		return false
+		return c.canWasteRuns(at)
 	default:
-		return c.history.hotKeysFollow // rule: LearnKeys
+		return c.history.readsFollow && c.canWasteRuns(at) // rule: LearnKeys
 	}
 }
 
@@ -76,33 +82,39 @@ func (c *Call) canWasteRuns(at Moment) bool {
 	return !c.options.IsRenewal
 }
 
-// updatePromise sets lastWait for a read of some shards. Older transactions may be waiting for a run that has made that
-// promise, so the run withdraws it before it waits elsewhere.
-func (c *Call) updatePromise(shards []txn.ShardID) (renew txn.ShardID) {
-	isElsewhere := func(r Reservation) bool { return r.Shard != shards[0] }
-	c.run.lastWait = len(shards) == 1 && !slices.ContainsFunc(c.held, isElsewhere) // rule: PromiseLastWait
+// updatePromise sets lastWait for requests to some shards. Older transactions may be waiting for a run that has made
+// that promise, so before it waits elsewhere, the run withdraws it by a renewal at the returned shards.
+func (c *Call) updatePromise(shards []txn.ShardID) (renew []txn.ShardID) {
+	isElsewhere := func(r Reservation) bool { return !slices.Contains(shards, r.Shard) }
+	c.run.atOneShard = len(shards) == 1 && !slices.ContainsFunc(c.held, isElsewhere)
+	c.run.lastWait = c.run.atOneShard || c.run.mode == try // rule: PromiseLastWait
 	switch {
 	case c.run.lastWait:
-		c.promisedTo = shards[0]
-	case !c.run.wontWait && !slices.Contains(shards, c.promisedTo): // rule: PromiseIsWithdrawn
-		renew = c.promisedTo
-		c.promisedTo = 0
+		c.hasPromised = true
+	case c.run.mode != learn: // rule: PromiseIsWithdrawn
+		renew = slices.DeleteFunc(c.AwaitedAt(), func(s txn.ShardID) bool { return slices.Contains(shards, s) })
+		c.hasPromised = false
 	}
 	return renew
 }
 
-// AwaitedAt returns the shard at which older transactions may be waiting for the run, or 0. If the driver holds back
-// a request, it must send that shard a renewal without Flags.LastWait. The shard cannot see such a wait, and the reads
-// ahead of the request may be waiting for the run.
-func (c *Call) AwaitedAt() txn.ShardID {
-	if len(c.held) > 0 { // rule: HeldRunIsNotAwaited
-		return c.promisedTo
+// IsAwaited reports whether older transactions may be waiting for the run. If the driver then holds back a request, it
+// must send renewals without Flags.LastWait. The shards cannot see such a wait, and the reads ahead of the request may
+// be waiting for the run.
+func (c *Call) IsAwaited() bool {
+	return c.hasPromised && len(c.held) > 0 // rule: HeldRunIsNotAwaited
+}
+
+// AwaitedAt returns the shards for those renewals.
+func (c *Call) AwaitedAt() []txn.ShardID {
+	if c.hasPromised {
+		return c.heldShards()
 	}
-	return 0
+	return nil
 }
 
 // IsLearning reports whether a first run has given up its turn, and has not begun to commit.
-func (c *Call) IsLearning() bool { return !c.isRetry() && c.run.unqueued && c.run.commitBegan == 0 }
+func (c *Call) IsLearning() bool { return !c.isRetry() && c.run.unqueued && !c.run.isCommitting }
 
 // ExpectedConflict returns the key at which a learning run has given up its turn, if the run should skip its commit.
 // Otherwise it returns "". shards is the number of shards of Keys.
@@ -119,63 +131,41 @@ func (c *Call) ExpectedConflict(shards int, at Moment) string {
 // SkippedCommit follows the BeginCommit of such a run. Its retry waits in the queues instead of backing off.
 func (c *Call) SkippedCommit() { c.granted = true }
 
-// PauseAfterLosses returns how long a call should leave the queues before its retry, if that is positive. Older calls
-// that wait for another key arrive one by one, and each would waste one of its runs. The call keeps its priority, which
-// a shard accepts again only while it is recent.
-func (c *Call) PauseAfterLosses(at Moment) int64 {
-	age := at.Now - c.PriorityTime()
-	if !c.granted || c.retries < promptRetriesMax || age > ageMax || !c.canWasteRuns(at) { // rule: LoserPauses (true)
-		return 0
-	}
-	if at.Deadline != 0 {
-		age = min(age, c.timeToWait(at))
-	}
-	return min(age/pauseShare, pauseMax)
-}
-
-// ResumeFunction notes that the caller's code continues. It returns when to call CheckTurn, or 0. It ignores the
-// Moment if the call holds no reservation.
+// ResumeFunction notes that the caller's code continues. It returns when to call IsTurnOver, or 0.
 func (c *Call) ResumeFunction(at Moment) (checkAt int64) {
-	c.run.inFunction = true
+	c.run.resumed = at.Now
 	if len(c.held) == 0 {
 		return 0
 	}
 	c.run.turnBegan = cmp.Or(c.run.turnBegan, at.Now)
-	return c.turnEnd(at.Deadline)
+	c.run.turnEnd = 0
+	if c.usualWork().run > 0 { // otherwise only the timeout limits it; rule: TurnEnds
+		c.run.turnEnd = c.run.turnBegan + c.turnLength(at)
+	}
+	return c.run.turnEnd
 }
 
-// CheckTurn reports whether the function has outlasted its turn, so that the driver must release the reservations.
-// Otherwise it returns when to check again, or 0. A late or extra call is harmless.
-func (c *Call) CheckTurn(at Moment) (release bool, checkAt int64) {
-	switch end := c.turnEnd(at.Deadline); {
-	case !c.run.inFunction: // rule: TurnEndsOnlyInFunction
-	case c.run.turnBegan == 0, end == 0:
-	case at.Now >= end:
-		release = true
-	default:
-		checkAt = end // the deadline has moved; rule: TurnFollowsDeadline
+// IsTurnOver reports whether the function has outlasted its turn, so that the driver must release the reservations. An
+// early, late or extra call is harmless.
+func (c *Call) IsTurnOver(now int64) bool {
+	if c.run.resumed == 0 { // rule: TurnEndsOnlyInFunction
+		return false
 	}
-	return release, checkAt
+	return len(c.held) > 0 && c.run.turnEnd != 0 && now >= c.run.turnEnd
 }
 
-// turnEnd returns 0 if only the reservation's timeout limits the turn. Each retry gets twice the longest run so far,
-// so the turn grows until it covers the function.
-func (c *Call) turnEnd(deadline int64) (end int64) {
-	length := c.history.usual.run
-	if length == 0 { // rule: OwnRunLimitsTurn
-		length = c.history.lastRun
+// turnLength is at least twice the long runs of the call, so the turn grows until it covers the function.
+func (c *Call) turnLength(at Moment) int64 {
+	length := c.usualWork().run
+	ownRun := c.history.longestRun
+	if length == 0 {
+		return 2 * ownRun
 	}
-	if length > 0 { // rule: TurnEnds
-		length *= turnFactor                    // rule: TurnAllowsVariation
-		length += turnSlack                     // rule: TurnAllowsPause
-		length = max(length, c.history.turnMin) // rule: TurnGrows
-		end = c.run.turnBegan + length
+	if !c.options.IsRemote && c.canWasteRuns(at) { // rule: OneLongRunIsAStall
+		ownRun = c.history.secondLongestRun
 	}
-	if c.options.ExcludesFunction { // rule: TurnOutlastsExtendedDeadline
-		return end
-	}
-	if deadline != 0 && (end == 0 || deadline < end) { // rule: TurnEndsAtDeadline
-		return deadline
-	}
-	return end
+	length *= turnFactor           // rule: TurnAllowsVariation
+	length += turnSlack            // rule: TurnAllowsPause
+	length = max(length, 2*ownRun) // rule: TurnGrows
+	return length
 }

@@ -16,12 +16,12 @@ func (b Budget) omits(rule omit.Rule) bool   { return b.omitted.Has(rule) }
 func (e Estimate) omits(rule omit.Rule) bool { return e.omitted.Has(rule) }
 
 // mutatedEstimate returns the longest of all samples, or the median, instead of the second longest.
-func (p *profile) mutatedEstimate(all, trimmed *[profileCalls]int64) int64 {
+func (p *profile) mutatedEstimate(all *durations) int64 {
 	switch {
 	case p.omits(RuleIgnoreLongest):
-		return slices.Max(all[:p.calls])
+		return slices.Max(all[:])
 	case p.omits(RuleCoverSlowFunctions):
-		return min(slices.Sorted(slices.Values(trimmed[:p.calls]))[p.calls/2], secondLongest(trimmed))
+		return min(slices.Sorted(slices.Values(all[:max(p.calls, 1)]))[p.calls/2], secondLongest(all))
 	}
-	return secondLongest(trimmed)
+	return secondLongest(all)
 }
