@@ -49,7 +49,7 @@ func TestRefusedRetryDoesNotReturn(t *testing.T) {
 		defer cancel()
 		call := c.newUpdateCall(ctx)
 		call.reservations.beginRetry(false)
-		retry := call.begin(localValues{previous: footprint{reads: []string{"a", "b"}}}, true)
+		retry := call.begin(localValues{previous: footprint{reads: []string{"a"}}}, true)
 		_, err := retry.Get(ctx, "a")
 		require.ErrorIs(t, err, ErrOverloaded)
 		require.Equal(t, omit.Enabled, reads.Load() > 1)

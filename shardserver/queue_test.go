@@ -500,19 +500,21 @@ func TestReservationsEndWithTheTerm(t *testing.T) {
 	})
 }
 
-// Once a commit has shown that the readers of a key do not write it, they no longer wait for each other.
+// Each commit which shows that the readers of a key do not write it lets one more of them run at once.
 func TestReadersDoNotWaitForEachOther(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
-		runs := newRuns(t, c, 4)
+		runs := newRuns(t, c, 6)
 		runs[0].mustRead(t)
-		reads := []*pending{runs[1].read(), runs[2].read(), runs[3].read()}
-		reader := runs[0].transaction("", 1)
-		reader.Writes[0].OID = c.key(1, 1)
-		request := onePhaseRequest(reader)
-		request.GetCommitOnePhase().Claim = runs[0].claim
-		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, runs[0].send(request).await(t))
-		for _, read := range reads {
-			require.True(t, read.done())
+		reads := []*pending{runs[1].read(), runs[2].read(), runs[3].read(), runs[4].read(), runs[5].read()}
+		for i, run := range runs[:2] {
+			reader := run.transaction("", 1)
+			reader.Writes[0].OID = c.key(1, 1)
+			request := onePhaseRequest(reader)
+			request.GetCommitOnePhase().Claim = run.claim
+			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, run.send(request).await(t))
+			for j, read := range reads {
+				require.Equal(t, j < 2*(i+1), read.done(), "read %d after commit %d", j, i)
+			}
 		}
 	})
 }

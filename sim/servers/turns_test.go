@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// A run that stalls loses its turn after a few usual runs. Its retry may stall just as long, and commits.
+// A run that stalls loses its turn after a few usual runs. So does a second one, but a third commits.
 func TestStalledRunLosesItsTurn(t *testing.T) {
 	onBothBackends(t, nil, func(t *testing.T, _ *world, c *clerk.Clerk) {
 		increment := func(stall time.Duration) (runs int) {
@@ -30,15 +30,17 @@ func TestStalledRunLosesItsTurn(t *testing.T) {
 		increment(0)
 		increment(0) // a single call sets no estimate
 		var stalled sync.WaitGroup
-		stalled.Go(func() { assert.Equal(t, 2, increment(150*time.Millisecond)) })
+		stalled.Go(func() { assert.Equal(t, 3, increment(150*time.Millisecond)) })
 		time.Sleep(2 * time.Millisecond)
 		began := time.Now()
 		require.Equal(t, 1, increment(0))
 		require.Less(t, time.Since(began), 20*time.Millisecond)
 		time.Sleep(200 * time.Millisecond)
 		require.Equal(t, 1, increment(0))
+		time.Sleep(150 * time.Millisecond)
+		require.Equal(t, 1, increment(0))
 		stalled.Wait()
-		require.Equal(t, 5, valueOfHot(t, c))
+		require.Equal(t, 6, valueOfHot(t, c))
 	})
 }
 
