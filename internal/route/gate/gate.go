@@ -25,9 +25,12 @@ const (
 	baseSamples, delaySamplesMin, delaySamplesMax = 4, 2, 64
 	// loadScale gives an average load its fraction.
 	loadScale = 1024
-	// A call is admitted if the queues would delay it by at most this percentage of its spare time. With less, a group
-	// cannot fill its batches, and a slower link causes refusals. With more, a pause makes many calls late.
-	delayPercent = 28
+	// A call is admitted if the queues would delay it by at most this percentage of its spare time. Normally it is
+	// high, because a slower disk or link looks like a queue.
+	delayPercent, overloadDelayPercent = 33, 16
+	// At its capacity, a group delays a request by up to this many times its base latency: it waits for the batch
+	// before its own, and both are larger than under a light load.
+	batchFactor = 2
 	// At least 1/spareShare of a call's remaining time counts as spare.
 	spareShare = 4
 	// A measurement is recent for 1/sampleAgeShare of a call's timeout.
@@ -37,7 +40,7 @@ const (
 	// latency. It affects a call while it has more than affectedPercent of that call's timeout left.
 	overloadPercent, lingerFactor, affectedPercent = 80, 4, 40
 	// In an overload, a call waits for at most 1/overloadWaitShare of its timeout.
-	overloadWaitShare = 12
+	overloadWaitShare = 8
 	// The pace of a queue is measured over at least this percentage of the time that a call may wait.
 	pacePercent = 63
 	// A commit is late if less than lateFactor times its latency remains.
@@ -219,7 +222,11 @@ func (g *Gate) hasRoom(t *Ticket, now int64) bool {
 	remaining := t.Deadline - now
 	base := t.Reads*g.reads.base + t.Commits*g.commit.base
 	spare := max(remaining-base, remaining/spareShare) // rule: SpareExcludesBase, SomeTimeIsSpare
-	return load*(t.Reads*g.reads.perRequest+t.Commits*g.commit.perRequest) <= spare/100*delayPercent
+	allowed := spare / 100 * delayPercent
+	if g.isOverloadedFor(t.Timeout(), now) { // rule: ShortDelayInOverload
+		allowed = min(allowed, max(spare/100*overloadDelayPercent, batchFactor*base)) // rule: DelayFillsBatches
+	}
+	return load*(t.Reads*g.reads.perRequest+t.Commits*g.commit.perRequest) <= allowed
 }
 
 // tryAdmit reports whether a call may start, apart from the calls that are ahead of it. Without a recent measurement,

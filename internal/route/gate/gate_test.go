@@ -30,7 +30,7 @@ func TestGateDecidesAboutANewCall(t *testing.T) {
 		g.recordRefusal(readTicket(gateTimeout), gateNow)
 		for range g.pending {
 			earlier := readTicket(gateTimeout)
-			earlier.Began -= gateTimeout / 15
+			earlier.Began -= gateTimeout / overloadWaitShare * 4 / 5
 			g.Enqueue(earlier, &decision{})
 		}
 	}

@@ -77,6 +77,10 @@ const (
 
 	// RuleShortWaitInOverload: in an overload, a call may wait only briefly. Calls with more time left take its place.
 	RuleShortWaitInOverload
+	// RuleShortDelayInOverload: an overload allows less delay, which leaves a margin for pauses and slow functions.
+	RuleShortDelayInOverload
+	// RuleDelayFillsBatches: even an overload allows the delay that a group needs to fill its batches.
+	RuleDelayFillsBatches
 	// RuleLateCommit: a commit that would probably end after its deadline is not sent, so that its outcome is known.
 	RuleLateCommit
 	// RuleLateOnlyInOverload: a commit is late only in an overload. Otherwise a slow function or a pause is the likely

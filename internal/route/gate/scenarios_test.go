@@ -100,7 +100,7 @@ func TestGateTakesNoLateCommitForOverload(t *testing.T) {
 func TestGateSharesAShardWithManyClerks(t *testing.T) {
 	crowded := workloadRange{ratioMin: 5, ratioMax: 40, crowded: true}
 	playScenarios(t, []gateScenario{
-		{"goodput", unusedCapacityOfACrowd, crowded, 33, rules(RuleOneRequestIsLight)},
+		{"goodput", unusedCapacityOfACrowd, crowded, 42, rules(RuleOneRequestIsLight)},
 		{"timeouts", timeoutsOfACrowd, crowded, 22, rules(RuleOverloadLingers)},
 		{"late commits", unknownOutcomesOfACrowd, crowded, 15, nil},
 	})
@@ -109,7 +109,7 @@ func TestGateSharesAShardWithManyClerks(t *testing.T) {
 func TestGateKeepsAnOverloadedShardBusy(t *testing.T) {
 	tight := workloadRange{ratioMin: 5, ratioMax: 10, callsMin: 150, clerksMax: 1}
 	playScenarios(t, []gateScenario{
-		{"tight deadline", unusedCapacity, tight, 10, nil},
+		{"tight deadline", unusedCapacity, tight, 10, rules(RuleDelayFillsBatches)},
 		{"slow disk", unusedCapacityOfASlowDisk, heavyLoads(), 15, nil},
 		{"slow first commits", unusedCapacityAfterSlowFirstCommits, heavyLoads(), 50, rules(RuleLateCommitProbes)},
 		{"large waves", unusedCapacityOfWaves, heavyLoads(), 26, nil},
@@ -124,7 +124,7 @@ func TestGateEndsTheCallsOfAnOverloadInTime(t *testing.T) {
 		{"many clerks", timeoutsInWaves, many, 3.8, rules(RuleOneRequestIsLight)},
 		{"large waves", timeoutsInLargeWaves, heavyLoads(), 10, rules(RuleWaves)},
 		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 12, rules(RuleSpareExcludesBase)},
-		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 33, nil},
+		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 22, rules(RuleShortDelayInOverload)},
 		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 15, rules(RuleShortWaitInOverload)},
 		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 1, rules(
 			RuleLateCommit, RuleStartingCallsCount)},
@@ -346,7 +346,7 @@ func unusedCapacityOfWaves(t *trial) float64 {
 	fixed := t.timeouts(t.draw(0.02, 0.04))
 	cost := t.timeouts(1 / t.draw(500, 1000))
 	result, took := t.playWaves(fixed, cost)
-	delay := t.timeouts(delayPercent / 100.0)
+	delay := t.timeouts(overloadDelayPercent / 100.0)
 	return 100 - 100*float64(int64(result.calls)*cost)/float64(took)*float64(fixed+delay)/float64(delay)
 }
 
