@@ -35,8 +35,10 @@ type reservations struct {
 	mu        sync.Mutex // a goroutine that the function has started may outlive its run
 	turns     turns.Call
 	turnTimer *turnTimer
-	// priority is the cluster's time at began. It is provisional until the clerk has seen a timestamp.
+	hasEnded  bool
+	// priority is the cluster's time at priorityAt. It is provisional until the clerk has seen a timestamp.
 	priority    txn.Timestamp
+	priorityAt  int64
 	provisional bool
 	firstShard  txn.ShardID // whose gate has admitted the current run, or 0
 	rounds      int         // of reads in the current run
@@ -115,8 +117,9 @@ func (r *reservations) annotate(request *pb.Request) *pb.Request {
 
 // annotateLocked is annotate for a caller that holds the lock.
 func (r *reservations) annotateLocked(request *pb.Request) *pb.Request {
-	if r.provisional {
-		r.priority, r.provisional = r.clerk.clusterTime(r.began.Add(time.Duration(r.turns.PriorityTime() - callOrigin)))
+	if at := r.turns.PriorityTime(); r.provisional || at != r.priorityAt {
+		r.priorityAt = at
+		r.priority, r.provisional = r.clerk.clusterTime(r.began.Add(time.Duration(at - callOrigin)))
 		r.turns.SetRoundTrip(int64(r.clerk.router.TimestampRTT()))
 	}
 	flags := r.turns.Request(request.GetRead() != nil || request.GetScan() != nil, r.moment())
@@ -190,12 +193,16 @@ func (r *reservations) shardsToRenew(choose func(call *turns.Call, now int64) []
 // endTurn releases the reservations. The caller holds the lock.
 func (r *reservations) endTurn() {
 	for _, held := range r.turns.Held() {
-		r.notify(held.Shard, r.annotateLocked(r.request(pb.ReserveAction_RESERVE_ACTION_RELEASE)))
+		request := r.annotateLocked(r.request(pb.ReserveAction_RESERVE_ACTION_RELEASE))
+		if r.hasEnded && r.turns.WroteNothing(r.moment()) {
+			request.RunFlags |= wire.RunWroteNothing
+		}
+		r.notify(held.Shard, request)
 	}
 	r.turns.Released()
 }
 
-// release ends the remaining reservations when Update returns or pauses.
+// release ends the remaining reservations when Update returns.
 func (r *reservations) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -203,6 +210,7 @@ func (r *reservations) release() {
 		r.clerk.returnTurnTimer(r.turnTimer)
 		r.turnTimer = nil
 	}
+	r.hasEnded = true
 	r.endTurn() // rule: TurnEndsWithCall
 }
 

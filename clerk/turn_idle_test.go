@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/contention/turns"
 	"github.com/viewline/viewline/internal/route"
@@ -25,7 +26,10 @@ func TestKeysAreNotKeptIdle(t *testing.T) {
 		{"waiter for another key", timeAtAnIdleKey, 40, rules(turns.RulePromiseLastWait)},
 		{"waiter at another shard", delayByAWaiter, 40, rules(turns.RuleWaitWithoutKeys)},
 		{"two keys that are never free together", timeAtAlternatingKeys, 1000, rules(turns.RuleTriesEnd)},
-		{"refresh if stale", timeOfARefresh, 130, nil},
+		{"refresh if stale", timeOfARefresh(refreshKey), 130, nil},
+		{"refresh of another key", timeOfARefresh(refreshAnotherKey), 130, nil},
+		{"insert if empty", timeOfARefresh(insertIfEmpty), 160, nil},
+		{"refresh with consistent reads", timeOfAConsistentRefresh, 160, nil},
 		{"keys in opposite orders", timeInADeadlock, 60, rules(turns.RulePromiseIsWithdrawn)},
 		{"run that is held back", timeBehindAHeldRun, 70, rules(turns.RuleHeldRunIsNotAwaited)},
 		{"blind write at another shard", timeBehindAWaitingRetry, 70, nil},
@@ -118,13 +122,35 @@ func timeAtAlternatingKeys(s *turnStage) float64 {
 	return millis(s.commit(s.start(s.own, 0, rewrite(s.a, s.b), think(takes))).took)
 }
 
-// timeOfARefresh lets all running calls write a rarely written key. Their retries find it fresh.
-func timeOfARefresh(s *turnStage) float64 {
-	s.teachReads(s.a, 10*ms)
-	began := time.Now()
-	calls := s.startMany(24+s.random.IntN(16), s.own, 0, read(s.a), think(10*ms), inRun(1, write(s.a)))
-	assert.Zero(s.t, failedPercent(calls...))
-	return millis(time.Since(began))
+// timeOfARefresh starts calls whose first runs all write, and whose retries do not.
+func timeOfARefresh(function func(*turnStage) action) func(*turnStage) float64 {
+	return func(s *turnStage) float64 {
+		s.teachReads(s.a, 10*ms)
+		began := time.Now()
+		assert.Zero(s.t, failedPercent(s.startMany(24+s.random.IntN(16), s.own, 0, function(s), think(10*ms))...))
+		return millis(time.Since(began))
+	}
+}
+
+func refreshKey(s *turnStage) action { return inOrder(read(s.a), inRun(1, write(s.a))) }
+
+func refreshAnotherKey(s *turnStage) action {
+	return inOrder(refreshKey(s), inRun(1, rewrite(onShard(s.own, 1, "cold"))))
+}
+
+func insertIfEmpty(*turnStage) action {
+	return func(r turnRun) error {
+		for _, err := range r.tx.Scan(r.ctx, clerk.Prefix("empty/"), clerk.ScanOptions{}) {
+			return err
+		}
+		return write("empty/first")(r)
+	}
+}
+
+// timeOfAConsistentRefresh has retries that send no commit.
+func timeOfAConsistentRefresh(s *turnStage) float64 {
+	s.own = clustertest.ClerkWith(s.t, s.cluster, clerk.Options{ConsistentReads: true})
+	return timeOfARefresh(refreshKey)(s)
 }
 
 // timeInADeadlock lets an older call hold b and wait for a, while a younger one holds a and waits for b.

@@ -259,6 +259,20 @@ func TestRetriesDoNotStarve(t *testing.T) {
 	})
 }
 
+func TestOldCallDoesNotStarve(t *testing.T) {
+	skipInQuickSuite(t)
+	playTurnScenarios(t, []turnScenario{{"slow function", runsOfAnOldCall, 3.5, rules(turns.RuleAgeIsBounded)}})
+}
+
+// runsOfAnOldCall loses a turn after its priority has become implausible.
+func runsOfAnOldCall(s *turnStage) float64 {
+	s.teach(rewrite(s.a))
+	takes := s.between(3*time.Second, 4*time.Second)
+	ctx := callopt.WithSchedule(s.t.Context(), callopt.Schedule{Began: time.Now().Add(-timeouts.AgeMax)})
+	slow := onlyIf(func(run int) bool { return run <= 3 }, []action{think(takes)})
+	return float64(s.rewriteUntil(s.startIn(ctx, s.own, 0, rewrite(s.a), slow), s.other, s.a, 500*ms).runs)
+}
+
 func runsOfASlowFunction(s *turnStage) float64 {
 	s.teach(rewrite(s.a))
 	takes := s.between(300*ms, 400*ms)
@@ -548,7 +562,7 @@ func timeOfASnapshot(inTurn bool) func(*turnStage) float64 {
 func TestScheduleOfARemoteCall(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"began earlier", lostByAnOldCall(time.Second, 20*time.Second), 50, rules(turns.RuleRemoteCallKeepsItsAge)},
-		{"began long ago", lostByAnOldCall(time.Minute, time.Hour), 50, rules(turns.RuleRemoteAgeIsBounded)},
+		{"began long ago", lostByAnOldCall(time.Minute, time.Hour), 50, rules(turns.RuleAgeIsBounded)},
 		{"has run before", retriedAfterARemoteRun, 50, rules(turns.RuleTurnCoversRemoteRun)},
 		{"deadline passes in a wait", keptBeyondTheDeadline, 50, nil},
 		{"deadline moves in a wait", lostToAnOldDeadline, 50, rules(turns.RuleWaitResumes)},

@@ -93,9 +93,10 @@ func (s *Server) isPlausible(priority txn.Timestamp) bool {
 
 func runOf(request *pb.Request) waitqueue.Run {
 	return waitqueue.Run{
-		Optimistic: request.GetRunFlags()&wire.RunOptimistic != 0,
-		LastWait:   request.GetRunFlags()&wire.RunLastWait != 0,
-		Urgent:     txn.Timestamp(request.GetPriority()) == callopt.RenewalPriority,
+		Optimistic:   request.GetRunFlags()&wire.RunOptimistic != 0,
+		LastWait:     request.GetRunFlags()&wire.RunLastWait != 0,
+		WroteNothing: request.GetRunFlags()&wire.RunWroteNothing != 0,
+		Urgent:       txn.Timestamp(request.GetPriority()) == callopt.RenewalPriority,
 	}
 }
 
@@ -577,7 +578,7 @@ func (r *reserveCall) begin() {
 	switch own := r.reservation(); {
 	case own == nil:
 	case r.action == pb.ReserveAction_RESERVE_ACTION_RELEASE:
-		r.server.queues.Release(own)
+		r.server.queues.Leave(own, r.run)
 	case r.action == pb.ReserveAction_RESERVE_ACTION_WAIT:
 		r.reopen()
 	default:

@@ -507,6 +507,7 @@ func TestReadersDoNotWaitForEachOther(t *testing.T) {
 		runs[0].mustRead(t)
 		reads := []*pending{runs[1].read(), runs[2].read(), runs[3].read(), runs[4].read(), runs[5].read()}
 		for i, run := range runs[:2] {
+			run.mustRead(t)
 			reader := run.transaction("", 1)
 			reader.Writes[0].OID = c.key(1, 1)
 			request := onePhaseRequest(reader)

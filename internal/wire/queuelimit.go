@@ -22,4 +22,5 @@ func QueueLimit(request *pb.Request) (limit time.Duration, limited bool) {
 const (
 	RunOptimistic = 1 << iota
 	RunLastWait
+	RunWroteNothing
 )

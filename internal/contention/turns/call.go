@@ -48,6 +48,7 @@ type Moment struct{ Now, Deadline int64 }
 // Call is the state of one call, for all runs of its function. It must not be copied after Begin.
 type Call struct {
 	options   Options
+	priority  int64 // see PriorityTime
 	roundTrip int64
 	run       runState
 	history   callRecord
@@ -97,6 +98,9 @@ type runState struct {
 // Begin starts the first run of a zero Call.
 func (c *Call) Begin(options Options) {
 	c.options = options
+	c.priority = options.Began
+	c.priority -= options.Age // rule: RemoteCallKeepsItsAge
+	c.limitAge(options.Began)
 	c.run.began = options.Began
 	c.history.keys = c.history.firstKeys[:0]
 	c.coverRun(options.FirstRun) // rule: TurnCoversRemoteRun
@@ -112,11 +116,13 @@ func (c *Call) IgnoresDeadline() bool {
 }
 
 // PriorityTime returns the time that decides the call's place in the queues.
-func (c *Call) PriorityTime() int64 {
-	at := c.options.Began
-	at -= c.options.Age                  // rule: RemoteCallKeepsItsAge
-	at = max(at, c.options.Began-ageMax) // rule: RemoteAgeIsBounded
-	return at
+func (c *Call) PriorityTime() int64 { return c.priority }
+
+// limitAge keeps the priority plausible for new reservations. Existing ones would lose their place if it changed.
+func (c *Call) limitAge(now int64) {
+	if len(c.held) == 0 { // rule: AgeIsBounded
+		c.priority = max(c.priority, now-ageMax)
+	}
 }
 
 // Held returns the call's reservations. The result is valid until the next event.
@@ -171,6 +177,7 @@ func (c *Call) renew(ageMin, now int64) (shards []txn.ShardID) {
 // attempt to commit.
 func (c *Call) BeginCommit(writes []txn.WriteEntry, now int64) (isFirst bool) {
 	c.leaveFunction(now)
+	c.limitAge(now)
 	isFirst = !c.run.isCommitting
 	if isFirst {
 		c.addRun(now-c.run.began, writes)
@@ -184,6 +191,12 @@ func (c *Call) BeginCommit(writes []txn.WriteEntry, now int64) (isFirst bool) {
 // Committed notes a commit, which ends the reservations at its shards.
 func (c *Call) Committed(shards []txn.ShardID) {
 	c.held = slices.DeleteFunc(c.held, func(r Reservation) bool { return slices.Contains(shards, r.Shard) })
+}
+
+// WroteNothing reports whether the last run of a call that ends has had its time, and has sent no writes.
+func (c *Call) WroteNothing(at Moment) bool {
+	hadTime := c.history.refusedAt == 0 && (at.Deadline == 0 || at.Now < at.Deadline)
+	return hadTime && (!c.run.isCommitting || len(c.history.writes) == 0)
 }
 
 // IsGranted reports whether the last commit was rejected by a shard that keeps a reservation for the retry.

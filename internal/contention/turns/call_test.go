@@ -81,12 +81,13 @@ func TestStepsOfATry(t *testing.T) {
 	turn := exchange{want: Step{Read: KeysElsewhere, Shard: 2}}
 	inOrder := Step{Read: AllKeys}
 	for name, script := range map[string][]exchange{
-		"free keys":      {{}},
-		"one wait":       {busy, {queued, 0, Step{Read: KeysAtShard, Shard: 2}}, turn, {}},
-		"no tries left":  {busy, turn, busy, {want: inOrder}, {queued, 0, inOrder}, {}},
-		"old priority":   {busy, {queued, reservationMax, inOrder}},
-		"shard of 1.0.0": {{queued, 0, inOrder}, {}},
-		"deadline":       {busy, {busy.blocked, 2 * reservationMax, Step{Refuse: true}}},
+		"free keys":             {{}},
+		"one wait":              {busy, {queued, 0, Step{Read: KeysAtShard, Shard: 2}}, turn, {}},
+		"no tries left":         {busy, turn, busy, {want: inOrder}, {queued, 0, inOrder}, {}},
+		"old priority":          {busy, {queued, reservationMax, inOrder}},
+		"a quarter of the time": {busy, {after: reservationMax / 2, want: inOrder}},
+		"shard of 1.0.0":        {{queued, 0, inOrder}, {}},
+		"deadline":              {busy, {busy.blocked, 2 * reservationMax, Step{Refuse: true}}},
 	} {
 		c := trying()
 		for i, next := range script {

@@ -84,8 +84,8 @@ const (
 	RuleIntentIsNoGuess
 	// RuleRemoteCallKeepsItsAge: a remote client's call has the place of its first request.
 	RuleRemoteCallKeepsItsAge
-	// RuleRemoteAgeIsBounded: that age is limited, because a shard ignores an implausible priority.
-	RuleRemoteAgeIsBounded
+	// RuleAgeIsBounded: a call joins a queue with a limited age, because a shard ignores an implausible priority.
+	RuleAgeIsBounded
 	// RuleLateRenewalGoesFirst: the renewal of a lease does not wait for a long queue.
 	RuleLateRenewalGoesFirst
 	// RuleRenewalIsNotRefused: the renewal of a lease is never refused.

@@ -11,8 +11,12 @@ import "github.com/viewline/viewline/txn"
 //
 // A call without tries waits at all shards in the order of age.
 
-// triesMax limits the tries and runs of a call before it keeps the order of age.
-const triesMax = 16
+const (
+	// triesMax limits the tries and runs of a call before it keeps the order of age.
+	triesMax = 16
+	// A call tries only in the first 1/tryShare of its time, because each try can cost it the turn of another call.
+	tryShare = 4
+)
 
 // readMode says how the requests of a read wait.
 type readMode uint8
@@ -112,7 +116,8 @@ func (c *Call) hasTry(at Moment) bool {
 		function = c.usualWork().function
 	}
 	trips := function / max(c.history.readTrip, c.roundTrip, 1)
-	isRecent := at.Now-c.PriorityTime() < reservationMax
+	age := at.Now - c.priority
+	isRecent := age < reservationMax && (at.Deadline == 0 || age < (at.Deadline-c.priority)/tryShare)
 	if c.tries+int64(c.retries) >= min(trips, triesMax) || !isRecent { // rule: TriesEnd
 		return false
 	}

@@ -25,6 +25,7 @@ const (
 // first, to withdraw the promise of Flags.LastWait.
 func (c *Call) BeginRound(keys []string, shards []txn.ShardID, isIntent bool, at Moment) (renew []txn.ShardID) {
 	c.leaveFunction(at.Now)
+	c.limitAge(at.Now)
 	c.history.wait = 0
 	c.addKeys(keys)
 	if isIntent {

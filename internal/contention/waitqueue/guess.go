@@ -51,7 +51,18 @@ func (s search) excessWriter(q *queue, own access) *Reservation {
 	return nil
 }
 
-// observeGuess updates a doubt after a commit request, and wakes the waiters that may now run.
+// Leave is Release at the client's request. A run that has read from a snapshot and written nothing sends no commit
+// request, so this shows whether its guesses were right.
+func (t *Table) Leave(r *Reservation, run Run) {
+	for _, q := range r.queues {
+		if own := q.entryOf(r); run.WroteNothing && own.inUse && own.access&guessed != 0 {
+			t.observeGuess(q, own.access&guessed, false)
+		}
+	}
+	t.Release(r)
+}
+
+// observeGuess updates a doubt after a run, and wakes the waiters that may now run.
 func (t *Table) observeGuess(q *queue, guess access, written bool) {
 	doubt := q.doubts.of(guess)
 	switch {

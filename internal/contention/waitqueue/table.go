@@ -281,13 +281,13 @@ func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
 	for i := range commit.Writes {
 		add(commit.Writes[i].OID, writes)
 	}
-	t.removeEntries(r, func(q *queue) bool { return q.entryOf(r).access&(reads|writes) == 0 })
 	for _, q := range r.queues {
 		if own := q.entryOf(r); own.access&repeated != 0 {
 			own.access &^= repeated
 			t.observeGuess(q, repeated, own.access&writes != 0) // rule: RetriesAreDoubted
 		}
 	}
+	t.removeEntries(r, func(q *queue) bool { return q.entryOf(r).access&(reads|writes) == 0 })
 	t.removeRanges(r)
 	for _, scanned := range unionOf(commit.Ranges, make([]txn.Range, 0, 4)) {
 		t.AddRange(r, scanned)

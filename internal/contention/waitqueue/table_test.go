@@ -296,7 +296,7 @@ func blocks(a, b *Reservation) bool {
 		}
 		own := q.entryOf(b).access
 		doubt := int(*q.doubts.of(own))
-		return own&guessed != 0 && doubt < min(len(ahead), doubtMax) && slices.Contains(ahead, a)
+		return own&guessed != 0 && doubt > 0 && doubt < min(len(ahead), doubtMax) && slices.Contains(ahead, a)
 	})
 	return isAhead(a) && (readsWriteOf(a, b) || readsWriteOf(b, a) || exceedsDoubt)
 }

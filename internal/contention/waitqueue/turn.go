@@ -25,6 +25,8 @@ type Run struct {
 	LastWait bool
 	// Urgent is set if the run never waits for a younger transaction.
 	Urgent bool
+	// WroteNothing is set if the run has ended without writes.
+	WroteNothing bool
 }
 
 // Describe replaces the description of a reservation's run.
@@ -77,8 +79,8 @@ func (t *Table) EndRun(r *Reservation) {
 	for _, q := range r.queues {
 		e := q.entryOf(r)
 		e.inUse = false
-		if e.access == reads|writes {
-			e.access = reads | repeated
+		if e.access&(writes|intent) == writes {
+			e.access = e.access&^writes | repeated
 		}
 	}
 	r.youngerTurns, r.lastYounger = 0, Priority{}

@@ -172,6 +172,7 @@ type Request struct {
 	//	1: writers need not wait for the keys that the run only reads. In a commit, this describes the next run.
 	//	2: the run does not expect to wait at another shard, so it may pass waiting transactions, which then wait for it.
 	//	   If that changes, the client renews the reservation without this flag.
+	//	4: in a release, the run has ended without writes.
 	RunFlags uint32 `protobuf:"varint,9,opt,name=run_flags,json=runFlags,proto3" json:"run_flags,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//

@@ -87,7 +87,7 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.Sequential, "sequential", false, "read the keys of a transaction one after another, not in one round")
 	flags.BoolVar(&f.Bounded, "bounded", false,
 		"with --kind transfer, check the balance with AddBounded instead of a read")
-	flags.DurationVar(&f.Think, "think", 0, "time that each run of a read-write transaction pauses before it commits")
+	flags.DurationVar(&f.Think, "think", 0, "time that each run of an Update pauses before it commits")
 	flags.DurationVar(&f.Stall, "stall", 0, "additional pause in --stall-fraction of the runs")
 	flags.Float64Var(&f.StallFraction, "stall-fraction", 0, "fraction of the runs (0 to 1) that pause for --stall")
 	flags.BoolVar(&f.AnyShards, "any-shards", false, "instead of --spread, draw the keys regardless of their shards")

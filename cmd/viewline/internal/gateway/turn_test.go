@@ -568,3 +568,23 @@ func TestASlowTransactionCommitsWithinFourRuns(t *testing.T) {
 		}
 	}
 }
+
+// Transactions that find a key fresh release their turns without a commit.
+func TestTurnsThatWriteNothingFormNoConvoy(t *testing.T) {
+	withRaftInFull(t, func(t *testing.T, f *fixture) {
+		const clients, think = 32, 50 * time.Millisecond
+		f.newTurn().increment(0, "hot")
+		began := time.Now()
+		var calls sync.WaitGroup
+		for range clients {
+			calls.Go(func() {
+				c := f.newTurn()
+				c.get("hot")
+				time.Sleep(think)
+				assert.Equal(t, http.StatusOK, f.try("POST", "/v1/release", "", turnHeader+": "+c.turn).status)
+			})
+		}
+		calls.Wait()
+		require.Less(t, time.Since(began), clients*think/3)
+	})
+}
