@@ -26,13 +26,13 @@ const knownAgeMax = 100 * time.Millisecond
 type footprint struct {
 	reads  []string
 	writes map[string]bool
-	// onlyGets is set if the run has read all keys that it uses, so that reading them again waits for its whole turn.
+	// onlyGets is set if the run has read all keys that it writes, so that reading them again waits for its turn.
 	onlyGets bool
 }
 
 func (t *Txn) footprint() footprint {
 	f := footprint{reads: make([]string, 0, t.reads.len()), writes: make(map[string]bool, t.writes.len())}
-	f.onlyGets = t.reads.len() > 0 && len(t.scans)+len(t.conditions) == 0
+	f.onlyGets = t.reads.len() > 0 && len(t.conditions) == 0
 	if t.view.isShared { // the retry needs its turn before it chooses a snapshot; rule: SharedSnapshotFollowsTurn
 		f.onlyGets = false
 	}

@@ -2,9 +2,9 @@ package waitqueue
 
 import "slices"
 
-// Until its commit request, the table must guess whether a transaction writes a key. If it expects a write
-// in vain, the key is idle for a turn. If it lets many writers run at once, all but one of their runs are wasted. So
-// guessed writers take turns one at a time, and each wrong guess lets one more of them run at once.
+// Until its commit request, the table must guess whether a transaction writes a key. If it expects a write in vain, the
+// key is idle for a turn. If it lets many writers run at once, all but one of their runs are wasted. So guessed
+// writers take turns one at a time, and each wrong guess lets one more of them run at once.
 
 const (
 	// doubtMax limits a doubt. At this value, all guessed writers may run at once.

@@ -33,7 +33,7 @@ const (
 	RuleDoomedCommitDoesNotWait
 	// RuleUrgentDoesNotWait: the renewal of a lease waits for no younger writer.
 	RuleUrgentDoesNotWait
-	// RuleOptimisticReadPasses: an optimistic reader passes optimistic writers that are waiting themselves.
+	// RuleOptimisticReadPasses: an optimistic reader passes writers that are waiting themselves.
 	RuleOptimisticReadPasses
 	// RuleRetriesAreDoubted: retries share a turn if earlier ones have not repeated their write.
 	RuleRetriesAreDoubted

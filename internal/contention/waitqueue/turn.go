@@ -119,7 +119,7 @@ func (s search) passes(own access, q *queue, e entry) bool {
 		return own&writes != 0 // rule: CommitIgnoresUnused
 	case s.passed == passedMax: // rule: FewArePassed
 		return false
-	case own&(writes|predicted) == 0 && s.reader.run.Optimistic && r.run.Optimistic: // rule: OptimisticReadPasses
+	case own&(writes|predicted) == 0 && s.reader.run.Optimistic: // rule: OptimisticReadPasses
 		return true
 	// rule: OnlyLastWaitPasses, SameKeyKeepsOrder, NextIsNotPassed
 	case !s.reader.run.LastWait || r.awaited == q || r.isNext():

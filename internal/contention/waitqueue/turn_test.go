@@ -100,7 +100,7 @@ func TestExceptionsToTheOrderOfAge(t *testing.T) {
 		}},
 		{"a writer ignores a scan", RuleOptimisticBlocksNobody, scanBlocksNoWriter},
 		{"a reader passes a waiting writer", RuleOptimisticReadPasses, func(s stage) bool {
-			return s.read(1, Run{}, "A") && !s.read(2, optimistic, "A B") && s.read(3, optimistic, "b")
+			return s.read(1, Run{}, "A") && !s.read(2, Run{}, "A B") && s.read(3, optimistic, "b")
 		}},
 		{"retries that write nothing form no convoy", RuleRetriesAreDoubted, func(s stage) bool { return s.retry(64) <= 7 }},
 		{"one of them starts few writers", RuleDoubtAdmitsFew, func(s stage) bool { return s.retry(8) > 2 }},
