@@ -108,6 +108,25 @@ func TestStepsOfATry(t *testing.T) {
 	}
 }
 
+// A call knows no round trip of its own before its first request.
+func TestOnlySlowFirstRunsTry(t *testing.T) {
+	for function, tries := range map[int64]bool{ms / 100: false, 5 * ms: true} {
+		options := Options{Profiles: &letterProfiles{}, Began: start}
+		at := Moment{Now: start}
+		for call := range 3 {
+			c := &Call{}
+			c.Begin(options)
+			c.BeginRound([]string{"a", "b"}, []txn.ShardID{1, 2}, false, at)
+			assert.Equal(t, tries && call > 0, c.Request(true, at).LimitsWait)
+			c.Reserved(1, true, start)
+			c.AfterRead(Blockage{}, ms, at)
+			c.ResumeFunction(at)
+			c.BeginCommit(nil, start+function)
+			c.End(Succeeded, start+function)
+		}
+	}
+}
+
 func TestTryWithdrawsItsPromiseEverywhere(t *testing.T) {
 	c := trying()
 	c.Reserved(2, true, start)

@@ -26,8 +26,8 @@ type work struct {
 	run int64
 	// total is the time of the whole call, with its retries, but without its longest wait.
 	total int64
-	// function is the part of run in the caller's code, after the first read.
-	function int64
+	// trips is the part of run in the caller's code after the first read, in round trips.
+	trips int64
 }
 
 // Estimate is what the profile of a key predicts for the next call. The zero value means that nothing is known.
@@ -98,7 +98,7 @@ func (p *profile) add(sample Sample) {
 	}
 	p.runs.add(sample.run)
 	p.run = secondLongest(&p.runs) // rule: IgnoreLongest
-	p.function = sample.function
+	p.trips = sample.trips
 	p.calls = min(p.calls+1, profileCalls)
 	p.written = shift(p.written, sample.written)
 	p.intended = shift(p.intended, sample.intended) // rule: IntentIsNoGuess

@@ -34,8 +34,8 @@ type callRecord struct {
 	// refusedAt is the shard at which a wait has used up the call's time, or 0.
 	refusedAt txn.ShardID
 
-	// lastRun is the duration of the last run that has reached its commit. lastFunction and writes belong to it too.
-	lastRun, lastFunction        int64
+	// lastRun is the duration of the last run that has reached its commit. lastTrips and writes belong to it too.
+	lastRun, lastTrips           int64
 	writes                       []txn.WriteEntry
 	longestRun, secondLongestRun int64
 	// readTrip is the time of the last read, without its wait.
@@ -92,7 +92,7 @@ func (c *Call) addRun(took int64, writes []txn.WriteEntry) {
 		c.history.readsAreLong = 2*c.history.laterReads > took+2*c.history.readTrip
 	}
 	c.history.lastRun = max(took, 1)
-	c.history.lastFunction = c.run.function
+	c.history.lastTrips = c.run.function / max(c.history.readTrip, c.roundTrip, 1)
 	c.history.writes = writes
 	c.coverRun(took)
 }
@@ -141,7 +141,7 @@ func (c *Call) End(outcome Outcome, now int64) {
 		return
 	default:
 		sample.run = h.lastRun
-		sample.function = h.lastFunction
+		sample.trips = h.lastTrips
 	}
 	c.options.Profiles.Add(allKeys, sample)
 	for i, key := range h.keys {

@@ -111,11 +111,10 @@ func (c *Call) AfterRead(blocked Blockage, roundTrip int64, at Moment) Step {
 // hasTry reports whether the call may still give up its keys. A try costs a round trip, so the call has one for
 // each round trip that its function takes. A shard accepts its priority again only while that is recent.
 func (c *Call) hasTry(at Moment) bool {
-	function := c.history.lastFunction
+	trips := c.history.lastTrips
 	if !c.isRetry() {
-		function = c.usualWork().function
+		trips = c.usualWork().trips
 	}
-	trips := function / max(c.history.readTrip, c.roundTrip, 1)
 	age := at.Now - c.priority
 	isRecent := age < reservationMax && (at.Deadline == 0 || age < (at.Deadline-c.priority)/tryShare)
 	if c.tries+int64(c.retries) >= min(trips, triesMax) || !isRecent { // rule: TriesEnd
