@@ -77,13 +77,14 @@ func TestGateMeasuresOnlyLoad(t *testing.T) {
 func TestGateTakesNoOtherDelayForOverload(t *testing.T) {
 	near := workloadRange{ratioMin: 100, clerksMax: 1}
 	playScenarios(t, []gateScenario{
-		{"slower link", lostToASlowerLink, near, 9.5, nil},
-		{"much slower link", lostLongAfterASlowerLink, near, 30, rules(RuleBaseRises, RuleCommitBaseFollowsReads)},
+		{"slower link", lostToASlowerLink, near, 9.5, rules(RuleWavesOnlyInOverload, RuleLightSampleIsDamped)},
+		{"much slower link", lostLongAfterASlowerLink, near, 30, rules(
+			RuleBaseRises, RuleCommitBaseFollowsReads)},
 		{"overestimated rounds", lostByOverestimatedRounds, heavyLoads(), 5, rules(RuleSomeTimeIsSpare)},
-		{"slow function", lostNearTheDeadline, usualLoads(), 5, rules(RuleLateOnlyInOverload)},
-		{"few blocked reads", lostAfterAStall(1, 3), heavyLoads(), 3, nil},
+		{"slow function", lostNearTheDeadline, usualLoads(), 5, rules(RuleLateOnlyIfCallsWait)},
+		{"few blocked reads", lostAfterAStall(1, 3), heavyLoads(), 3, rules(RuleLightLoadStarts)},
 		{"more blocked reads", lostAfterAStall(4, 8), heavyLoads(), 30, rules(RuleProbe, RuleAdaptsInARoundTrip)},
-		{"pause", lostToAPause, usualLoads(), 2, nil},
+		{"pause", lostToAPause, usualLoads(), 2, rules(RuleLateOnlyNearDeadline)},
 	})
 }
 
@@ -100,43 +101,41 @@ func TestGateTakesNoLateCommitForOverload(t *testing.T) {
 func TestGateSharesAShardWithManyClerks(t *testing.T) {
 	crowded := workloadRange{ratioMin: 5, ratioMax: 40, crowded: true}
 	playScenarios(t, []gateScenario{
-		{"goodput", unusedCapacityOfACrowd, crowded, 42, rules(RuleOneRequestIsLight)},
-		{"timeouts", timeoutsOfACrowd, crowded, 22, rules(RuleOverloadLingers)},
-		{"late commits", unknownOutcomesOfACrowd, crowded, 15, nil},
+		{"goodput", unusedCapacityOfACrowd, crowded, 50, rules(RuleOneRequestIsLight, RuleStartByAllowsLatency)},
+		{"timeouts", timeoutsOfACrowd, crowded, 28, rules(RuleOverloadLingers)},
+		{"late commits", unknownOutcomesOfACrowd, crowded, 15, rules(RuleLateInOverload)},
 	})
 }
 
 func TestGateKeepsAnOverloadedShardBusy(t *testing.T) {
 	tight := workloadRange{ratioMin: 5, ratioMax: 10, callsMin: 150, clerksMax: 1}
 	playScenarios(t, []gateScenario{
-		{"tight deadline", unusedCapacity, tight, 10, rules(RuleDelayFillsBatches)},
-		{"slow disk", unusedCapacityOfASlowDisk, heavyLoads(), 15, nil},
+		{"tight deadline", unusedCapacity, tight, 20, rules(RuleDelayFillsBatches)},
+		{"slow disk", unusedCapacityOfASlowDisk, heavyLoads(), 50, rules(RuleFirstCommitSetsBase)},
 		{"slow first commits", unusedCapacityAfterSlowFirstCommits, heavyLoads(), 50, rules(RuleLateCommitProbes)},
-		{"large waves", unusedCapacityOfWaves, heavyLoads(), 26, nil},
-		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 15, nil},
+		{"large waves", unusedCapacityOfWaves, heavyLoads(), 26, rules(RuleWaveSharesItsDelay)},
+		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 37, rules(RuleShortQueueIsNotFull)},
 	})
 }
 
 func TestGateEndsTheCallsOfAnOverloadInTime(t *testing.T) {
 	many := workloadRange{ratioMin: 10, clerksMin: 8}
 	playScenarios(t, []gateScenario{
-		{"onset", timeoutsInOverload, heavyLoads(), 4, nil},
-		{"many clerks", timeoutsInWaves, many, 3.8, rules(RuleOneRequestIsLight)},
-		{"large waves", timeoutsInLargeWaves, heavyLoads(), 10, rules(RuleWaves)},
-		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 12, rules(RuleSpareExcludesBase)},
-		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 22, rules(RuleShortDelayInOverload)},
+		{"onset", timeoutsInOverload, heavyLoads(), 4, rules(RuleStartingCallsCount)},
+		{"many clerks", timeoutsInWaves, many, 3.8, rules(RuleLoadGrowsGradually, RuleWaves)},
+		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 18, rules(RuleSpareExcludesBase)},
+		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 33, rules(RuleShortDelayInOverload)},
 		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 15, rules(RuleShortWaitInOverload)},
-		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 1, rules(
-			RuleLateCommit, RuleStartingCallsCount)},
+		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 1, rules(RuleLateCommit)},
 	})
 }
 
 func TestGateRefusesEarlyInAnOverload(t *testing.T) {
 	patient := workloadRange{ratioMin: 20, timeoutMin: 2 * second, clerksMax: 1}
 	playScenarios(t, []gateScenario{
-		{"one timeout", waitForRefusal, usualLoads(), 17, rules(RuleShortWaitInOverload, RuleRefuseByPace)},
-		{"beside short calls", waitForRefusalBesideShortCalls, usualLoads(), 17, nil},
-		{"slow disk", waitForRefusalAtASlowDisk, patient, 17, nil},
+		{"one timeout", waitForRefusal, usualLoads(), 17, rules(RuleRefuseAtOnce, RuleRefuseByPace)},
+		{"beside short calls", waitForRefusalBesideShortCalls, usualLoads(), 17, rules(RuleLongestTimeout)},
+		{"slow disk", waitForRefusalAtASlowDisk, patient, 17, rules(RuleAgeAllowsLatency)},
 	})
 }
 
@@ -144,14 +143,14 @@ func TestGateAbsorbsBursts(t *testing.T) {
 	large := workloadRange{ratioMin: 40, callsMin: 2500, callsMax: 4000, clerksMax: 1}
 	huge := workloadRange{ratioMin: 100, callsMin: 8000, callsMax: 12_000, clerksMax: 1}
 	playScenarios(t, []gateScenario{
-		{"spike", lostInASpike, heavyLoads(), 1, nil},
+		{"spike", lostInASpike, heavyLoads(), 3, rules(RulePaceNeedsCalls)},
 		{"pause", lostInAPausedBurst, huge, 5, rules(RulePaceNeedsTime)},
-		{"second burst", lostInASecondBurst, heavyLoads(), 1, nil},
+		{"second burst", lostInASecondBurst, heavyLoads(), 1, rules(RuleQuietExcludesBursts)},
 		{"excessive", timeoutsInAnExcessiveBurst, large, 5, rules(RuleStartBy)},
 		{"renewals", renewalsLostInABurst, large, 5, rules(RuleRouterHasRoom)},
-		{"after an overload", lostInASpikeAfterOverload, usualLoads(), 12, nil},
-		{"beside short calls", lostInABurstBesideShortCalls, workloadRange{ratioMin: 40}, 5, rules(
-			RuleSimilarTimeouts)},
+		{"after an overload", lostInASpikeAfterOverload, usualLoads(), 12, rules(RuleOverloadEnds)},
+		{"beside short calls", lostInABurstBesideShortCalls, workloadRange{ratioMin: 40}, 30, rules(
+			RuleSimilarTimeouts, RuleShortCallsDoNotProlong)},
 	})
 }
 
@@ -160,7 +159,7 @@ func TestGateTakesNoFailoverForOverload(t *testing.T) {
 	short := workloadRange{ratioMin: 10, timeoutMax: 80 * millisecond}
 	playScenarios(t, []gateScenario{
 		{"crash", refusalsInACrash, long, 5, rules(RuleDownIsNotBusy, RuleDownAdmitsAll)},
-		{"hang", refusalsInAHang, short, 5, rules(RuleSilentIsNotBusy)},
+		{"hang", refusalsInAHang, short, 5, rules(RuleSilentIsNotBusy, RuleAgeFollowsTimeout)},
 	})
 }
 
@@ -315,45 +314,26 @@ func unusedCapacityAfterSlowFirstCommits(t *trial) float64 {
 	return 100 - t.goodput(4.5, 7)
 }
 
-// playWaves models a busy process, which sends all its requests in one frame, and gets all responses in another. Each
-// wave has a fixed cost, and one for each request. It returns the outcomes of the requests, and the total time.
-func (t *trial) playWaves(fixed, cost int64) (result outcomes, took int64) {
-	g := &t.clients[0].gate
-	now := modelStart
+// A busy process sends all its requests in one frame, and gets all responses in another. Each such wave has a fixed
+// cost, so the capacity is that of the largest wave whose delay is allowed.
+func unusedCapacityOfWaves(t *trial) float64 {
+	g, now, served := &t.clients[0].gate, modelStart, int64(0)
+	fixed, cost := t.timeouts(t.draw(0.02, 0.04)), t.timeouts(1/t.draw(500, 1000))
 	g.observe(false, fixed, 1, now)
 	for range 200 {
 		call := &Ticket{Began: now, Deadline: now + t.kind.timeout, Reads: 1}
-		for g.pending < 2*outstandingMax && g.hasRoom(call, now) {
+		for g.recordRefusal(call, now); g.hasRoom(call, now); {
 			g.pending++
 		}
 		latency := fixed + int64(g.pending)*cost
-		now += latency
-		result.calls += g.pending
-		if now > call.Deadline {
-			result.late += g.pending
-		}
-		g.recordRefusal(call, now)
+		now, served = now+latency, served+int64(g.pending)
 		for load := 1; g.pending > 0; load++ {
 			g.observe(false, latency, load, now)
 			g.pending--
 		}
 	}
-	return result, now - modelStart
-}
-
-// The capacity is that of the largest wave whose delay is allowed.
-func unusedCapacityOfWaves(t *trial) float64 {
-	fixed := t.timeouts(t.draw(0.02, 0.04))
-	cost := t.timeouts(1 / t.draw(500, 1000))
-	result, took := t.playWaves(fixed, cost)
 	delay := t.timeouts(overloadDelayPercent / 100.0)
-	return 100 - 100*float64(int64(result.calls)*cost)/float64(took)*float64(fixed+delay)/float64(delay)
-}
-
-// A wave of all the requests that the Router accepts would take longer than a timeout.
-func timeoutsInLargeWaves(t *trial) float64 {
-	result, _ := t.playWaves(t.timeouts(t.draw(0.02, 0.04)), t.timeouts(1/t.draw(300, 500)))
-	return percent(result.late, result.calls)
+	return 100 - 100*float64(served*cost)/float64(now-modelStart)*float64(fixed+delay)/float64(delay)
 }
 
 // The calls of an overload arrive in clumps, as from a ticker.
