@@ -17,41 +17,36 @@ const Tick = 4 * millisecond
 
 // rules.go gives the reason for each special case of the gate. A constant that ends in Share is a divisor.
 const (
-	// loadMin is the number of pending requests up to which the load is normally light. Their latencies are the base.
-	loadMin = 4
+	// lightLoadMax is the number of pending requests up to which the load is normally light.
+	lightLoadMax = 4
 	// baseSamples is the number of samples over which a base rises. The delay per request is an average over as many
 	// samples as requests are pending, within the other two limits. That should span a wave of responses, whose last
 	// ones have waited least.
 	baseSamples, delaySamplesMin, delaySamplesMax = 4, 2, 64
+	// loadScale gives an average load its fraction.
+	loadScale = 1024
 	// A call is admitted if the queues would delay it by at most this percentage of its spare time. Normally it is
-	// high, because a slower disk or link looks like a queue. It still leaves room for the calls that start before a
-	// sudden overload has been measured.
-	delayPercent, overloadDelayPercent = 33, 8
+	// high, because a slower disk or link looks like a queue.
+	delayPercent, overloadDelayPercent = 33, 12
 	// At its capacity, a group delays a request by up to this many times its base latency: it waits for the batch
 	// before its own, and both are larger than under a light load.
 	batchFactor = 2
-	// In an overload, the load may be at most this many times that of the last sample.
-	growthFactor = 2
 	// At least 1/spareShare of a call's remaining time counts as spare.
 	spareShare = 4
-	// A measurement is recent for 1/sampleAgeShare of a call's timeout, and at most for sampleAgeMax.
-	sampleAgeShare, sampleAgeMax = 4, 100 * millisecond
+	// A measurement is recent for 1/sampleAgeShare of a call's timeout, plus the base latency.
+	sampleAgeShare = 8
 
-	// Timeouts are similar if they differ by at most this factor.
-	similarFactor = 2
-	// An overload ends when the queue has been unused for 1/calmShare of the refused calls' timeout.
-	calmShare = 4
-	// An overload lasts longer by this many times the quiet latency.
-	lingerFactor = 4
+	// After a refusal, an overload lasts for overloadPercent of the call's timeout, plus lingerFactor times the base
+	// latency. It affects a call while it has more than affectedPercent of that call's timeout left.
+	overloadPercent, lingerFactor, affectedPercent = 80, 4, 40
+	// In an overload, a call waits for at most 1/overloadWaitShare of its timeout.
+	overloadWaitShare = 6
 	// A queue is short if it has at most 1/shortQueueShare as many calls as requests are pending.
 	shortQueueShare = 2
 	// The pace of a queue is measured over at least 1/paceShare of a call's timeout.
 	paceShare = 4
-	// In an overload, a call waits for at most 1/overloadWaitShare of its timeout.
-	overloadWaitShare = 2
-	// A commit is late if less than lateFactor times its latency remains: normally only in the last 1/lateShare of the
-	// timeout.
-	lateShare, lateFactor = 5, 2
+	// A commit is late if less than lateFactor times its latency remains.
+	lateFactor = 2
 	// lateCommitsMax limits the consecutive commits that are refused as late.
 	lateCommitsMax = 16
 )
@@ -62,20 +57,14 @@ type Gate struct {
 	// about to send one.
 	pending, starting int
 	reads, commit     delayModel
-	// quietRead and quietCommit are the latencies under a load that stays light until the response. Unlike a base, they
-	// never include a burst of this clerk, but they are slow to follow a slower link.
-	quietRead, quietCommit int64
 	// measured is the time of the last sample, and probed that of the last call that was admitted to get one.
 	measured, probed int64
-	measuredLoad     int // the load that the last sample met
 
 	waiting  []*Ticket
-	admitted int   // the calls that have waited and then started
-	queuedAt int64 // when a call last waited or was refused
+	admitted int // the calls that have waited and then started
 
-	// An overload begins with a refusal. refusedAt is the time of the last one, and refusedTimeout the most time that was
-	// not enough for a call, or 0.
-	refusedAt, refusedTimeout int64
+	// overloadEnd is when the overload ends, unless another call is refused.
+	overloadEnd int64
 	// lateCommits counts the refused commits since one was sent.
 	lateCommits int
 	// unreported counts the refused calls, until a request takes the number to the server.
@@ -161,89 +150,71 @@ func (g *Gate) Measure(r Response, now int64) {
 }
 
 // delayModel estimates the latency of one kind of request as base + perRequest * pending.
-type delayModel struct{ base, perRequest int64 }
+type delayModel struct {
+	base int64
+	// perRequest is the ratio of two moving averages: of the delay beyond the base, and of the load times loadScale. An
+	// average of ratios would be far too high, because the first requests of a wave wait as long as the others.
+	perRequest, delay, load int64
+}
 
-// observe adds the latency of a request that was sent with this number pending, itself included. If that load was
-// light, it is not the cause of a high latency. lightLoad is the limit of a light load.
-func (m *delayModel) observe(latency int64, load, lightLoad int, light bool) {
+// observeBase adds a latency to the base. If the load was light, it is not the cause of a high latency.
+func (m *delayModel) observeBase(latency int64, light bool) {
 	switch {
 	case m.base == 0 || latency < m.base:
 		m.base = max(latency, 1)
 	case light: // rule: BaseRises
 		m.base += (latency - m.base) / baseSamples
 	}
-	sample := (latency - m.base) / int64(max(load, lightLoad))  // rule: LightSampleIsDamped
+}
+
+// observeDelay adds the latency of a request that was sent with this number pending, itself included.
+func (m *delayModel) observeDelay(latency, load int64) {
 	samples := min(max(load, delaySamplesMin), delaySamplesMax) // rule: AdaptsInARoundTrip
-	m.perRequest += (sample - m.perRequest) / int64(samples)
+	m.delay += (latency - m.base - m.delay) / samples
+	m.load += (load*loadScale - m.load) / samples
+	m.perRequest = m.delay * loadScale / max(m.load, 1)
 }
 
 // observe adds the latency of a read or a commit.
 func (g *Gate) observe(isCommit bool, latency int64, load int, now int64) {
-	batchDelay := batchFactor * (g.reads.base + g.commit.base)
-	hasSlack := g.isOverloaded(now) && batchDelay < g.refusedTimeout/100*overloadDelayPercent
-	if wave := g.pending / 2; wave > loadMin && hasSlack { // rule: WaveSharesItsDelay
-		load = max(load, wave)
-	}
-	g.measured, g.measuredLoad = now, load
-	limit := g.lightLoad(now)
-	light := load <= limit && (g.pending <= limit || !g.isOverloaded(now)) // rule: Waves, WavesOnlyInOverload
-	quiet := &g.quietRead
+	g.measured = now
+	model := &g.reads
 	if isCommit {
-		quiet = &g.quietCommit
+		model = &g.commit
 	}
-	if latency < *quiet {
-		*quiet = latency
-	} else if max(load, g.pending) <= loadMin { // rule: QuietExcludesBursts
-		*quiet += (latency - *quiet) / baseSamples
+	model.observeBase(latency, g.wasLight(load, now))
+	if isCommit { // rule: CommitBaseFollowsReads
+		model.base = max(model.base, min(g.reads.base, latency))
 	}
-	if isCommit {
-		g.commit.observe(latency, load, limit, light)
-		return
-	}
-	g.reads.observe(latency, load, limit, light)
-	if g.commit.base > 0 { // rule: FirstCommitSetsBase (true)
-		g.commit.base = max(g.commit.base, g.reads.base) // rule: CommitBaseFollowsReads
-	}
+	model.observeDelay(latency, int64(load))
 }
 
-// lightLoad returns the number of pending requests up to which the load is light.
-func (g *Gate) lightLoad(now int64) int {
-	if g.isOverloaded(now) { // rule: OneRequestIsLight
-		return 1
+// wasLight reports whether a request that is being answered has met a light load.
+func (g *Gate) wasLight(load int, now int64) bool {
+	if now < g.overloadEnd { // rule: OneRequestIsLight
+		return max(load, g.pending) <= 1 // rule: Waves
 	}
-	return loadMin
+	return load <= lightLoadMax
 }
 
-// linger returns how much longer an overload lasts than its timeout alone would make it.
-func (g *Gate) linger() int64 {
-	return lingerFactor * max(g.quietRead, g.quietCommit) // rule: OverloadLingers
-}
-
-func (g *Gate) isOverloaded(now int64) bool {
-	return g.refusedTimeout > 0 && now-g.refusedAt-g.linger() < g.refusedTimeout
-}
-
-// isOverloadedFor reports whether a call with about as much time was refused recently.
+// isOverloadedFor reports whether a call with about as much time, or more, was refused recently.
 func (g *Gate) isOverloadedFor(timeout, now int64) bool {
-	return g.isOverloaded(now) && timeout/similarFactor <= g.refusedTimeout // rule: SimilarTimeouts
+	return g.overloadEnd-now > timeout/100*affectedPercent // rule: SimilarTimeouts
 }
 
-// recordRefusal notes an overload. Calls with much less time than the others say nothing about those.
+// recordRefusal begins or prolongs an overload.
 func (g *Gate) recordRefusal(t *Ticket, now int64) {
-	if !g.isOverloaded(now) || t.Timeout() > g.refusedTimeout { // rule: LongestTimeout (true)
-		g.refusedTimeout = t.Timeout()
-	}
-	if t.Timeout() >= g.refusedTimeout/similarFactor { // rule: ShortCallsDoNotProlong (true)
-		g.refusedAt = now
-	}
-	g.queuedAt = now
+	length := t.Timeout() / 100 * overloadPercent
+	length += lingerFactor * max(g.reads.base, g.commit.base) // rule: OverloadLingers
+	g.overloadEnd = max(g.overloadEnd, now+length)
 	g.unreported++
 }
 
 // isStale reports whether an event is too long ago to matter for a call with this timeout.
 func (g *Gate) isStale(event, timeout, now int64) bool {
-	ageMax := min(sampleAgeMax, timeout/sampleAgeShare)        // rule: AgeFollowsTimeout
-	return now-event > ageMax+max(g.reads.base, g.commit.base) // rule: AgeAllowsLatency
+	ageMax := timeout / sampleAgeShare
+	ageMax += max(g.reads.base, g.commit.base) // rule: AgeAllowsLatency
+	return now-event > ageMax
 }
 
 // MayRefuse reports whether a recent measurement shows that the group is busy, and not out of service.
@@ -251,23 +222,14 @@ func (g *Gate) MayRefuse(timeout int64, state GroupState, now int64) bool {
 	return !state.Down && !g.isStale(g.measured, timeout, now) // rule: DownIsNotBusy, SilentIsNotBusy
 }
 
-// baseOf returns the time of a call's requests under a light load.
-func (g *Gate) baseOf(t *Ticket) int64 { return t.Reads*g.reads.base + t.Commits*g.commit.base }
-
 // hasRoom reports whether a call could start now, and finish with time to spare.
 func (g *Gate) hasRoom(t *Ticket, now int64) bool {
 	load := int64(g.pending + g.starting) // rule: StartingCallsCount
-	if load < int64(g.lightLoad(now)) {   // rule: LightLoadStarts
-		return true
-	}
-	overloaded := g.isOverloadedFor(t.Timeout(), now)
-	if overloaded && load >= int64(growthFactor*max(g.measuredLoad, g.lightLoad(now))) { // rule: LoadGrowsGradually
-		return false
-	}
-	remaining, base := t.Deadline-now, g.baseOf(t)
+	remaining := t.Deadline - now
+	base := t.Reads*g.reads.base + t.Commits*g.commit.base
 	spare := max(remaining-base, remaining/spareShare) // rule: SpareExcludesBase, SomeTimeIsSpare
 	allowed := spare / 100 * delayPercent
-	if overloaded { // rule: ShortDelayInOverload
+	if g.isOverloadedFor(t.Timeout(), now) { // rule: ShortDelayInOverload
 		allowed = min(allowed, max(spare/100*overloadDelayPercent, batchFactor*base)) // rule: DelayFillsBatches
 	}
 	return load*(t.Reads*g.reads.perRequest+t.Commits*g.commit.perRequest) <= allowed
@@ -301,11 +263,8 @@ const (
 	Refused
 )
 
-// Arrive decides about a new call. An overload is over once the queue has been unused for a while.
+// Arrive decides about a new call.
 func (g *Gate) Arrive(t *Ticket, state GroupState, now int64) Arrival {
-	if len(g.waiting) == 0 && now-g.queuedAt > g.refusedTimeout/calmShare+g.linger() { // rule: OverloadEnds
-		g.refusedTimeout = 0
-	}
 	switch {
 	case len(g.waiting) == 0 && g.tryAdmit(t, state, now):
 		return Starts
@@ -320,13 +279,14 @@ func (g *Gate) Arrive(t *Ticket, state GroupState, now int64) Arrival {
 // isFullFor reports whether the queue is too long for a new call. In an overload, it only has to keep the group busy.
 // Otherwise it is full if, at the pace at which it has been moving, the call would wait beyond its deadline.
 func (g *Gate) isFullFor(t *Ticket, now int64) bool {
-	if len(g.waiting) <= max(g.pending/shortQueueShare, g.lightLoad(now)) { // rule: ShortQueueIsNotFull
+	if len(g.waiting) <= g.pending/shortQueueShare { // rule: ShortQueueIsNotFull
 		return false
 	}
 	if g.isOverloadedFor(t.Timeout(), now) { // rule: RefuseAtOnce
 		return true
 	}
-	waited, moved := now-g.waiting[0].Began, g.admitted-g.waiting[0].admittedBefore
+	waited := now - g.waiting[0].Began
+	moved := g.admitted - g.waiting[0].admittedBefore
 	paceIsKnown := waited > t.Timeout()/paceShare && moved > g.pending            // rule: PaceNeedsTime, PaceNeedsCalls
 	return paceIsKnown && waited/int64(moved)*int64(len(g.waiting)) > t.Timeout() // rule: RefuseByPace
 }
@@ -341,7 +301,6 @@ func (g *Gate) Enqueue(t *Ticket, waiter Waiter) {
 // Advance admits calls from the head of the queue. It refuses an overdue one, because the next tick may be too late.
 func (g *Gate) Advance(state GroupState, now int64) {
 	for len(g.waiting) > 0 {
-		g.queuedAt = now
 		if t := g.waiting[0]; !g.dismiss(t, state, now) {
 			if !g.tryAdmit(t, state, now) {
 				return
@@ -369,19 +328,9 @@ func (g *Gate) Started() { g.starting-- }
 // Waiting returns the length of the queue.
 func (g *Gate) Waiting() int { return len(g.waiting) }
 
-// leastTimeOf returns the time that a call's requests would take without this clerk's other calls. Only in an overload
-// is the base free of those.
-func (g *Gate) leastTimeOf(t *Ticket, now int64) int64 {
-	if g.isOverloadedFor(t.Timeout(), now) {
-		return g.baseOf(t)
-	}
-	return t.Reads*g.quietRead + t.Commits*g.quietCommit
-}
-
 // isOverdue reports whether a call has waited for as long as it may.
 func (g *Gate) isOverdue(t *Ticket, now int64) bool {
-	needed := min(g.leastTimeOf(t, now), t.Timeout()/overloadWaitShare) // rule: StartByAllowsLatency
-	if now >= t.StartBy-needed {                                        // rule: StartBy
+	if now >= t.StartBy { // rule: StartBy
 		return true
 	}
 	waitMax := t.Timeout() / overloadWaitShare
@@ -406,14 +355,10 @@ func (g *Gate) Expire(state GroupState, now int64) {
 // isTooLate reports whether a commit should not be sent, because the queues would probably delay it beyond its
 // deadline, and so make its outcome unknown.
 func (g *Gate) isTooLate(timeout, remaining int64, state GroupState, now int64) bool {
-	needed := lateFactor * (g.commit.base + int64(g.pending)*g.commit.perRequest)
-	if !g.isOverloadedFor(timeout, now) { // rule: LateInOverload (true)
-		if len(g.waiting) == 0 { // rule: LateOnlyIfCallsWait
-			return false
-		}
-		needed = lateFactor * (g.quietCommit + int64(g.pending)*g.commit.perRequest)
-		needed = min(timeout/lateShare, needed) // rule: LateOnlyNearDeadline
+	if !g.isOverloadedFor(timeout, now) { // rule: LateOnlyInOverload
+		return false
 	}
+	needed := lateFactor * (g.commit.base + int64(g.pending)*g.commit.perRequest)
 	return remaining < needed && g.MayRefuse(timeout, state, now) // rule: LateCommit
 }
 

@@ -39,10 +39,10 @@ func TestGateDecidesAboutANewCall(t *testing.T) {
 		timeout int64
 		want    Arrival
 	}{
-		"short delay":             {300, nil, serving(), gateTimeout, Starts},
+		"short delay":             {250, nil, serving(), gateTimeout, Starts},
 		"long delay":              {400, nil, serving(), gateTimeout, Waits},
 		"no deadline":             {700, nil, serving(), never, Starts},
-		"light load":              {loadMin - 1, nil, serving(), 1000, Starts},
+		"no load":                 {0, nil, serving(), 1000, Starts},
 		"backlog in the router":   {1, nil, GroupState{}, never, Waits},
 		"failover":                {700, nil, GroupState{Down: true}, gateTimeout, Starts},
 		"old measurement":         {700, func(g *Gate) { g.measured = 1 }, serving(), gateTimeout, Starts},
@@ -97,18 +97,18 @@ func TestGateForgetsCanceledCalls(t *testing.T) {
 	require.Empty(t, g.waiting)
 }
 
-func TestGateStopsALateCommitOnlyUnderLoad(t *testing.T) {
+func TestGateStopsALateCommitOnlyInAnOverload(t *testing.T) {
 	const remaining = int64(150 * time.Millisecond)
 	g := busyGate(100)
 	g.commit.perRequest = int64(time.Millisecond)
 	require.False(t, g.isTooLate(gateTimeout, remaining, serving(), gateNow))
 	g.Enqueue(readTicket(gateTimeout), &decision{})
-	require.True(t, g.isTooLate(gateTimeout, remaining, serving(), gateNow))
-	require.False(t, g.isTooLate(gateTimeout/2, remaining, serving(), gateNow), "a burst may use four fifths of its time")
-	require.False(t, g.isTooLate(gateTimeout, remaining, GroupState{Down: true}, gateNow))
+	require.False(t, g.isTooLate(gateTimeout, remaining, serving(), gateNow), "a burst may use all of its time")
 	g.recordRefusal(readTicket(gateTimeout), gateNow)
-	require.True(t, g.isTooLate(gateTimeout/2, remaining, serving(), gateNow), "but an overload may not")
-	require.False(t, g.isTooLate(gateTimeout, remaining, serving(), gateNow+gateTimeout/2), "the shard is silent")
+	require.True(t, g.isTooLate(gateTimeout, remaining, serving(), gateNow))
+	require.False(t, g.isTooLate(gateTimeout, 2*remaining, serving(), gateNow))
+	require.False(t, g.isTooLate(gateTimeout, remaining, GroupState{Down: true}, gateNow))
+	require.False(t, g.isTooLate(gateTimeout, remaining, serving(), gateNow+gateTimeout/3), "the shard is silent")
 }
 
 // A held read is enqueued again when it stops waiting for its turn. Its time there must not be subtracted from the

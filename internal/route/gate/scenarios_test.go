@@ -77,14 +77,13 @@ func TestGateMeasuresOnlyLoad(t *testing.T) {
 func TestGateTakesNoOtherDelayForOverload(t *testing.T) {
 	near := workloadRange{ratioMin: 100, clerksMax: 1}
 	playScenarios(t, []gateScenario{
-		{"slower link", lostToASlowerLink, near, 9.5, rules(RuleWavesOnlyInOverload, RuleLightSampleIsDamped)},
-		{"much slower link", lostLongAfterASlowerLink, near, 30, rules(
-			RuleBaseRises, RuleCommitBaseFollowsReads)},
+		{"slower link", lostToASlowerLink, near, 9.5, nil},
+		{"much slower link", lostLongAfterASlowerLink, near, 30, rules(RuleBaseRises, RuleCommitBaseFollowsReads)},
 		{"overestimated rounds", lostByOverestimatedRounds, heavyLoads(), 5, rules(RuleSomeTimeIsSpare)},
-		{"slow function", lostNearTheDeadline, usualLoads(), 5, rules(RuleLateOnlyIfCallsWait)},
-		{"few blocked reads", lostAfterAStall(1, 3), heavyLoads(), 3, rules(RuleLightLoadStarts)},
+		{"slow function", lostNearTheDeadline, usualLoads(), 5, rules(RuleLateOnlyInOverload)},
+		{"few blocked reads", lostAfterAStall(1, 3), heavyLoads(), 3, nil},
 		{"more blocked reads", lostAfterAStall(4, 8), heavyLoads(), 30, rules(RuleProbe, RuleAdaptsInARoundTrip)},
-		{"pause", lostToAPause, usualLoads(), 2, rules(RuleLateOnlyNearDeadline)},
+		{"pause", lostToAPause, usualLoads(), 2, nil},
 	})
 }
 
@@ -101,32 +100,34 @@ func TestGateTakesNoLateCommitForOverload(t *testing.T) {
 func TestGateSharesAShardWithManyClerks(t *testing.T) {
 	crowded := workloadRange{ratioMin: 5, ratioMax: 40, crowded: true}
 	playScenarios(t, []gateScenario{
-		{"goodput", unusedCapacityOfACrowd, crowded, 50, rules(RuleOneRequestIsLight, RuleStartByAllowsLatency)},
-		{"timeouts", timeoutsOfACrowd, crowded, 28, rules(RuleOverloadLingers)},
-		{"late commits", unknownOutcomesOfACrowd, crowded, 15, rules(RuleLateInOverload)},
+		{"goodput", unusedCapacityOfACrowd, crowded, 40, rules(RuleOneRequestIsLight)},
+		{"timeouts", timeoutsOfACrowd, crowded, 22, rules(RuleOverloadLingers, RuleAgeAllowsLatency)},
+		{"late commits", unknownOutcomesOfACrowd, crowded, 15, nil},
 	})
 }
 
 func TestGateKeepsAnOverloadedShardBusy(t *testing.T) {
 	tight := workloadRange{ratioMin: 5, ratioMax: 10, callsMin: 150, clerksMax: 1}
 	playScenarios(t, []gateScenario{
-		{"tight deadline", unusedCapacity, tight, 20, rules(RuleDelayFillsBatches)},
-		{"slow disk", unusedCapacityOfASlowDisk, heavyLoads(), 50, rules(RuleFirstCommitSetsBase)},
+		{"tight deadline", unusedCapacity, tight, 8, rules(RuleDelayFillsBatches)},
+		{"slow disk", unusedCapacityOfASlowDisk, heavyLoads(), 25, nil},
 		{"slow first commits", unusedCapacityAfterSlowFirstCommits, heavyLoads(), 50, rules(RuleLateCommitProbes)},
-		{"large waves", unusedCapacityOfWaves, heavyLoads(), 26, rules(RuleWaveSharesItsDelay)},
-		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 37, rules(RuleShortQueueIsNotFull)},
+		{"large waves", unusedCapacityOfWaves, heavyLoads(), 26, nil},
+		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 25, rules(RuleShortQueueIsNotFull)},
 	})
 }
 
 func TestGateEndsTheCallsOfAnOverloadInTime(t *testing.T) {
 	many := workloadRange{ratioMin: 10, clerksMin: 8}
 	playScenarios(t, []gateScenario{
-		{"onset", timeoutsInOverload, heavyLoads(), 4, rules(RuleStartingCallsCount)},
-		{"many clerks", timeoutsInWaves, many, 3.8, rules(RuleLoadGrowsGradually, RuleWaves)},
+		{"onset", timeoutsInOverload, heavyLoads(), 4, nil},
+		{"many clerks", timeoutsInWaves, many, 3.8, rules(RuleOneRequestIsLight)},
+		{"large waves", latencyOfLargeWaves, heavyLoads(), 30, rules(RuleWaves)},
 		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 18, rules(RuleSpareExcludesBase)},
 		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 33, rules(RuleShortDelayInOverload)},
 		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 15, rules(RuleShortWaitInOverload)},
-		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 1, rules(RuleLateCommit)},
+		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 1, rules(
+			RuleLateCommit, RuleStartingCallsCount)},
 	})
 }
 
@@ -134,8 +135,8 @@ func TestGateRefusesEarlyInAnOverload(t *testing.T) {
 	patient := workloadRange{ratioMin: 20, timeoutMin: 2 * second, clerksMax: 1}
 	playScenarios(t, []gateScenario{
 		{"one timeout", waitForRefusal, usualLoads(), 17, rules(RuleRefuseAtOnce, RuleRefuseByPace)},
-		{"beside short calls", waitForRefusalBesideShortCalls, usualLoads(), 17, rules(RuleLongestTimeout)},
-		{"slow disk", waitForRefusalAtASlowDisk, patient, 17, rules(RuleAgeAllowsLatency)},
+		{"beside short calls", waitForRefusalBesideShortCalls, usualLoads(), 17, nil},
+		{"slow disk", waitForRefusalAtASlowDisk, patient, 17, nil},
 	})
 }
 
@@ -145,12 +146,12 @@ func TestGateAbsorbsBursts(t *testing.T) {
 	playScenarios(t, []gateScenario{
 		{"spike", lostInASpike, heavyLoads(), 3, rules(RulePaceNeedsCalls)},
 		{"pause", lostInAPausedBurst, huge, 5, rules(RulePaceNeedsTime)},
-		{"second burst", lostInASecondBurst, heavyLoads(), 1, rules(RuleQuietExcludesBursts)},
+		{"second burst", lostInASecondBurst, heavyLoads(), 1, nil},
 		{"excessive", timeoutsInAnExcessiveBurst, large, 5, rules(RuleStartBy)},
 		{"renewals", renewalsLostInABurst, large, 5, rules(RuleRouterHasRoom)},
-		{"after an overload", lostInASpikeAfterOverload, usualLoads(), 12, rules(RuleOverloadEnds)},
+		{"after an overload", lostInASpikeAfterOverload, usualLoads(), 12, nil},
 		{"beside short calls", lostInABurstBesideShortCalls, workloadRange{ratioMin: 40}, 30, rules(
-			RuleSimilarTimeouts, RuleShortCallsDoNotProlong)},
+			RuleSimilarTimeouts)},
 	})
 }
 
@@ -159,7 +160,7 @@ func TestGateTakesNoFailoverForOverload(t *testing.T) {
 	short := workloadRange{ratioMin: 10, timeoutMax: 80 * millisecond}
 	playScenarios(t, []gateScenario{
 		{"crash", refusalsInACrash, long, 5, rules(RuleDownIsNotBusy, RuleDownAdmitsAll)},
-		{"hang", refusalsInAHang, short, 5, rules(RuleSilentIsNotBusy, RuleAgeFollowsTimeout)},
+		{"hang", refusalsInAHang, short, 5, rules(RuleSilentIsNotBusy)},
 	})
 }
 
@@ -314,26 +315,44 @@ func unusedCapacityAfterSlowFirstCommits(t *trial) float64 {
 	return 100 - t.goodput(4.5, 7)
 }
 
-// A busy process sends all its requests in one frame, and gets all responses in another. Each such wave has a fixed
-// cost, so the capacity is that of the largest wave whose delay is allowed.
-func unusedCapacityOfWaves(t *trial) float64 {
-	g, now, served := &t.clients[0].gate, modelStart, int64(0)
-	fixed, cost := t.timeouts(t.draw(0.02, 0.04)), t.timeouts(1/t.draw(500, 1000))
+const waveCount = 200
+
+// playWaves models a busy process, which sends all its requests in one frame, and gets all responses in another. Each
+// wave has a fixed cost, and one for each request. It returns the number of requests, and the total time.
+func (t *trial) playWaves(fixed, cost int64) (served, took int64) {
+	g := &t.clients[0].gate
+	now := modelStart
 	g.observe(false, fixed, 1, now)
-	for range 200 {
+	for range waveCount {
 		call := &Ticket{Began: now, Deadline: now + t.kind.timeout, Reads: 1}
-		for g.recordRefusal(call, now); g.hasRoom(call, now); {
+		for g.pending < 2*outstandingMax && g.hasRoom(call, now) {
 			g.pending++
 		}
 		latency := fixed + int64(g.pending)*cost
-		now, served = now+latency, served+int64(g.pending)
+		now += latency
+		served += int64(g.pending)
+		g.recordRefusal(call, now)
 		for load := 1; g.pending > 0; load++ {
 			g.observe(false, latency, load, now)
 			g.pending--
 		}
 	}
+	return served, now - modelStart
+}
+
+// The capacity is that of the largest wave whose delay is allowed.
+func unusedCapacityOfWaves(t *trial) float64 {
+	fixed := t.timeouts(t.draw(0.02, 0.04))
+	cost := t.timeouts(1 / t.draw(500, 1000))
+	served, took := t.playWaves(fixed, cost)
 	delay := t.timeouts(overloadDelayPercent / 100.0)
-	return 100 - 100*float64(served*cost)/float64(now-modelStart)*float64(fixed+delay)/float64(delay)
+	return 100 - 100*float64(served*cost)/float64(took)*float64(fixed+delay)/float64(delay)
+}
+
+// A wave of all the requests that the Router accepts would take longer than a timeout.
+func latencyOfLargeWaves(t *trial) float64 {
+	_, took := t.playWaves(t.timeouts(t.draw(0.02, 0.04)), t.timeouts(1/t.draw(300, 500)))
+	return 100 * float64(took/waveCount) / float64(t.kind.timeout)
 }
 
 // The calls of an overload arrive in clumps, as from a ticker.
