@@ -34,7 +34,6 @@ const (
 	RuleRarelyWrittenIsShared     = ruleRarelyWrittenIsShared
 	RuleRetryExpectsItsWrites     = ruleRetryExpectsItsWrites
 	RuleKnownValuesPrefetch       = ruleKnownValuesPrefetch
-	RuleGuessUnseenWrites         = ruleGuessUnseenWrites
 	RuleReadAhead                 = ruleReadAhead
 	RuleRejectionHasValues        = ruleRejectionHasValues
 	RuleKnownValuesExpire         = ruleKnownValuesExpire

@@ -26,36 +26,24 @@ const knownAgeMax = 100 * time.Millisecond
 type footprint struct {
 	reads  []string
 	writes map[string]bool
-	// onlyGets is set if the run has read all keys that it writes, so that reading them again waits for its turn.
-	onlyGets bool
+	// waitsByReading is set if the run has read all keys that it writes, so that its reads wait for its turn.
+	waitsByReading bool
 }
 
 func (t *Txn) footprint() footprint {
 	f := footprint{reads: make([]string, 0, t.reads.len()), writes: make(map[string]bool, t.writes.len())}
-	f.onlyGets = t.reads.len() > 0 && len(t.conditions) == 0
+	f.waitsByReading = t.reads.len() > 0 && len(t.conditions) == 0
 	if t.view.isShared { // the retry needs its turn before it chooses a snapshot; rule: SharedSnapshotFollowsTurn
-		f.onlyGets = false
+		f.waitsByReading = false
 	}
 	for oid := range t.reads.all {
 		f.reads = append(f.reads, oid)
 	}
 	for oid := range t.writes.all {
 		f.writes[oid] = true
-		f.onlyGets = f.onlyGets && t.reads.has(oid)
+		f.waitsByReading = f.waitsByReading && t.reads.has(oid)
 	}
 	return f
-}
-
-// guessWrites completes the footprint of a remote client's run that has failed. A gateway checks the reads first, so the
-// run has not shown its writes.
-func (t *Txn) guessWrites() {
-	if t.call == nil || !t.call.reservations.isRemote() {
-		return
-	}
-	for _, oid := range t.call.rejected.reads {
-		isLikely := !t.clerk.profiles.Estimate(oid).IsRarelyWritten() // rule: GuessUnseenWrites
-		t.call.rejected.writes[oid] = isLikely || t.writes.has(oid)
-	}
 }
 
 // expectedWrites returns pb.ReadRequest.ExpectedWrites for some keys. A retry expects the writes of the previous run.

@@ -63,8 +63,6 @@ const (
 	ruleTurnEndsWithCall
 	// ruleRarelyWrittenIsShared: first runs do not take turns at a key that few calls write.
 	ruleRarelyWrittenIsShared
-	// ruleGuessUnseenWrites: after a remote client's failed run, the retry expects to write the keys that usually are.
-	ruleGuessUnseenWrites
 	// ruleRetryExpectsItsWrites: a retry tells the shard which of its keys the previous run wrote.
 	ruleRetryExpectsItsWrites
 

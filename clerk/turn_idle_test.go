@@ -211,7 +211,6 @@ func TestRunsAreNotWastedInVain(t *testing.T) {
 		{"older calls queue for another key", lostToLateArrivals, 50, nil},
 		{"reader among intents", retriedAmongIntents, 50, rules(turns.RuleIntentIsNoGuess)},
 		{"error before the writes", lostAfterAnError, 50, rules(turns.RuleOptimismNeedsWrites)},
-		{"successor of such a call", retriedBehindAnError, 50, rules(clerk.RuleGuessUnseenWrites)},
 	})
 }
 
@@ -279,24 +278,14 @@ func retriedAmongIntents(s *turnStage) float64 {
 	return retriedPercent(s.start(s.own, 0, read(s.a), think(120*ms)))
 }
 
-// failBeforeWrites starts a remote call whose first run fails on a stale read. During its second run, a younger call
+// lostAfterAnError starts a remote call whose first run fails on a stale read. During its second run, a younger call
 // rewrites a.
-func (s *turnStage) failBeforeWrites(keys ...string) (call, younger *turnCall) {
+func lostAfterAnError(s *turnStage) float64 {
 	fail := func(r turnRun) error { return fmt.Errorf("run %d has read a stale value", r.number) }
-	challenge := do(func() { younger = s.start(s.other, 0, rewrite(s.a)) })
+	challenge := do(func() { s.start(s.other, 0, rewrite(s.a)) })
 	ctx, _ := s.scheduled(time.Minute, false)
-	call = s.startIn(ctx, s.own, 0, read(keys...), think(s.between(20*ms, 40*ms)), s.conflictAt(s.a), inRun(1, fail),
+	call := s.startIn(ctx, s.own, 0, read(s.a), think(s.between(20*ms, 40*ms)), s.conflictAt(s.a), inRun(1, fail),
 		inRun(2, challenge, think(10*ms)), write(s.a))
 	s.commit(call)
-	return call, younger
-}
-
-func lostAfterAnError(s *turnStage) float64 {
-	call, _ := s.failBeforeWrites(s.a)
 	return percentOf([]*turnCall{call}, func(c *turnCall) bool { return c.runs > 2 })
-}
-
-func retriedBehindAnError(s *turnStage) float64 {
-	_, younger := s.failBeforeWrites(s.a, s.b)
-	return retriedPercent(younger)
 }

@@ -23,7 +23,6 @@ func TestTurnsBlockOthersBriefly(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"stall after a queue", delayByAStall(longQueue), 60, rules(turns.RuleTurnEnds, turns.RuleRunExcludesWaits)},
 		{"stall after a slow call", delayByAStall(oneSlowCall), 60, rules(turns.RuleIgnoreLongest)},
-		{"stall after slow readers", delayByAStall(slowReaders), 60, rules(turns.RulePreferWrittenKey)},
 		{"stall after slow failures", delayByAStall(slowFailures), 60, rules(turns.RuleOnlyCommittedRuns)},
 		{"stall after cold keys", delayByAStall(manyColdKeys), 60, rules(turns.RuleSkipUncontended)},
 		{"stall after cancellations", delayByAStall(cancellations), 60, nil},
@@ -60,8 +59,6 @@ func longQueue(s *turnStage) {
 func oneSlowCall(s *turnStage) {
 	s.commit(s.start(s.own, 0, rewrite(s.a), think(s.between(80*ms, 400*ms))))
 }
-
-func slowReaders(s *turnStage) { s.teach(read(s.b, s.c), write(s.b), think(s.between(80*ms, 400*ms))) }
 
 func slowFailures(s *turnStage) {
 	failure := errors.New("the function fails")

@@ -136,7 +136,7 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 		}
 		previous, local = conflict, u.retryValues()
 		u.rememberConflict(conflict.Verdict)
-		u.reservations.beginRetry(u.newest != nil || !u.rejected.onlyGets)
+		u.reservations.beginRetry(u.newest != nil || !u.rejected.waitsByReading)
 		u.reservations.resumeFunction()
 	}
 }
@@ -162,7 +162,7 @@ const (
 
 func (u *updateCall) chooseRetry() retryMode {
 	switch {
-	case u.newest != nil, u.reservations.isGranted() && u.rejected.onlyGets:
+	case u.newest != nil, u.reservations.isGranted() && u.rejected.waitsByReading:
 		return retryNow
 	case u.reservations.isGranted():
 		return retryWhenUnblocked
@@ -303,7 +303,6 @@ func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
 	}
 	t.keepForRetry(nil) // the result of this commit supersedes an earlier rejection
 	t.reservations().recordEarlyEnd()
-	defer t.guessWrites()
 	timestamp, err := check.Commit(ctx)
 	// A key that was inserted and deleted again passes, but the function has already seen the conflict.
 	return timestamp, cmp.Or(err, t.staleError()) // rule: StaleRunIsRetried

@@ -48,19 +48,6 @@ func (e Estimate) IsRarelyWritten() bool { return e.calls > 0 && e.writesPercent
 // IsOftenWritten reports whether the key is known to be contended, and not rarely written.
 func (e Estimate) IsOftenWritten() bool { return e.calls >= oftenCallsMin && !e.IsRarelyWritten() }
 
-// or returns the estimate that says more about a call that reads both keys. That is the one of the key that is written
-// more often: unrelated functions share the keys that they only read.
-func (e Estimate) or(other Estimate) Estimate {
-	if e.total == 0 || e.saysLessThan(other) {
-		return other
-	}
-	return e
-}
-
-func (e Estimate) saysLessThan(other Estimate) bool {
-	return other.total > 0 && other.writesPercent > e.writesPercent // rule: PreferWrittenKey
-}
-
 // Sample is how one call has used a key. Of a call that was late, only the total is known.
 type Sample struct {
 	work

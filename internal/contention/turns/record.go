@@ -10,9 +10,9 @@ import (
 
 // callRecord is what a call has measured about itself, and what the profiles of its keys predict.
 type callRecord struct {
-	// keys are the first keys that the call has read, and usual their estimate.
+	// keys are the first keys that the call has read, and usual the estimate of the first that has one.
 	keys  []string
-	usual Estimate
+	usual work
 	// firstRound counts those of the keys that the first read has asked for. laterReads is the time of the other reads
 	// of the first run, and readsAreLong is set if a retry, which needs one round, would take less than half as long.
 	firstRound   int
@@ -58,7 +58,7 @@ func (c *Call) addKeys(keys []string) {
 		if !slices.Contains(h.keys, key) {
 			next := c.options.Profiles.Estimate(key)
 			h.keys = append(h.keys, key)
-			h.usual = h.usual.or(next)
+			h.usual = cmp.Or(h.usual, next.work)
 			h.writesVary = h.writesVary || next.writesVary
 			h.readsFollow = h.readsFollow || next.readsFollow
 		}
@@ -71,9 +71,9 @@ func (c *Call) addKeys(keys []string) {
 
 // refreshEstimate takes the calls into account that have ended during a wait.
 func (c *Call) refreshEstimate() {
-	c.history.usual = Estimate{}
+	c.history.usual = work{}
 	for _, key := range c.history.keys {
-		c.history.usual = c.history.usual.or(c.options.Profiles.Estimate(key))
+		c.history.usual = cmp.Or(c.history.usual, c.options.Profiles.Estimate(key).work)
 	}
 }
 
@@ -83,7 +83,7 @@ func (c *Call) usualWork() work {
 	if c.history.usual.run == 0 {
 		return c.history.clerkWork
 	}
-	return c.history.usual.work
+	return c.history.usual
 }
 
 // addRun adds a run that has reached its commit.

@@ -98,8 +98,6 @@ const (
 	// RuleCoverSlowFunctions: the estimate covers the slowest function that uses a key regularly, and not the typical
 	// one.
 	RuleCoverSlowFunctions
-	// RulePreferWrittenKey: a call expects the work of the key that is written most often.
-	RulePreferWrittenKey
 	// RuleRunExcludesWaits: a wait is not part of a run, or a long queue would earn long turns.
 	RuleRunExcludesWaits
 	// RuleTotalExcludesWait: a call's longest wait is not part of its work, or a long queue would refuse calls early.

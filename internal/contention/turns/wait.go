@@ -35,7 +35,7 @@ func (b Budget) Kept() (kept int64) {
 // timeToWait returns how much longer a call with a deadline may wait for its turn. A first run expects the work of
 // other calls, and a retry that of its last run.
 func (c *Call) timeToWait(at Moment) int64 {
-	expected := c.history.usual.work
+	expected := c.history.usual
 	if c.history.lastRun > 0 { // rule: RetryExpectsOwnRun
 		expected = work{run: c.history.lastRun, total: c.history.lastRun + 2*c.roundTrip}
 	}
