@@ -152,7 +152,7 @@ func (t *Table) keyBlocker(s search, key string, own access) Blocker {
 			if !s.conflicts(own, q, e) || !s.yieldsTo(e.reservation) {
 				continue
 			}
-			if !s.passes(own, e) {
+			if !s.passes(own, q, e) {
 				return Blocker{e.reservation, key}
 			}
 			s.passed++

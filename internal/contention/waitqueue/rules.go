@@ -14,6 +14,8 @@ const (
 	RuleLastWaitPasses
 	// RuleOnlyLastWaitPasses: it does not if it may wait at another shard, where it would keep the key idle.
 	RuleOnlyLastWaitPasses
+	// RuleSameKeyKeepsOrder: it does not pass those that wait for the same key.
+	RuleSameKeyKeepsOrder
 	// RuleNextIsNotPassed: it does not pass a transaction that waits only for keys in use, which could otherwise starve.
 	RuleNextIsNotPassed
 	// RuleFewArePassed: a read passes only a few transactions, so that a handover costs the same in a long queue.

@@ -111,7 +111,7 @@ func (t *Table) setBlocker(r *Reservation, blocker Blocker) {
 }
 
 // passes reports whether a request ignores an older entry with which it conflicts.
-func (s search) passes(own access, e entry) bool {
+func (s search) passes(own access, q *queue, e entry) bool {
 	switch r := e.reservation; {
 	case e.inUse:
 		return false
@@ -121,8 +121,8 @@ func (s search) passes(own access, e entry) bool {
 		return false
 	case own&(writes|predicted) == 0 && s.reader.run.Optimistic: // rule: OptimisticReadPasses
 		return true
-	// rule: OnlyLastWaitPasses, NextIsNotPassed
-	case !s.reader.run.LastWait || r.isNext():
+	// rule: OnlyLastWaitPasses, SameKeyKeepsOrder, NextIsNotPassed
+	case !s.reader.run.LastWait || r.awaited == q || r.isNext():
 		return false
 	default:
 		return true // rule: LastWaitPasses

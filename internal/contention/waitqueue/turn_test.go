@@ -67,6 +67,12 @@ func TestExceptionsToTheOrderOfAge(t *testing.T) {
 		{"an intent waits for a reader", RuleIntentAwaitsReaders, func(s stage) bool {
 			return s.read(1, optimistic, "a") && !s.intend(2, "a")
 		}},
+		{"a free key goes to its oldest waiter", RuleSameKeyKeepsOrder, func(s stage) bool {
+			s.queueAtA().read(4, last, "C")
+			s.read(5, last, "C B")
+			s.Release(s.Get(ownerOf(4).ID))
+			return !s.read(6, last, "C")
+		}},
 		{"the next transaction collects its keys", RuleNextIsNotPassed, func(s stage) bool {
 			return s.read(1, last, "A") && !s.read(2, last, "A B") && !s.read(3, last, "B")
 		}},
