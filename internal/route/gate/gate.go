@@ -26,15 +26,16 @@ const (
 	// loadScale gives an average load its fraction.
 	loadScale = 1024
 	// A call is admitted if the queues would delay it by at most this percentage of its spare time. Normally it is
-	// high, because a slower disk or link looks like a queue.
-	delayPercent, overloadDelayPercent = 33, 12
+	// high, because a slower disk or link looks like a queue. It still leaves room for the calls that start before a
+	// sudden overload has been measured.
+	delayPercent, overloadDelayPercent = 27, 10
 	// At its capacity, a group delays a request by up to this many times its base latency: it waits for the batch
 	// before its own, and both are larger than under a light load.
 	batchFactor = 2
 	// At least 1/spareShare of a call's remaining time counts as spare.
 	spareShare = 4
 	// A measurement is recent for 1/sampleAgeShare of a call's timeout, plus the base latency.
-	sampleAgeShare = 8
+	sampleAgeShare = 10
 
 	// After a refusal, an overload lasts for overloadPercent of the call's timeout, plus lingerFactor times the base
 	// latency. It affects a call while it has more than affectedPercent of that call's timeout left.

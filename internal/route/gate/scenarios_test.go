@@ -100,7 +100,7 @@ func TestGateTakesNoLateCommitForOverload(t *testing.T) {
 func TestGateSharesAShardWithManyClerks(t *testing.T) {
 	crowded := workloadRange{ratioMin: 5, ratioMax: 40, crowded: true}
 	playScenarios(t, []gateScenario{
-		{"goodput", unusedCapacityOfACrowd, crowded, 40, rules(RuleOneRequestIsLight)},
+		{"goodput", unusedCapacityOfACrowd, crowded, 30, rules(RuleOneRequestIsLight)},
 		{"timeouts", timeoutsOfACrowd, crowded, 22, rules(RuleOverloadLingers, RuleAgeAllowsLatency)},
 		{"late commits", unknownOutcomesOfACrowd, crowded, 15, nil},
 	})
@@ -113,7 +113,7 @@ func TestGateKeepsAnOverloadedShardBusy(t *testing.T) {
 		{"slow disk", unusedCapacityOfASlowDisk, heavyLoads(), 25, nil},
 		{"slow first commits", unusedCapacityAfterSlowFirstCommits, heavyLoads(), 50, rules(RuleLateCommitProbes)},
 		{"large waves", unusedCapacityOfWaves, heavyLoads(), 26, nil},
-		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 25, rules(RuleShortQueueIsNotFull)},
+		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 32, rules(RuleShortQueueIsNotFull)},
 	})
 }
 
@@ -124,9 +124,9 @@ func TestGateEndsTheCallsOfAnOverloadInTime(t *testing.T) {
 		{"many clerks", timeoutsInWaves, many, 3.8, rules(RuleOneRequestIsLight)},
 		{"large waves", latencyOfLargeWaves, heavyLoads(), 30, rules(RuleWaves)},
 		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 18, rules(RuleSpareExcludesBase)},
-		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 33, rules(RuleShortDelayInOverload)},
-		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 15, rules(RuleShortWaitInOverload)},
-		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 1, rules(
+		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 10, rules(RuleShortDelayInOverload)},
+		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 8, rules(RuleShortWaitInOverload)},
+		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 0.6, rules(
 			RuleLateCommit, RuleStartingCallsCount)},
 	})
 }
