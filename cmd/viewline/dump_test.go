@@ -3,10 +3,12 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -31,6 +33,9 @@ func TestExportAndImportUsage(t *testing.T) {
 		{"import . --dry-run", "is a directory"},
 		{"import - --cells raw", "must be auto, export or literal"},
 		{"delete --prefix a b", "only one prefix"},
+		{"export - --at yesterday", `invalid --at "yesterday": must be a time`},
+		{"export - --at 1 --age 1s", "cannot be used together"},
+		{"delete a --dry-run", "--dry-run requires --prefix"},
 		{"delete a --all", "--all requires --prefix"},
 	})
 }
@@ -41,6 +46,7 @@ func TestExportAndImport(t *testing.T) {
 		t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 		testutil.Step(t, "round trip", testExportRoundTrip)
 		testutil.Step(t, "last record wins", testLastRecordWins)
+		testutil.Step(t, "earlier snapshot", testExportOfDeletedKeys)
 		testutil.Step(t, "existing file", testExportToAnExistingFile)
 		testutil.Step(t, "invalid record", testImportInvalidRecord)
 		testutil.Step(t, "interrupted import", testInterruptedImport)
@@ -89,8 +95,44 @@ func testLastRecordWins(t *testing.T) {
 	require.Equal(t, "4999\n", succeed(t, "", "get", "d/same"))
 	require.JSONEq(t, `{"count":1000}`, succeed(t, "", "scan", "d/", "--count", "-o", "json"))
 	require.Equal(t, "7\n", succeed(t, "", "scan", "d/", "--count", "--limit", "7"))
+	require.JSONEq(t, `{"deleted":1000,"dry_run":true}`, succeed(t, "", "delete", "--prefix", "d/", "--dry-run", "-ojson"))
 	succeed(t, "", "put", "d/z", "")
+	require.Equal(t, `would delete 1001 keys, from "d/0" to "d/z"`+"\n",
+		succeed(t, "", "delete", "--prefix", "d/", "--dry-run"))
 	require.Equal(t, "deleted 1001 keys\n", succeed(t, "", "delete", "--prefix", "d/"))
+}
+
+// deletePrefix runs delete --prefix, and returns the timestamp that it prints.
+func deletePrefix(t *testing.T, arguments ...string) string {
+	t.Helper()
+	got := execute(t, "", append([]string{"delete", "--prefix"}, arguments...)...)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	return regexp.MustCompile(`\d{15,}`).FindString(got.err)
+}
+
+func testExportOfDeletedKeys(t *testing.T) {
+	succeed(t, strings.Repeat("v", 300<<10), "put", "h/1", "-") // it fills a record of the copy
+	succeed(t, "", "put", "h/2", "2", "--for", "1h")
+	want := succeed(t, "", "export", "-", "--prefix", "h/")
+	clock := time.Now().In(time.FixedZone("", 3600)).Format(time.RFC3339Nano)
+	time.Sleep(time.Second)
+	t.Setenv("VIEWLINE_DRY_RUN", "true")
+	timestamp := deletePrefix(t, "h/")
+	require.Contains(t, execute(t, "", "delete", "--prefix", "h/").err, "VIEWLINE_DRY_RUN is ignored")
+	for _, flag := range []string{"--age=1s", "--at=" + clock, "--at=" + timestamp} {
+		require.True(t, want == succeed(t, "", "export", "-", "--prefix", "h/", flag), flag)
+		require.Equal(t, "2\n", succeed(t, "", "get", "h/2", flag))
+		require.Equal(t, "2\n", succeed(t, "", "scan", "h/", "--count", flag))
+	}
+	t.Setenv("VIEWLINE_AT", timestamp)
+	require.Equal(t, "2\n", succeed(t, "", "get", "h/2"))
+	require.Empty(t, succeed(t, "", "export", "-", "--prefix", "h/"))
+	require.NoError(t, errors.Join(os.Unsetenv("VIEWLINE_AT"), os.Unsetenv("VIEWLINE_DRY_RUN")))
+
+	file := filepath.Join(t.TempDir(), "old.jsonl")
+	require.Equal(t, cli.ExitRefused, execute(t, "", "export", file, "--age", "48h").code)
+	require.Equal(t, cli.ExitUsage, execute(t, "", "export", file, "--at", "9999-01-01T00:00:00Z").code)
+	require.NoFileExists(t, file)
 }
 
 func TestLastRecordWinsDuringAMove(t *testing.T) {

@@ -3,6 +3,8 @@ package backup
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
@@ -35,9 +37,7 @@ func Export(ctx context.Context, c *clerk.Clerk, within clerk.Range, scratch *Di
 	if err != nil {
 		return 0, err
 	}
-	convert := func(object *pb.BackupObject) error {
-		return cmp.Or(ctxerr.Cause(ctx), emit(clerk.Object{OID: string(object.GetOid()), Value: object.GetValue(), Expires: txn.Timestamp(object.GetExpires())}))
-	}
+	convert := converting(ctx, emit)
 	if r.snapshots == 1 { // no record is superseded, so no index is needed
 		return at, eachObject(ctx, scratch, r.out.files, convert)
 	}
@@ -71,4 +71,72 @@ func eachLatestObject(ctx context.Context, store *Directory, files []File, do fu
 		return err
 	}
 	return x.values(ctx, store, files, noProgress, do)
+}
+
+// ExportSnapshot is Export for a given snapshot, and emits the keys in ascending order. It returns
+// clerk.ErrSnapshotTooOld, and emits nothing, if the shards drop the snapshot before it is copied to scratch.
+func ExportSnapshot(
+	ctx context.Context, s *clerk.Snapshot, within clerk.Range, scratch *Directory, options SnapshotOptions,
+	emit func(clerk.Object) error,
+) error {
+	files, err := copySnapshot(ctx, s, within, scratch, options)
+	if err != nil {
+		return err
+	}
+	return eachObject(ctx, scratch, files, converting(ctx, emit))
+}
+
+// SnapshotOptions configure ExportSnapshot.
+type SnapshotOptions struct {
+	// Timeout limits each wait for the cluster. The default is five minutes.
+	Timeout time.Duration
+	// Progress, if set, is called after each record. It must not block.
+	Progress func(Progress)
+}
+
+func copySnapshot(
+	ctx context.Context, s *clerk.Snapshot, within clerk.Range, scratch Store, options SnapshotOptions,
+) ([]File, error) {
+	scanning, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timeout := cmp.Or(options.Timeout, stallTimeout)
+	stall := time.AfterFunc(timeout, cancel)
+	defer stall.Stop()
+	out := newWriter(scratch, s.Timestamp())
+	p := &part{BackupPart: &pb.BackupPart{}}
+	for object, err := range s.Scan(scanning, within, clerk.ScanOptions{}) {
+		if err != nil && scanning.Err() != nil && ctx.Err() == nil {
+			return nil, fmt.Errorf("backup: the cluster has not responded for %v: %w", timeout, clerk.ErrUnavailable)
+		}
+		if err != nil {
+			return nil, err
+		}
+		p.add(object.OID, pb.BackupState_BACKUP_STATE_PRESENT, object.Value, object.Expires)
+		if !p.full() {
+			continue
+		}
+		stall.Stop()
+		if err := out.write(ctx, p); err != nil {
+			return nil, err
+		}
+		if options.Progress != nil {
+			options.Progress(Progress{Objects: out.objects, Bytes: out.written(), Name: object.OID})
+		}
+		p = &part{BackupPart: &pb.BackupPart{}}
+		stall.Reset(timeout)
+	}
+	if err := out.write(ctx, p); err != nil {
+		return nil, err
+	}
+	err := out.flush(ctx)
+	return out.files, err
+}
+
+// converting adapts emit to the objects of a file.
+func converting(ctx context.Context, emit func(clerk.Object) error) func(*pb.BackupObject) error {
+	return func(object *pb.BackupObject) error {
+		return cmp.Or(ctxerr.Cause(ctx), emit(clerk.Object{
+			OID: string(object.GetOid()), Value: object.GetValue(), Expires: txn.Timestamp(object.GetExpires()),
+		}))
+	}
 }

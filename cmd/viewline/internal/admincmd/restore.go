@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"math"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -24,19 +23,12 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// parseRestorePoint parses --at. A time maps to the last timestamp of its millisecond, and "" to the largest timestamp.
+// parseRestorePoint parses --at. It maps "" to the largest timestamp.
 func parseRestorePoint(text string) (txn.Timestamp, error) {
 	if text == "" {
 		return math.MaxUint64, nil
 	}
-	if number, err := strconv.ParseUint(text, 10, 64); err == nil {
-		return txn.Timestamp(number), nil
-	}
-	at, err := time.Parse(time.RFC3339Nano, text)
-	if err != nil || at.UnixMilli() < 0 {
-		return 0, cli.Usagef("invalid --at %q: must be a time such as 2027-01-31T12:00:00Z, or a timestamp", text)
-	}
-	return txn.TimestampAt(uint64(at.UnixMilli())+1) - 1, nil
+	return cli.ParseAt(text)
 }
 
 // withRestoreClerk calls use with a clerk that may write to a cluster that is being restored.

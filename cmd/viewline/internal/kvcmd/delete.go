@@ -1,6 +1,7 @@
 package kvcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,7 @@ import (
 const deleteBatchKeys = 1000
 
 func (a *app) deleteCommand() *cobra.Command {
-	var prefix, all bool
+	var prefix, all, dryRun bool
 	command := &cobra.Command{
 		Use: "delete KEY...", Short: "Delete keys atomically, or by prefix",
 		SuggestFor: []string{"rm", "remove", "unset"},
@@ -27,14 +28,23 @@ The command prints nothing, except with -o json:
 
 With --prefix, it deletes all keys that start with the argument, and prints their number; with
 -o json, as {"deleted": N}. That is atomic only up to 1,000 keys: it runs one transaction for each
-1,000, in key order, and --timeout limits each one. It is safe to run again after an interruption.`,
+1,000, in key order, and --timeout limits each one. It is safe to run again after an interruption.
+It first prints a timestamp on standard error, at which --at of other commands still finds the keys.
+
+--dry-run only counts the keys, and shows the first and the last; with -o json, it prints
+{"deleted": N, "dry_run": true}.`,
 		Example: `  viewline delete alice bob
+  viewline delete --prefix session/ --dry-run
   viewline delete --prefix session/
   viewline delete --prefix "" --all     # every key`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if prefix {
-				return a.deletePrefix(cmd.Context(), arguments, all)
+				a.WarnOfIgnoredVariables(cmd.Flags())
+				return a.deletePrefix(cmd.Context(), arguments, all, dryRun)
+			}
+			if dryRun {
+				return cli.Usagef("--dry-run requires --prefix")
 			}
 			if all {
 				return cli.Usagef("--all requires --prefix")
@@ -54,11 +64,12 @@ With --prefix, it deletes all keys that start with the argument, and prints thei
 	}
 	command.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that start with the argument")
 	command.Flags().BoolVar(&all, "all", false, "allow an empty prefix, which deletes every key")
-	cli.CommandLineOnly(command.Flags(), "prefix", "all")
+	command.Flags().BoolVar(&dryRun, "dry-run", false, "with --prefix, count the keys and delete nothing")
+	cli.CommandLineOnly(command.Flags(), "prefix", "all", "dry-run")
 	return command
 }
 
-func (a *app) deletePrefix(ctx context.Context, arguments []string, all bool) (err error) {
+func (a *app) deletePrefix(ctx context.Context, arguments []string, all, dryRun bool) (err error) {
 	if len(arguments) > 1 {
 		return cli.Usagef("--prefix accepts only one prefix")
 	}
@@ -74,6 +85,12 @@ func (a *app) deletePrefix(ctx context.Context, arguments []string, all bool) (e
 		return cli.Interrupted(ctx, err, "nothing was deleted")
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+	if dryRun {
+		return cli.Interrupted(ctx, a.previewDelete(ctx, c, within, arguments[0]), "nothing was deleted")
+	}
+	if err := a.writeReturnPoint(ctx, c); err != nil {
+		return cli.Interrupted(ctx, err, "nothing was deleted")
+	}
 	deleted, err := a.deleteRange(ctx, c, within)
 	if err != nil {
 		hint := fmt.Sprintf("at least %d keys were deleted; run the command again to delete the rest", deleted)
@@ -86,6 +103,53 @@ func (a *app) deletePrefix(ctx context.Context, arguments []string, all bool) (e
 		return a.WriteJSON(map[string]int{"deleted": deleted})
 	}
 	_, err = fmt.Fprintf(a.Out, "deleted %d keys\n", deleted)
+	return err
+}
+
+// writeReturnPoint prints a current timestamp. It does so before the deletion, which may be killed.
+func (a *app) writeReturnPoint(ctx context.Context, c *clerk.Clerk) error {
+	ctx, cancel := a.WithTimeout(ctx)
+	defer cancel()
+	return c.View(ctx, func(s *clerk.Snapshot) error {
+		fmt.Fprintf(a.Err, "to undo this, return to timestamp %d\n", s.Timestamp())
+		return nil
+	})
+}
+
+// previewDelete counts the keys of a range. Like the deletion, it works in batches, so that neither --timeout nor the
+// history limits their number.
+func (a *app) previewDelete(ctx context.Context, c *clerk.Clerk, within clerk.Range, prefix string) (err error) {
+	var count int
+	var first, last string
+	for limit := 0; count == limit; limit += deleteBatchKeys {
+		limited, cancel := a.WithTimeout(ctx)
+		err := c.View(limited, func(s *clerk.Snapshot) error {
+			for object, err := range s.Scan(limited, within, clerk.ScanOptions{Limit: deleteBatchKeys, KeysOnly: true}) {
+				if err != nil {
+					return err
+				}
+				count++
+				first = cmp.Or(first, object.OID)
+				last = object.OID
+			}
+			return nil
+		})
+		cancel()
+		if err != nil {
+			return err
+		}
+		within.From = txn.Successor(last)
+	}
+	span := ""
+	if count == 0 {
+		a.HintIfEscaped(prefix)
+	} else {
+		span = fmt.Sprintf(", from %s to %s", a.KeyFormat.Quote(first), a.KeyFormat.Quote(last))
+	}
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]any{"deleted": count, "dry_run": true})
+	}
+	_, err = fmt.Fprintf(a.Out, "would delete %d keys%s\n", count, span)
 	return err
 }
 

@@ -26,11 +26,15 @@ const exportProgressKeys = 50_000
 
 func (a *app) exportCommand() *cobra.Command {
 	var prefix, format string
+	var from *snapshotFlags
 	command := &cobra.Command{
 		Use: "export FILE|-", Short: "Write keys to a JSON Lines or CSV file",
 		Long: `Write all keys, or those with a prefix, with their values and expiry, in a format that viewline
 import reads. The export is one snapshot that includes every previously acknowledged write, however
 long it takes. It needs temporary space for a copy of the data, next to FILE or, for -, in $TMPDIR.
+
+With --at or --age, it exports an earlier snapshot instead. That fails if the shards drop the
+snapshot before it is copied; see history in docs/reference/CONFIGURATION.md.
 
 FILE is created or replaced only when the export is complete. Once it has started, the export waits
 up to five minutes for a shard that does not respond. An explicit --timeout limits the whole export.
@@ -41,10 +45,14 @@ if another program has saved the file again, import needs --cells export for tha
 With -o json, the result has the fields keys, bytes and timestamp. With -, only the data is printed.`,
 		Example: `  viewline export all.jsonl
   viewline export users.csv --prefix user/
+  viewline export old.jsonl --prefix user/ --at 2027-01-31T12:00:00Z
   viewline export - | gzip >all.jsonl.gz`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) (err error) {
-			job := &exportJob{app: a, progress: a.Progress()}
+			if err := from.validate(); err != nil {
+				return err
+			}
+			job := &exportJob{app: a, from: from, progress: a.Progress()}
 			if job.newWriter, err = exportFormat(format, arguments[0]); err != nil {
 				return err
 			}
@@ -68,7 +76,8 @@ With -o json, the result has the fields keys, bytes and timestamp. With -, only 
 	}
 	command.Flags().StringVar(&prefix, "prefix", "", "export only the keys with this prefix")
 	command.Flags().StringVar(&format, "format", "", "jsonl or csv (default: the extension of FILE, or jsonl if it has none)")
-	cli.CommandLineOnly(command.Flags(), "prefix", "format")
+	from = addSnapshotFlags(command)
+	cli.CommandLineOnly(command.Flags(), "prefix", "format", "at", "age")
 	return command
 }
 
@@ -96,6 +105,7 @@ type exportJob struct {
 	*app
 	report    exportReport
 	within    clerk.Range
+	from      *snapshotFlags
 	newWriter func(io.Writer) dump.Writer
 	progress  cli.Progress
 }
@@ -188,10 +198,9 @@ func (j *exportJob) write(ctx context.Context, scratch string, output io.Writer)
 	}
 	defer j.progress.Clear()
 	writer := j.newWriter(output)
-	options := backup.Options{Progress: func(p backup.Progress) { j.progress.Show("read %d keys, %s", p.Objects, cli.FormatBytes(p.Bytes)) }}
 	files := backup.NewDirectory(scratch)
 	defer files.Close()
-	j.report.Timestamp, err = backup.Export(ctx, c, j.within, files, options, func(object clerk.Object) error {
+	err = j.read(ctx, c, files, func(object clerk.Object) error {
 		j.report.Keys++
 		j.report.Bytes += int64(len(object.OID) + len(object.Value))
 		if j.report.Keys%exportProgressKeys == 0 {
@@ -200,4 +209,21 @@ func (j *exportJob) write(ctx context.Context, scratch string, output io.Writer)
 		return writer.Write(dump.Record{Key: object.OID, Value: object.Value, Expires: object.Expires})
 	})
 	return cmp.Or(err, writer.Flush()) // also after an error, so that a stream ends with a whole record
+}
+
+// read emits the keys of the selected snapshot, and records its timestamp.
+func (j *exportJob) read(
+	ctx context.Context, c *clerk.Clerk, scratch *backup.Directory, emit func(clerk.Object) error,
+) (err error) {
+	show := func(p backup.Progress) { j.progress.Show("read %d keys, %s", p.Objects, cli.FormatBytes(p.Bytes)) }
+	if !j.from.changed("at") && !j.from.changed("age") {
+		j.report.Timestamp, err = backup.Export(ctx, c, j.within, scratch, backup.Options{Progress: show}, emit)
+		return err
+	}
+	limited, cancel := j.WithTimeout(ctx) // only for the timestamp
+	defer cancel()
+	return j.from.view(limited, c, func(s *clerk.Snapshot) error {
+		j.report.Timestamp = s.Timestamp()
+		return backup.ExportSnapshot(ctx, s, j.within, scratch, backup.SnapshotOptions{Progress: show}, emit)
+	})
 }

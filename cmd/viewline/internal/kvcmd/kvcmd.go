@@ -155,40 +155,44 @@ also with -o json:
 Quote them for the shell: viewline get --key-format text '("order",12)'`
 
 // snapshotHelp is the help text for --at and --age.
-const snapshotHelp = `--at reads at an earlier timestamp, such as one that viewline put -o json prints, or a program's
-Txn.Timestamp or Snapshot.Timestamp. A timestamp is Unix time in milliseconds, times 262144. --age
-does a stale read, which any replica of a shard can serve, even for about that long after the shard
-has lost its quorum. Old versions are kept for two minutes by default; see history in
-docs/reference/CONFIGURATION.md.`
+const snapshotHelp = `--at reads at an earlier time, such as 2027-01-31T12:00:00Z, or at a timestamp, such as one that
+viewline put -o json prints, or a program's Txn.Timestamp or Snapshot.Timestamp. A timestamp is Unix
+time in milliseconds, times 262144. --age does a stale read, which any replica of a shard can serve,
+even for about that long after the shard has lost its quorum. For how long old versions are kept,
+see history in docs/reference/CONFIGURATION.md.`
 
 // snapshotFlags are --at and --age, which select the snapshot that a command reads.
 type snapshotFlags struct {
 	command *cobra.Command
-	at      uint64
+	atText  string
+	at      txn.Timestamp // set by validate
 	age     time.Duration
 }
 
 func addSnapshotFlags(command *cobra.Command) *snapshotFlags {
 	p := &snapshotFlags{command: command}
-	command.Flags().Uint64Var(&p.at, "at", 0, "read at this timestamp (VIEWLINE_AT)")
+	command.Flags().StringVar(&p.atText, "at", "", "read at this time or timestamp")
 	command.Flags().DurationVar(&p.age, "age", 0, "read the state as of this long ago, from any replica (stale read)")
 	return p
 }
 
 func (f *snapshotFlags) changed(flag string) bool { return f.command.Flags().Changed(flag) }
 
-func (f *snapshotFlags) validate() error {
+func (f *snapshotFlags) validate() (err error) {
 	if f.changed("at") && f.changed("age") {
 		return cli.Usagef("--at and --age cannot be used together")
 	}
-	return nil
+	if f.changed("at") {
+		f.at, err = cli.ParseAt(f.atText)
+	}
+	return err
 }
 
 // view calls read with the selected snapshot, or with a current one if neither flag is set.
 func (f *snapshotFlags) view(ctx context.Context, c *clerk.Clerk, read func(*clerk.Snapshot) error) error {
 	switch {
 	case f.changed("at"):
-		return c.ViewAt(ctx, txn.Timestamp(f.at), read)
+		return c.ViewAt(ctx, f.at, read)
 	case f.changed("age"):
 		return c.ViewAgo(ctx, f.age, read)
 	default:
