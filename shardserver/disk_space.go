@@ -1,6 +1,7 @@
 package shardserver
 
 import (
+	"cmp"
 	"math"
 	"sync/atomic"
 	"time"
@@ -72,6 +73,14 @@ func (s *diskSpace) inform(primary *history.Primary) {
 		limits.BytesMax = max(writable/copiesPerWrite, writeBytesMin)
 	}
 	primary.SetDiskRoom(limits)
+}
+
+// spareBytes returns the room on the disks that a commit needs. It is unlimited until they are measured.
+func (s *diskSpace) spareBytes() int64 {
+	if s.current == rows.NoDisk {
+		return math.MaxInt64
+	}
+	return min(s.room.SpareBytes, cmp.Or(s.room.OthersWritableBytes, math.MaxInt64))
 }
 
 // comparesSizes reports whether admission reads the values that a transaction replaces.

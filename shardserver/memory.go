@@ -16,6 +16,9 @@ import (
 // succeed.
 const historyMin = 2 * time.Second
 
+// extraHistoryAgeMax is how far back Options.ExtraHistory reaches at most.
+const extraHistoryAgeMax = 24 * time.Hour
+
 // SetMemoryMax changes Options.MemoryMax.
 func (s *Server) SetMemoryMax(bytes int64) {
 	s.loop.Step(func() {
@@ -43,6 +46,15 @@ func (s *Server) shortenHistory(term *term, target *history.Advance) bool {
 	return true
 }
 
+// extendHistory lowers the version horizon of target as far as the caps on extra history allow.
+func (s *Server) extendHistory(term *term, target *history.Advance) {
+	term.regularHorizon = target.VersionHorizon
+	target.VersionHorizon, term.extraBytes = s.primary.HorizonForExtraHistory(rows.HistoryLimits{
+		Regular: term.regularHorizon, Oldest: term.issuedBefore(s.loop.Now().Add(-extraHistoryAgeMax)),
+		SpareDiskBytes: s.disk.space.spareBytes(), RowBytes: s.disk.stats.RowBytes / max(s.disk.stats.Rows, 1),
+	})
+}
+
 // retention returns how far back a horizon reaches. The configured lag applies until the horizon first moves.
 func (s *Server) retention(horizon txn.Timestamp, lag time.Duration) time.Duration {
 	if horizon == 0 {
@@ -55,7 +67,7 @@ func (s *Server) retention(horizon txn.Timestamp, lag time.Duration) time.Durati
 // primary does not know who moved the horizon, and infers the cause from its memory.
 func (s *Server) isHistoryShortened() bool {
 	horizon, lag, limit := s.state.VersionHorizon(), s.options.VersionHorizonLag, s.options.MemoryMax
-	if s.term != nil && horizon > 0 && s.term.shortenedTo >= horizon {
+	if s.term != nil && horizon > 0 && s.term.shortenedTo >= max(horizon, s.term.regularHorizon) {
 		return true
 	}
 	if s.disk.store != nil { // the other half is for rows
@@ -73,6 +85,13 @@ func (s *Server) describeRetention(into map[string]uint64) {
 	into["history_bytes"] = uint64(s.state.HistoryBytes())
 	into["history_milliseconds"] = uint64(s.retention(s.state.VersionHorizon(), s.options.VersionHorizonLag).Milliseconds())
 	into["history_shortened"] = counterOf(s.isHistoryShortened() && (s.term == nil || !s.term.shortenedForDisk))
+	into["oldest_readable"] = uint64(s.state.OldestReadable())
+	if s.options.ExtraHistory && s.term != nil {
+		lag := s.options.VersionHorizonLag
+		extra := max(s.retention(s.state.VersionHorizon(), lag)-lag, 0)
+		into["extra_history_milliseconds"] = uint64(extra.Milliseconds())
+		into["extra_history_bytes"] = uint64(s.term.extraBytes)
+	}
 	into["decision_bytes"] = uint64(s.state.DecisionBytes())
 	into["decisions_max"] = uint64(s.state.DecisionsMax())
 	into["outcomes_milliseconds"] = uint64(s.retention(s.state.RecordHorizon(), s.options.RecordHorizonLag).Milliseconds())
@@ -96,7 +115,7 @@ func (c *call) failTooOld(ts txn.Timestamp) {
 		name += fmt.Sprintf(" (shard %d has shortened its history %s)", s.options.Shard, cause)
 		now = horizon.Millis() + s.ageOf(horizon)
 		keeps = s.retention(horizon, keeps)
-	} else if now-ts.Millis() < uint64(keeps.Milliseconds()) { // as after a restore
+	} else if s.options.ExtraHistory || now-ts.Millis() < uint64(keeps.Milliseconds()) { // less after a restore
 		keeps = time.Duration(now-horizon.Millis()) * time.Millisecond
 	}
 	c.reply(errorResponse(&pb.Error{

@@ -102,6 +102,9 @@ type Options struct {
 	ThresholdLag      time.Duration
 	VersionHorizonLag time.Duration
 	RecordHorizonLag  time.Duration
+	// ExtraHistory keeps old versions beyond VersionHorizonLag, for up to a day, while they take little space. It may
+	// differ between replicas; the primary's value applies.
+	ExtraHistory bool
 	// PeriodicMarks advances the resolved timestamp every second, to half a second behind the newest timestamp. Every
 	// replica can then serve stale reads, even when it is cut off from its group. Otherwise the resolved timestamp is
 	// kept recent only on demand. Nodes enable it.

@@ -50,6 +50,10 @@ type term struct {
 	// shortenedTo is the last version horizon that the memory limit has forced or, with shortenedForDisk, a full disk.
 	shortenedTo      txn.Timestamp
 	shortenedForDisk bool
+	// regularHorizon is where the version horizon would be without extra history, and extraBytes the size of that
+	// history. Both are 0 without Options.ExtraHistory.
+	regularHorizon txn.Timestamp
+	extraBytes     int64
 	// samples are timestamps with the times at which they were received, in ascending order, back to the longest lag.
 	// The first is the term's floor. sampling is set while the next one is being fetched.
 	samples  []timestampSample

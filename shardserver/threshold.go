@@ -41,9 +41,14 @@ func (s *Server) advance(term *term) {
 	}
 	again := func() { s.after(interval, func() { s.advance(term) }) }
 	resets := s.continueReset(&target)
-	if !s.shortenHistory(term, &target) && !resets && !s.shouldAdvance(term, target) {
+	shortens := s.shortenHistory(term, &target) || resets
+	if !shortens && !s.shouldAdvance(term, target) {
 		again()
 		return
+	}
+	term.extraBytes = 0
+	if s.options.ExtraHistory && !shortens {
+		s.extendHistory(term, &target)
 	}
 	s.primary.CloseTimestamp(target.Threshold)
 	encoded, _ := encodeOperation(advanceOperation(target)) // it has only numbers, so encoding cannot fail
@@ -96,7 +101,7 @@ func (s *Server) shouldAdvance(term *term, target history.Advance) bool {
 		lag             time.Duration
 	}{
 		{s.state.Threshold(), target.Threshold, s.options.ThresholdLag},
-		{s.state.VersionHorizon(), target.VersionHorizon, s.options.VersionHorizonLag},
+		{max(s.state.VersionHorizon(), term.regularHorizon), target.VersionHorizon, s.options.VersionHorizonLag},
 		{s.state.RecordHorizon(), target.RecordHorizon, s.options.RecordHorizonLag},
 	} {
 		step := level.lag / idleLagDivisor

@@ -70,6 +70,8 @@ type Primary struct {
 	loads     map[txn.Attempt]int64
 	loadBytes int64
 
+	extra extraLedger
+
 	// These are arguments of the next Admit, and apply only to the transaction that they name.
 	deletesElsewhere txn.TxnID // it deletes a key on another shard, and so may use the memory reserve
 	independent      txn.TxnID // it may not depend on undecided writes

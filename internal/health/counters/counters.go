@@ -40,6 +40,11 @@ type Shard struct {
 	HistoryBytes, HeldBackBytes uint64
 	History                     time.Duration // how far back snapshots can read
 	HistoryShortened            bool
+	// ExtraHistory is the part of History that a primary keeps only while it is cheap. ExtraHistoryBytes includes
+	// everything that was written in that time.
+	ExtraHistory      time.Duration
+	ExtraHistoryBytes uint64
+	OldestReadable    uint64 // a timestamp
 
 	Decisions, DecisionsMax, DecisionBytes uint64
 	Outcomes                               time.Duration // how far back outcomes are known
@@ -98,6 +103,10 @@ func OfShard(values map[string]uint64) Shard {
 		HistoryBytes: values["history_bytes"], HeldBackBytes: values["held_back_bytes"],
 		History:          time.Duration(values["history_milliseconds"]) * time.Millisecond,
 		HistoryShortened: values["history_shortened"] > 0,
+
+		ExtraHistory:      time.Duration(values["extra_history_milliseconds"]) * time.Millisecond,
+		ExtraHistoryBytes: values["extra_history_bytes"],
+		OldestReadable:    max(values["oldest_readable"], values["version_horizon"]), // 1.2.0 has only the latter
 
 		Decisions: values["decisions"], DecisionsMax: values["decisions_max"], DecisionBytes: values["decision_bytes"],
 		Outcomes: time.Duration(values["outcomes_milliseconds"]) * time.Millisecond,

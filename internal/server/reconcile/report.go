@@ -150,9 +150,10 @@ func (h *primaryHistory) measureLoad(requests uint64, now time.Time) uint64 {
 
 // measureSpillable returns a lower estimate of the live data that a new replica could spill while it loads them. Those
 // are the versions below the horizon of the primary's checkpoints, which may be two and a half times the history ago. A
-// write since then has either added to the live data, or left an old version.
+// write since then has either added to the live data, or left an old version. Extra history counts by its size instead.
 func (h *primaryHistory) measureSpillable(shard *counters.Shard, now time.Time) uint64 {
-	bytes, age := shard.DataBytes-min(shard.HistoryBytes, shard.DataBytes), shard.History*5/2
+	bytes := shard.DataBytes - min(shard.HistoryBytes+shard.ExtraHistoryBytes, shard.DataBytes)
+	age := (shard.History - shard.ExtraHistory) * 5 / 2
 	if h.newer.since.IsZero() {
 		h.older, h.newer = dataWindow{now, bytes}, dataWindow{now, bytes}
 	}
