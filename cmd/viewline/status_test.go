@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -42,9 +43,12 @@ func testWrongAddress(t *testing.T, c *cluster.Cluster) {
 }
 
 func testStatus(t *testing.T, c *cluster.Cluster) {
+	time.Sleep(2 * time.Second) // until the shards have a version horizon
 	got := execute(t, "", "status")
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Equal(t, 1+7+1+2, strings.Count(got.out, "\n"))
+	require.Equal(t, 1+7+1+3, strings.Count(got.out, "\n"))
+	require.Contains(t, got.out, "\nHistory: all keys can be read back to ")
+	require.Regexp(t, `"oldest_snapshot": \{\s+"timestamp": "\d+"`, execute(t, "", "status", "-o", "json").out)
 	require.Contains(t, got.out, "\nVersion: "+buildinfo.Version)
 	require.Equal(t, 3, strings.Count(got.out, "serving"))
 	require.Contains(t, got.out, "The coordinator cannot lose a replica.")

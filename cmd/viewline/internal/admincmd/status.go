@@ -34,6 +34,8 @@ In JSON, see the counters disk_bytes, row_cache_hits, row_cache_misses and write
 A line names the shards whose commits wait for a coordinator's primary on another host, at least 5 ms
 away. In JSON, see distant_shards.
 
+The line "History" says how far back all shards can be read now. In JSON, see oldest_snapshot.
+
 An administrator also sees the nodes that have no data because there are too few shards.
 
 The last line states which further failures the cluster can tolerate. The exit code is 2 if a group
@@ -77,6 +79,9 @@ func (a *app) writeStatus(
 		if distant := operator.DistantShards(replicas); len(distant) > 0 {
 			result["distant_shards"] = distant
 		}
+		if oldest := operator.OldestSnapshotOf(replicas); oldest != nil {
+			result["oldest_snapshot"] = oldest
+		}
 		return a.WriteJSON(result)
 	}
 	columns := []string{"group", "replica", "address", "role", "state", "durability", "log", "view", "op", "commit", "lag"}
@@ -115,7 +120,8 @@ func (a *app) writeStatus(
 			text = line + "\n" + text
 		}
 	}
-	_, err := fmt.Fprintf(a.Out, "\n%s\n", versionLine(replicas)+placement.Text(a.KeyFormat)+a.WithProgramName(text))
+	facts := versionLine(replicas) + operator.OldestSnapshotOf(replicas).Line(time.Now()) + placement.Text(a.KeyFormat)
+	_, err := fmt.Fprintf(a.Out, "\n%s\n", facts+a.WithProgramName(text))
 	return err
 }
 

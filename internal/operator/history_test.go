@@ -1,0 +1,30 @@
+package operator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/txn"
+)
+
+func TestOldestSnapshot(t *testing.T) {
+	primary := func(group uint32, counter string, millis uint64) Replica {
+		values := map[string]uint64{counter: uint64(txn.TimestampAt(millis))}
+		return Replica{Group: group, Serving: true, Counters: values}
+	}
+	replicas := []Replica{
+		{Group: 0},
+		primary(1, "oldest_readable", 59_500),
+		{Group: 1, Error: "no answer"},
+		primary(2, "oldest_readable", 1000),
+		{Group: 3, Counters: map[string]uint64{"in_term": 1}},
+	}
+	now := time.Unix(3660, 0)
+	require.Equal(t, "History: all keys can be read back to 1970-01-01T00:01:00Z (1h0m0s ago)\n",
+		OldestSnapshotOf(replicas).Line(now))
+	released := primary(4, "version_horizon", 70_000)
+	require.EqualValues(t, 4, OldestSnapshotOf(append(replicas, released)).Shard)
+	require.Empty(t, OldestSnapshotOf(append(replicas, Replica{Group: 4})).Line(now), "a shard has no primary")
+}
