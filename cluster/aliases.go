@@ -32,6 +32,10 @@ const (
 // MemoryAuto is a value of Layout.Memory and NodeConfig.Memory. It divides half of a process's memory among its shards.
 const MemoryAuto = config.MemoryAuto
 
+// HistoryAuto is a value of Layout.History and NodeConfig.History, and the default of a new cluster. Shards keep old
+// versions for two minutes, and for up to a day while that is cheap.
+const HistoryAuto = config.HistoryAuto
+
 // Limits of a layout.
 const (
 	ReplicasMax = config.ReplicasMax

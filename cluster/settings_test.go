@@ -69,8 +69,8 @@ func TestANewNodeGetsTheSettingsOfItsGroup(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft}[:testutil.Size(1, 2)] {
 		clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Backend: backend}, func(t *testing.T, c *cluster.Cluster) {
-			const edited = "memory = \"1GiB\"\nhistory = \"2h\"\nsessions_max = 99\ntimeouts = {heartbeat = \"100ms\", view_change = \"400ms\"}\ngroup ="
-			editAndRestart(t, c, "group =", edited, 1, 2, 3)
+			const edited = "memory = \"1GiB\"\nhistory = \"2h\"\nsessions_max = 99\ntimeouts = {heartbeat = \"100ms\", view_change = \"400ms\"}"
+			editAndRestart(t, c, `history = "auto"`, edited, 1, 2, 3)
 			config, note := joinShard(t, c)
 			require.Empty(t, note)
 			require.Equal(t, []any{cluster.Size(1 << 30), 2 * time.Hour, 99, cluster.Timeouts{Heartbeat: 100 * time.Millisecond, ViewChange: 400 * time.Millisecond}},

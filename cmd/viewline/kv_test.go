@@ -110,7 +110,7 @@ func testGetByAge(t *testing.T) {
 			old = execute(t, "", command, "age", "--age", "1h")
 			return old.code == cli.ExitRefused
 		}, time.Minute, 100*time.Millisecond)
-		require.Regexp(t, `age of a snapshot in milliseconds is 36\d{5}, the limit is 120000`, old.err)
+		require.Regexp(t, `age of a snapshot in milliseconds is 36\d{5}, the limit is 12\d{4}`, old.err)
 	}
 }
 

@@ -71,6 +71,7 @@ func TestStartSettingsApplyToEveryReplica(t *testing.T) {
 			{"", "64MiB", "1h0m0s"},
 			{"--memory 0", "0", "1h0m0s"},
 			{"--memory auto --history 15s", "auto", "15s"},
+			{"--history Auto", "auto", "auto"},
 			{"--memory auto --history 2m", "auto", "2m0s"},
 		} {
 			stop := startInProcess(t, directory, "127.0.0.1:9001", strings.Fields(run.flags)...)

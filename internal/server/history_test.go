@@ -1,7 +1,10 @@
 package server
 
 import (
+	"bytes"
+	"context"
 	"fmt"
+	"os"
 	"testing"
 	"time"
 
@@ -95,5 +98,100 @@ func TestCallsOutlastTheShortestHistory(t *testing.T) {
 			return err
 		})
 		require.Equal(f, keys, exported)
+	})
+}
+
+// deletePrefix writes and deletes some keys. It returns a function that checks that their values can still be read.
+func (f *fleet) deletePrefix(c *clerk.Clerk) (requireReadable func()) {
+	const keys = 20
+	prefix := clerk.Prefix("deleted/")
+	for i := range keys {
+		require.NoError(f, c.Put(f.ctx, fmt.Sprint("deleted/", i), fmt.Append(nil, "deleted/", i)))
+	}
+	time.Sleep(2 * time.Second)
+	before := time.Now().Add(-time.Second)
+	deleted, err := c.DeleteRange(f.ctx, prefix)
+	require.NoError(f, err)
+	require.Equal(f, keys, deleted)
+	return func() {
+		found := 0
+		require.NoError(f, c.ViewAgo(f.ctx, time.Since(before), func(s *clerk.Snapshot) error {
+			for object, err := range s.Scan(f.ctx, prefix, clerk.ScanOptions{}) {
+				require.NoError(f, err)
+				require.Equal(f, object.OID, string(object.Value))
+				found++
+			}
+			return nil
+		}))
+		require.Equal(f, keys, found)
+	}
+}
+
+func TestDefaultHistoryKeepsADeletedPrefixForAnHour(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Hour)
+		defer cancel()
+		f.ctx = ctx
+		f.start(1)
+		c := f.clerk(clerk.Hooks{}, 1)
+		requireReadable := f.deletePrefix(c)
+		for i := range 3600 {
+			require.NoError(f, c.Put(ctx, fmt.Sprint("key", i%100), make([]byte, 1<<10)))
+			time.Sleep(time.Second)
+		}
+		requireReadable()
+		f.kill(1)
+		f.start(1)
+		time.Sleep(30 * time.Second)
+		requireReadable()
+		require.NoError(f, f.stop(1))
+		time.Sleep(10 * time.Minute)
+		f.start(1)
+		time.Sleep(30 * time.Second)
+		requireReadable()
+	})
+}
+
+func TestDefaultHistoryAcrossAMoveAndAFailover(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		f.start(1)
+		requireReadable := f.deletePrefix(f.clerk(clerk.Hooks{}, 1))
+		require.NoError(f, f.stop(1))
+		f.start(1, 1)
+		time.Sleep(3 * time.Minute)
+		f.start(2, 1)
+		f.start(3, 1, 2)
+		manager := f.manager(1, 2, 3)
+		f.settle(manager)
+		require.Equal(f, []int{512, 512}, f.moved(manager)(manager.AddShards(f.ctx, 1, manage.ChangeOptions{})))
+		f.kill(1)
+		time.Sleep(20 * time.Second)
+		requireReadable()
+	})
+}
+
+func TestOnlyAStoreWithAutoHistoryServesALongView(t *testing.T) {
+	withRaftInFull(t, provision.StoreLayout{}, func(f *fleet) {
+		f.start(1)
+		c := f.clerk(clerk.Hooks{}, 1)
+		require.NoError(f, c.Put(f.ctx, "key", nil))
+		require.ErrorIs(f, c.View(f.ctx, func(s *clerk.Snapshot) error {
+			time.Sleep(150 * time.Second)
+			_, err := s.Get(f.ctx, "key")
+			require.NoError(f, err)
+
+			require.NoError(f, f.stop(1))
+			file := provision.StandaloneFiles(f.directory(1))[1]
+			text, err := os.ReadFile(file)
+			require.NoError(f, err)
+			asReleased := bytes.Replace(text, []byte(`history = "auto"`), nil, 1)
+			require.NoError(f, os.WriteFile(file, asReleased, 0o600))
+			f.start(1)
+			time.Sleep(2 * time.Second)
+			_, err = s.Get(f.ctx, "key")
+			return err
+		}), clerk.ErrSnapshotTooOld)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -195,7 +196,8 @@ func TestAStoreOfAnEarlierReleaseLeavesLoopbackAndGrows(t *testing.T) {
 		shard := filepath.Join(options.Directory, "shard-1-1", config.NodeFile)
 		text, err := os.ReadFile(shard)
 		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(shard, append([]byte("history = \"1h\"\n"), text...), 0o600))
+		edited := strings.Replace(string(text), `history = "auto"`, `history = "1h"`, 1)
+		require.NoError(t, os.WriteFile(shard, []byte(edited), 0o600))
 
 		for i := 1; i <= 3; i++ {
 			f.start(i, 1)

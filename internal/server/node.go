@@ -105,7 +105,7 @@ type Tuning struct {
 	// detect diverged replicas. The default is 2^20. It must be equal on all nodes.
 	StateHashEvery uint64
 	// InDoubtAge, ThresholdLag, VersionHorizonLag and RecordHorizonLag are options of the shards; see
-	// shardserver.Options.
+	// shardserver.Options. VersionHorizonLag overrides the configured history, including "auto".
 	InDoubtAge        time.Duration
 	ThresholdLag      time.Duration
 	VersionHorizonLag time.Duration

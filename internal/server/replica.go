@@ -85,7 +85,9 @@ type replicaServer interface {
 func newLocalReplica(node *RunningNode, cfg *config.NodeConfig) *localReplica {
 	r := &localReplica{node: node, options: node.options}
 	r.place(cfg)
-	r.options.Tuning.VersionHorizonLag = cmp.Or(r.options.Tuning.VersionHorizonLag, cfg.History)
+	if cfg.History != config.HistoryAuto {
+		r.options.Tuning.VersionHorizonLag = cmp.Or(r.options.Tuning.VersionHorizonLag, cfg.History)
+	}
 	applyTimeouts(cfg.Timeouts, &r.options.Tuning)
 	r.options.Logger = node.options.Logger.With("node", config.NodeName(cfg.Group, cfg.Replica))
 	r.options.Logger = dirpin.Logger(r.options.Logger, r.data.Pin)
@@ -322,6 +324,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 		Disk: disk, MovesEnabled: r.directory.MovesEnabled(), ObserveQueueWait: r.node.latencies.ObserveQueueWait,
 		PageBytesMax: r.options.pageBytes, Backlog: &r.backlog,
+		ExtraHistory: r.config.History == config.HistoryAuto && tuning.VersionHorizonLag == 0,
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("cluster: %w", err)

@@ -89,6 +89,8 @@ func TestLayoutHistoryReachesShards(t *testing.T) {
 	for text, message := range map[string]string{
 		`history = "14s"`: `history is 14s, need 15s to 24h0m0s, with the unit: "2h"`,
 		`history = "25h"`: "history is 25h0m0s",
+		`history = "day"`: `history is "day", need 15s`,
+		`history = -1`:    `history is "-1ns", need 15s`,
 		`history = 3600`:  "history is 3.6µs",
 		"history = \"5m\"\ntimeouts = { snapshot = \"10m\" }": "remove snapshot",
 	} {

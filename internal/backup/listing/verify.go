@@ -35,7 +35,7 @@ type VerifyOptions struct {
 // Verify compares a whole tree with the stored one. If they differ, the error is a *DifferenceError, which matches
 // ErrDiffers and has the first differences.
 //
-// It reads everything from one snapshot, as long as the shards keep that: two minutes by default. If it takes
+// It reads everything from one snapshot, as long as the shards keep that, often only two minutes. If it takes
 // longer, it continues with a newer one; Report.Snapshots is their number. So a tree that is not changed meanwhile
 // is compared as a whole. If it is changed, each directory is compared with its files at one moment, but different
 // directories may be compared at different moments. Entries that were moved or stored in between can then be

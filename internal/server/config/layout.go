@@ -50,7 +50,7 @@ type Layout struct {
 	SessionsMax int `toml:"sessions_max,omitzero"`
 	// Memory limits the memory of each shard replica; see NodeConfig. ReadLayout defaults it to MemoryAuto.
 	Memory Size `toml:"memory,omitzero"`
-	// History is how long shards keep old versions; see NodeConfig.
+	// History is how long shards keep old versions; see NodeConfig. For a new cluster, 0 means HistoryAuto.
 	History  time.Duration `toml:"history,omitzero"`
 	Timeouts Timeouts      `toml:"timeouts,omitempty"`
 
@@ -98,10 +98,15 @@ var ErrConfig = backend.ErrConfig
 
 // ReadLayout reads and validates a layout file. Unknown keys are errors.
 func ReadLayout(path string) (*Layout, error) {
-	layout := &Layout{Memory: MemoryAuto}
-	if err := decodeFile(path, layout); err != nil {
+	file := struct {
+		Layout
+		History historyValue `toml:"history"` // as in nodeFile
+	}{Layout: Layout{Memory: MemoryAuto}}
+	if err := decodeFile(path, &file); err != nil {
 		return nil, err
 	}
+	layout := &file.Layout
+	layout.History = time.Duration(file.History)
 	layout.normalize()
 	SetDefaults(layout)
 	if !filepath.IsAbs(layout.Directory) {

@@ -73,7 +73,7 @@ type NodeConfig struct {
 	// refused. 0 means no limit, and MemoryAuto a share of the process's memory. It does not apply to the coordinator.
 	Memory Size `toml:"memory,omitzero"`
 	// History is how long the shard retains old versions in memory, for watches and historical reads; 0 means 2 minutes. A
-	// read-only transaction must finish a few seconds sooner.
+	// read-only transaction must finish a few seconds sooner. It may also be HistoryAuto.
 	History time.Duration `toml:"history,omitzero"`
 	// Members are the initial replicas of the group, including this one; or, for a joining replica, those that it
 	// contacts first. The group itself keeps track of later membership changes.

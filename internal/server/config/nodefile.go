@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 	"unicode/utf8"
 
 	"github.com/BurntSushi/toml"
@@ -18,6 +19,8 @@ type nodeFile struct {
 	// HexKeys means that the splits and pinned keys are in hexadecimal, because a TOML string must be UTF-8.
 	HexKeys bool `toml:"hex_keys,omitempty"`
 	NodeConfig
+	// History hides the field of NodeConfig, whose type cannot be "auto" in a file.
+	History historyValue `toml:"history,omitzero"`
 }
 
 // keys returns pointers to the splits and the pinned keys.
@@ -33,7 +36,8 @@ func (f *nodeFile) keys() (keys []*string) {
 
 // EncodeNodeConfig returns the text of a node.toml.
 func EncodeNodeConfig(cfg *NodeConfig) ([]byte, error) {
-	file := nodeFile{NodeConfig: *cfg}
+	file := nodeFile{NodeConfig: *cfg, History: historyValue(cfg.History)}
+	file.NodeConfig.History = 0 // the encoder would write both
 	file.Splits, file.Pins = slices.Clone(cfg.Splits), slices.Clone(cfg.Pins)
 	file.HexKeys = slices.ContainsFunc(file.keys(), func(key *string) bool { return !utf8.ValidString(*key) })
 	if file.HexKeys {
@@ -62,6 +66,7 @@ func decodeNodeFile(path string) (*NodeConfig, error) {
 			*key = string(decoded)
 		}
 	}
+	file.NodeConfig.History = time.Duration(file.History)
 	return &file.NodeConfig, nil
 }
 
@@ -106,7 +111,7 @@ func ValidateSettings(settings map[string]string) error {
 		}
 	}
 	if _, given := settings["history"]; given && cfg.History == 0 {
-		return historyError(0) // in a file, 0 selects the default
+		return historyError("0s") // in a file, 0 selects the default
 	}
 	if _, given := settings["view_change"]; given && cfg.Timeouts.ViewChange == 0 {
 		return fmt.Errorf("%w: view_change is 0, need a duration such as \"500ms\"", ErrConfig)

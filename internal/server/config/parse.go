@@ -131,7 +131,7 @@ func lowercaseKeys(text string) (string, error) {
 // trimDurations removes white space inside the quotes of duration values, which the TOML library rejects. It also handles
 // inline tables and dotted keys.
 func trimDurations(text string) string {
-	quoted := `\b(history|heartbeat|view_change|snapshot)(\s*=\s*)`
+	quoted := `\b(heartbeat|view_change|snapshot)(\s*=\s*)`
 	for _, quote := range []string{`"""`, `'''`, `"`, `'`} {
 		duration := regexp.MustCompile(`(?i)` + quoted + quote + `\s*([0-9][^\s"']*)\s*` + quote)
 		text = duration.ReplaceAllString(text, `$1$2"$3"`)

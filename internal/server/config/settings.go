@@ -41,8 +41,9 @@ func settingsTable() []setting {
 			return c.Memory.String(), c.Group != CoordinatorGroup
 		}, func(c *NodeConfig, value string) error { return c.Memory.UnmarshalTOML(value) }},
 		{"history", func(c *NodeConfig) (string, bool) {
-			return cmp.Or(c.History, c.Timeouts.Snapshot, shardserver.DefaultVersionHorizonLag).String(), c.Group != CoordinatorGroup
-		}, func(c *NodeConfig, value string) error { return duration(&c.History, value) }},
+			history := cmp.Or(c.History, c.Timeouts.Snapshot, shardserver.DefaultVersionHorizonLag)
+			return historyValue(history).String(), c.Group != CoordinatorGroup
+		}, func(c *NodeConfig, value string) error { return (*historyValue)(&c.History).UnmarshalTOML(value) }},
 		{"sessions_max", func(c *NodeConfig) (string, bool) {
 			return strconv.Itoa(cmp.Or(c.SessionsMax, rpc.SessionsMaxDefault)), true
 		}, func(c *NodeConfig, value string) (err error) {
@@ -122,22 +123,14 @@ func RecordedSettings(response *pb.Response) map[string]string {
 // sessionsMax is the largest allowed SessionsMax.
 const sessionsMax = 1 << 20
 
-// The bounds of History. A commit has half of it to reach its shards, which must be more than txn.AttemptSpan.
-const historyMin, historyMax = 15 * time.Second, 24 * time.Hour
-
-func historyError(history time.Duration) error {
-	return fmt.Errorf("%w: history is %v, need %v to %v, with the unit: \"2h\"",
-		ErrConfig, history, historyMin, historyMax)
-}
-
 // validateSettings checks the settings of a node that may be changed.
 func validateSettings(timeouts Timeouts, sessions int, memory Size, history time.Duration) error {
 	switch {
-	case history != 0 && (history < historyMin || history > historyMax):
-		return historyError(history)
+	case history != 0 && history != HistoryAuto && (history < historyMin || history > historyMax):
+		return historyError(history.String())
 	case history != 0 && timeouts.Snapshot != 0:
 		return fmt.Errorf("%w: both history (%v) and its deprecated name, snapshot in [timeouts] (%v), are set: remove snapshot",
-			ErrConfig, history, timeouts.Snapshot)
+			ErrConfig, historyValue(history), timeouts.Snapshot)
 	}
 	if sessions < 0 || sessions > sessionsMax {
 		return fmt.Errorf("%w: sessions_max is %d, need 1 to %d", ErrConfig, sessions, sessionsMax)

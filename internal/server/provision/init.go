@@ -75,6 +75,7 @@ func Initialise(layout *config.Layout) (*InitResult, error) {
 		if formats, coordinators, err = initialFormats(layout, id); err != nil {
 			return nil, err
 		}
+		layout = withDefaultHistory(layout, formats)
 	}
 	forRestore := !done && isForRestore(layout, id)
 	if layout.TLS {
@@ -112,6 +113,16 @@ func Initialise(layout *config.Layout) (*InitResult, error) {
 	return result, datadir.WriteFile(filepath.Join(layout.Directory, doneFile), []byte(id+"\n"))
 }
 
+// withDefaultHistory returns the layout of a new cluster whose shards have a format. Directories in an older format are
+// also for older releases, which cannot parse "auto".
+func withDefaultHistory(l *config.Layout, format uint32) *config.Layout {
+	layout := *l
+	if l.History == 0 && l.Timeouts.Snapshot == 0 && format == newShardFormat {
+		layout.History = config.HistoryAuto
+	}
+	return &layout
+}
+
 // initialFormats returns the formats for the directories of the shards and of the coordinator. All members of a new group need
 // the same format, because the first primary starts the log in the format of its own directory. So directories left by an
 // interrupted run, possibly of an older release, determine the result. It is an error if their format is too old for this
@@ -147,6 +158,9 @@ func ignoredSettings(l *config.Layout, id string) (edits []string) {
 		have, layout := config.Settings(existing), config.Settings(wanted)
 		if l.Leases == nil { // the default has changed for Raft
 			layout["leases"] = have["leases"]
+		}
+		if l.History == 0 && l.Timeouts.Snapshot == 0 && existing.History == config.HistoryAuto {
+			layout["history"] = have["history"]
 		}
 		for _, key := range config.SettingKeys() {
 			if want := layout[key]; key != operator.SettingAdministrators && want != have[key] && !seen[key] {

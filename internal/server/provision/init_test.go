@@ -309,3 +309,21 @@ func TestEditedNodeFileIsReadable(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, want, have)
 }
+
+func TestHistoryOfANewCluster(t *testing.T) {
+	for line, want := range map[string]string{
+		``: "auto", `History = " Auto "`: "auto", `history = "2m"`: "2m0s", `timeouts.snapshot = "5m"`: "5m0s",
+	} {
+		layout, err := config.ReadLayout(writeLayout(t, line+goodLayout))
+		require.NoError(t, err)
+		for range 2 {
+			set, err := Initialise(layout)
+			require.NoError(t, err)
+			require.Empty(t, set.Ignored, line)
+			cfg, err := config.ReadNodeConfig(set.Nodes[1])
+			require.NoError(t, err)
+			require.Equal(t, want, config.Settings(cfg)["history"], line)
+		}
+	}
+	require.Zero(t, withDefaultHistory(&config.Layout{}, newShardFormat-1).History)
+}

@@ -84,7 +84,9 @@ func TestDiscardedHistoryIsReportedInTheStatus(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		at := f.put("k", "1").field("at")
 		seen := f.read(`{"keys": ["other"]}`).Seen
-		f.put("k", "2")
+		for range 10 { // more than the extra history holds
+			f.put("k", strings.Repeat("2", 1<<20))
+		}
 		time.Sleep(150 * time.Second)
 		f.do(410, "POST", "/v1/read", `{"keys": ["k"], "at": "`+at+`"}`)
 		f.do(410, "GET", "/v1/watch?key=k&after="+at, "")

@@ -50,7 +50,7 @@ that node restarts:
 
   sessions_max = 4096              # maximum number of clients per node
   memory = "2GiB"                  # memory limit of each shard
-  history = "2m"                   # retention of old versions, for watches and historical reads
+  history = "auto"                 # retention of old versions: auto, or 15s to 24h
 
 witness = true makes a replica store only the log, without the state. A group can have at most one
 witness, alongside one to three full replicas.

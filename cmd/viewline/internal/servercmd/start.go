@@ -84,7 +84,8 @@ that runs it, and exits with code 3.`,
 		"memory limit of each shard on this node, beyond which its data spill to disk: "+
 			"a size from 32MiB, auto, or 0 for none; a new node defaults to auto (VIEWLINE_MEMORY)")
 	flags.StringVar(&f.history, "history", "",
-		"how long this node's shards keep old versions: 15s to 24h; a new node defaults to 2m (VIEWLINE_HISTORY)")
+		"how long this node's shards keep old versions: 15s to 24h, or auto for 2m and up to 24h while that is "+
+			"cheap; a new cluster defaults to auto (VIEWLINE_HISTORY)")
 	flags.StringVar(&f.leases, "leases", "",
 		"whether primaries serve reads under a lease: true, or false if machines may be paused; "+
 			"a new cluster defaults to true (VIEWLINE_LEASES)")
