@@ -223,6 +223,9 @@ func (t *Txn) getMulti(ctx context.Context, oids []string, intent readIntent) ([
 	if err != nil {
 		return nil, err
 	}
+	if intent == writeIntent {
+		t.reportVersions(oids, callopt.VersionsOf(ctx))
+	}
 	values := make([]Value, len(oids))
 	for i, oid := range oids {
 		read, _ := t.reads.get(oid)
