@@ -66,7 +66,10 @@ func (idx *index) build(ctx context.Context, store Store, files []File, progress
 	return m.err
 }
 
-func (idx *index) add(p *pb.BackupPart) error {
+func (idx *index) add(p *pb.BackupPart) error { return idx.addWith(p, idx.hash) }
+
+// addWith adds a record, in which the result of summarize stands for each value.
+func (idx *index) addWith(p *pb.BackupPart, summarize func(value []byte) uint64) error {
 	record := indexedRecord{offset: idx.spool.size}
 	var data []byte
 	add := func(e entry) {
@@ -84,7 +87,7 @@ func (idx *index) add(p *pb.BackupPart) error {
 		e := entry{kind: entryUnchanged, key: string(object.GetOid())}
 		switch object.GetState() {
 		case pb.BackupState_BACKUP_STATE_PRESENT:
-			e.kind, e.hash, e.expires = entryPresent, idx.hash(object.GetValue()), txn.Timestamp(object.GetExpires())
+			e.kind, e.hash, e.expires = entryPresent, summarize(object.GetValue()), txn.Timestamp(object.GetExpires())
 		case pb.BackupState_BACKUP_STATE_ABSENT:
 			e.kind = entryAbsent
 		default:

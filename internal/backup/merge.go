@@ -32,7 +32,7 @@ const (
 type entry struct {
 	kind    entryKind
 	key     string
-	hash    uint64 // of the value
+	hash    uint64 // of the value; in ReadSorted, its offset
 	expires txn.Timestamp
 	// record and object are its position in the chain, and are not encoded.
 	record, object int
