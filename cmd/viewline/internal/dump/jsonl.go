@@ -126,7 +126,19 @@ func (d *jsonDecoder) checkRestOfLine() error {
 	return fmt.Errorf("unexpected %.20q after the object; %s", rest, jsonAdvice)
 }
 
-func (d *jsonDecoder) decodeObject(object string) (Record, error) {
+func (d *jsonDecoder) decodeObject(object string) (_ Record, err error) {
+	record, isPlain := decodePlain(object)
+	if !isPlain {
+		if record, err = decodeFields(object); err != nil {
+			return Record{}, err
+		}
+	}
+	expires, err := d.parseExpiry(record.Expires)
+	return Record{Key: string(record.Key), Value: record.Value, Expires: expires}, err
+}
+
+// decodeFields decodes an object in any layout.
+func decodeFields(object string) (jsonRecord, error) {
 	var record jsonRecord
 	err := strictjson.Decode(object, &record)
 	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its message names Go types
@@ -139,13 +151,12 @@ func (d *jsonDecoder) decodeObject(object string) (Record, error) {
 		err = checkUniqueFields(json.NewDecoder(strings.NewReader(object)))
 	}
 	if err != nil && strings.Contains(object, `{"0":`) {
-		return Record{}, fmt.Errorf(`%w; in pandas, use to_json(orient="records")`, err)
+		return record, fmt.Errorf(`%w; in pandas, use to_json(orient="records")`, err)
 	}
 	if err != nil {
-		return Record{}, fmt.Errorf("%w; %s", err, jsonAdvice)
+		return record, fmt.Errorf("%w; %s", err, jsonAdvice)
 	}
-	expires, err := d.parseExpiry(record.Expires)
-	return Record{Key: string(record.Key), Value: record.Value, Expires: expires}, err
+	return record, nil
 }
 
 // checkUniqueFields rejects a repeated field, of which package json keeps the last. The next value must be part of a
