@@ -95,7 +95,8 @@ func testLastRecordWins(t *testing.T) {
 	require.Equal(t, "4999\n", succeed(t, "", "get", "d/same"))
 	require.JSONEq(t, `{"count":1000}`, succeed(t, "", "scan", "d/", "--count", "-o", "json"))
 	require.Equal(t, "7\n", succeed(t, "", "scan", "d/", "--count", "--limit", "7"))
-	require.JSONEq(t, `{"deleted":1000,"dry_run":true}`, succeed(t, "", "delete", "--prefix", "d/", "--dry-run", "-ojson"))
+	require.JSONEq(t, `{"deleted":1000,"dry_run":true}`,
+		succeed(t, "", "delete", "--prefix", "d/", "--dry-run", "-ojson"))
 	succeed(t, "", "put", "d/z", "")
 	require.Equal(t, `would delete 1001 keys, from "d/0" to "d/z"`+"\n",
 		succeed(t, "", "delete", "--prefix", "d/", "--dry-run"))

@@ -5,7 +5,7 @@
 //
 //	internal/kvcmd      get, scan, watch, put, add, delete, txn, outcome, where, export, import, load, verify
 //	internal/admincmd   status, nodes, shard, plan, txns, hot, trace, member, transfer, upgrade, user, cert, backup,
-//	                    restore, health
+//	                    restore, revert, health
 //	internal/servercmd  start, init, node, coordinator, shardserver, gateway, force
 //	internal/consolecmd console
 //	internal/benchcmd   bench and its subcommands

@@ -1,6 +1,7 @@
 // Package admincmd implements the commands that inspect and manage a cluster: status, health, nodes, plan, shard, txns,
-// hot, trace, member, transfer, upgrade, user, cert, backup and restore. Each has a file of its name. They parse flags
-// and print results; the work is in internal/operator, internal/access/certs and internal/backup.
+// hot, trace, member, transfer, upgrade, user, cert, backup, restore and revert. Each has a file of its name. They
+// parse flags and print results; the work is in internal/operator, internal/access/certs, internal/backup and package
+// revert.
 package admincmd
 
 import (
@@ -33,6 +34,7 @@ func Commands(shared *cli.App) []*cobra.Command {
 		a.certCommand(),
 		a.backupCommand(),
 		a.restoreCommand(),
+		a.revertCommand(),
 		a.txnsCommand(),
 		a.hotCommand(),
 		a.traceCommand(),

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
+	"github.com/viewline/viewline/cmd/viewline/internal/revert"
 	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
@@ -177,6 +178,10 @@ func resultErrors() []errorClass {
 			[]error{backup.ErrDamaged, backup.ErrDiffers, listing.ErrDiffers, listing.ErrFormat, tree.ErrCorrupt},
 			ExitVerification, "",
 		},
+		{[]error{revert.ErrDamaged}, ExitVerification, "put the original file back, or begin a new revert"},
+		{[]error{revert.ErrNone}, ExitNotFound, "check the directory; a revert writes no key before it has that file"},
+		{[]error{revert.ErrDirectory}, ExitRefused, ""},
+		{[]error{revert.ErrTooSlow}, ExitRefused, "nothing was changed; stop the writers, or --skip their keys"},
 		{[]error{listing.ErrNoTree}, ExitNotFound, "load it first, with the same --name and --tree: viewline load DIR"},
 		{[]error{clerk.ErrNotFound, tree.ErrNotFound, tree.ErrNoParent}, ExitNotFound, ""},
 		{[]error{clerk.ErrUnauthenticated}, ExitRefused, "pass a valid --identity or --token; a new token takes effect within 10 seconds"},

@@ -29,7 +29,7 @@ The command prints nothing, except with -o json:
 With --prefix, it deletes all keys that start with the argument, and prints their number; with
 -o json, as {"deleted": N}. That is atomic only up to 1,000 keys: it runs one transaction for each
 1,000, in key order, and --timeout limits each one. It is safe to run again after an interruption.
-It first prints a timestamp on standard error, at which --at of other commands still finds the keys.
+It first prints a timestamp on standard error, to which viewline revert can return the keys.
 
 --dry-run only counts the keys, and shows the first and the last; with -o json, it prints
 {"deleted": N, "dry_run": true}.`,
@@ -111,7 +111,7 @@ func (a *app) writeReturnPoint(ctx context.Context, c *clerk.Clerk) error {
 	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	return c.View(ctx, func(s *clerk.Snapshot) error {
-		fmt.Fprintf(a.Err, "to undo this, return to timestamp %d\n", s.Timestamp())
+		fmt.Fprintf(a.Err, "to undo this, use %s --at %d\n", a.WithProgramName("viewline revert"), s.Timestamp())
 		return nil
 	})
 }
@@ -121,10 +121,11 @@ func (a *app) writeReturnPoint(ctx context.Context, c *clerk.Clerk) error {
 func (a *app) previewDelete(ctx context.Context, c *clerk.Clerk, within clerk.Range, prefix string) (err error) {
 	var count int
 	var first, last string
+	batch := clerk.ScanOptions{Limit: deleteBatchKeys, KeysOnly: true}
 	for limit := 0; count == limit; limit += deleteBatchKeys {
 		limited, cancel := a.WithTimeout(ctx)
 		err := c.View(limited, func(s *clerk.Snapshot) error {
-			for object, err := range s.Scan(limited, within, clerk.ScanOptions{Limit: deleteBatchKeys, KeysOnly: true}) {
+			for object, err := range s.Scan(limited, within, batch) {
 				if err != nil {
 					return err
 				}

@@ -1,0 +1,115 @@
+package revert
+
+import (
+	"bytes"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// value is the state of a key. The zero value is that of an absent key.
+type value struct {
+	present bool
+	bytes   []byte
+	expires txn.Timestamp // 0: never
+}
+
+// equals compares expiries by the millisecond, because a write cannot set them more precisely.
+func (v value) equals(other value) bool {
+	return v.present == other.present && v.expires.Millis() == other.expires.Millis() &&
+		bytes.Equal(v.bytes, other.bytes)
+}
+
+func (v value) hasExpired(now txn.Timestamp) bool {
+	return v.expires != 0 && v.expires.Millis() <= now.Millis()
+}
+
+// change is a key whose old state differs from its state when the revert began.
+type change struct {
+	key          string
+	old, current value
+}
+
+// Action is what a revert does to a key.
+type Action string
+
+// The actions.
+const (
+	Create  Action = "create"
+	Replace Action = "replace"
+	Delete  Action = "delete"
+)
+
+func (c change) action() Action {
+	switch {
+	case !c.current.present:
+		return Create
+	case !c.old.present:
+		return Delete
+	default:
+		return Replace
+	}
+}
+
+// observation is what a transaction has found at a key.
+type observation struct {
+	value
+	// version is the timestamp of its last write, deletion or expiry, or 0 if none is known.
+	version txn.Timestamp
+}
+
+// shows reports whether the key has a value, or may have had it until it expired.
+func (o observation) shows(v value, now txn.Timestamp) bool {
+	return o.equals(v) || (!o.present && v.hasExpired(now))
+}
+
+// verdict is the decision about one key.
+type verdict uint8
+
+const (
+	verdictChanged    verdict = iota // another writer has changed it
+	verdictReverted                  // it already has its old state
+	verdictWrite                     // it is unchanged
+	verdictUnverified                // it is still absent, and is written although a deletion may have been missed
+)
+
+// judge decides which keys of a batch to write.
+type judge struct {
+	began, now txn.Timestamp
+	gap        bool // deletions since began may be unknown
+	// inDoubt is the number of keys, from the first, that an earlier transaction with an unknown outcome has covered.
+	inDoubt int
+}
+
+func (j judge) verdicts(batch []change, found []observation) []verdict {
+	verdicts := make([]verdict, len(batch))
+	hasCommitted := false
+	for i, c := range batch {
+		verdicts[i] = j.verdict(c, found[i], i < j.inDoubt)
+		if verdicts[i] == verdictReverted && found[i].present && found[i].version > j.began {
+			hasCommitted = true
+		}
+	}
+	// If the earlier transaction has written one key, it has created the absent ones too, so they were deleted again.
+	for i := range verdicts {
+		if hasCommitted && i < j.inDoubt && verdicts[i] == verdictUnverified {
+			verdicts[i] = verdictChanged
+		}
+	}
+	return verdicts
+}
+
+func (j judge) verdict(c change, found observation, inDoubt bool) verdict {
+	// The end of a time to live is no writer's change: the mistake may have been to set it.
+	hasOnlyExpired := !found.present && c.current.expires != 0 && found.version.Millis() == c.current.expires.Millis()
+	isUntouched := found.version <= j.began || hasOnlyExpired
+	switch {
+	case found.shows(c.old, j.now) && (isUntouched || inDoubt):
+		return verdictReverted
+	case !isUntouched || !found.shows(c.current, j.now):
+		return verdictChanged
+	case found.version == 0 && j.gap:
+		return verdictUnverified
+	default:
+		return verdictWrite
+	}
+}

@@ -1,0 +1,342 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/revert"
+	"github.com/viewline/viewline/internal/testkit/oldformat"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/table"
+	"github.com/viewline/viewline/txn"
+)
+
+// revertHistory is the history of a revertFixture.
+const revertHistory = 4 * time.Second
+
+// revertFixture is a cluster that commands use by default, and an empty working directory.
+type revertFixture struct {
+	*testing.T
+	cluster *cluster.Cluster
+	clerk   *clerk.Clerk
+}
+
+func newRevertFixture(t *testing.T, options cluster.Options) *revertFixture {
+	options.Coordinators = max(options.Coordinators, 1)
+	options.Replicas = max(options.Replicas, 1)
+	options.Tuning = cluster.Tuning{VersionHorizonLag: revertHistory, ThresholdLag: time.Second}
+	c := startCluster(t, options)
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
+	t.Chdir(tempdir.New(t))
+	return &revertFixture{t, c, clustertest.Clerk(t, c)}
+}
+
+func withRevertFixtures(t *testing.T, test func(*revertFixture)) {
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		testutil.RunVirtual(t, backend, func(t *testing.T) {
+			test(newRevertFixture(t, cluster.Options{Backend: backend}))
+		})
+	}
+}
+
+// run runs command lines that must succeed, and returns the result of the last.
+func (f *revertFixture) run(lines ...string) (got result) {
+	f.Helper()
+	for _, line := range lines {
+		got = execute(f, "", strings.Fields(line)...)
+		require.Equal(f, cli.ExitOK, got.code, "%s: %s", line, got.err)
+	}
+	return got
+}
+
+func (f *revertFixture) fails(line string, code int, text string) {
+	f.Helper()
+	got := execute(f, "", strings.Fields(line)...)
+	require.Equal(f, code, got.code, "%s: %s", line, got.err)
+	require.Contains(f, got.err, text)
+}
+
+// report runs viewline revert, and returns its result without the timestamps.
+func (f *revertFixture) report(arguments string) (report revert.Report) {
+	f.Helper()
+	require.NoError(f, json.Unmarshal([]byte(f.run("revert -o json "+arguments).out), &report))
+	report.Timestamp = 0
+	report.Began = 0
+	return report
+}
+
+// snapshot returns a current timestamp, and all keys as of it.
+func (f *revertFixture) snapshot() (at txn.Timestamp, objects []clerk.Object) {
+	require.NoError(f, f.clerk.View(f.Context(), func(s *clerk.Snapshot) error {
+		at = s.Timestamp()
+		for object, err := range s.Scan(f.Context(), clerk.Range{}, clerk.ScanOptions{}) {
+			require.NoError(f, err)
+			objects = append(objects, object)
+		}
+		return nil
+	}))
+	return at, objects
+}
+
+// at returns the flag that selects the current state.
+func (f *revertFixture) at() string {
+	at, _ := f.snapshot()
+	return fmt.Sprintf(" --at %d", at)
+}
+
+// requireKeys compares all keys with a text such as "a=1 b=2".
+func (f *revertFixture) requireKeys(want string) {
+	f.Helper()
+	_, objects := f.snapshot()
+	var pairs []string
+	for _, object := range objects {
+		pairs = append(pairs, fmt.Sprintf("%s=%s", object.OID, object.Value))
+	}
+	require.Equal(f, want, strings.Join(pairs, " "))
+}
+
+// loseHistory waits until the shards have forgotten all deletions so far.
+func (f *revertFixture) loseHistory() {
+	f.Helper()
+	at := f.at()
+	time.Sleep(3 * revertHistory)
+	f.fails("scan"+at, cli.ExitRefused, "history")
+}
+
+func TestRevertUsage(t *testing.T) {
+	for _, flag := range []string{"all", "apply", "other-cluster", "at", "age", "backup", "prefix", "resume", "undo"} {
+		t.Setenv(cli.EnvName(flag), "1")
+	}
+	requireUsageErrors(t, []usageCase{
+		{"revert --age 1s", "either a prefix, or --all"},
+		{"revert a --all --age 1s", "either a prefix, or --all"},
+		{"revert a --prefix b --age 1s", "either as an argument"},
+		{"revert a", "--at or --age"},
+		{"revert a --at 1 --age 1s", "cannot be used together"},
+		{"revert a --at noon", "must be a time"},
+		{"revert a --backup b --at=", "--at is empty"},
+		{"revert a --backup= --age 1s", "the location is empty"},
+		{"revert a --age -1s", "must be positive"},
+		{"revert a --age 1s --other-cluster", "requires --backup"},
+		{"revert viewline/idempotency/x --age 1s", "are skipped"},
+		{"revert --all --skip= --age 1s", "are skipped"},
+		{"revert a --resume d", "pass neither"},
+		{"revert --undo d --age 1s", "pass neither"},
+		{"revert --resume d --undo d", "cannot be used with"},
+	})
+}
+
+// manualReverts returns the command lines of the section of the manual on reverts.
+func manualReverts(t *testing.T) (lines []string) {
+	page, err := os.ReadFile("../../docs/operate/FAILURES.md")
+	require.NoError(t, err)
+	for _, found := range regexp.MustCompile(`(?m)^    +viewline (revert [^#\n]*)`).FindAllSubmatch(page, -1) {
+		lines = append(lines, strings.ReplaceAll(string(found[1]), "'", ""))
+	}
+	require.Len(t, lines, 4)
+	return lines
+}
+
+const manualTime = "2027-01-31T12:00:00Z"
+
+func TestRevertOfAPrefixAsInTheManual(t *testing.T) {
+	lines := manualReverts(t)
+	withRevertFixtures(t, func(f *revertFixture) {
+		f.run("put user/1 old", "put user/\xff \x00\xfe", "put user/3 old --for 1h", "put user/4 old", "put user/5 old")
+		require.NoError(f, f.clerk.Put(f.Context(), "user/empty", nil))
+		want := f.run("export - --prefix user/").out
+		f.run("put user/brief old --for 500ms")
+		at := deletePrefix(f.T, "user/")
+		f.run("put user/1 bad", "put user/3 old", "put user/4 old --for 1h", "put user/5 old", "put user/new bad",
+			"put user/brief bad", "put order/1 later")
+		bad := f.run("export -").out
+
+		f.Setenv("VIEWLINE_APPLY", "true")
+		preview := f.run(strings.Replace(lines[0], manualTime, at, 1))
+		require.Contains(f, preview.out, "7 keys differ: create 2, replace 3, delete 2\n  replace  user/1\n")
+		require.Equal(f, bad, f.run("export -").out)
+		require.Contains(f, f.run("import fix/old.jsonl --dry-run").out, "checked 5 records")
+		require.Contains(f, f.run("import fix/current.jsonl --dry-run").out, "checked 5 records")
+		f.loseHistory()
+		f.fails("revert user/ --apply --save late --at "+at, cli.ExitRefused, "--backup")
+		require.NoDirExists(f, "late")
+
+		for range 2 {
+			require.Regexp(f, "^reverted 7 of 7 keys .* in one transaction\n", f.run(lines[1]).out)
+			require.Equal(f, want, f.run("export - --prefix user/").out)
+		}
+		f.run(lines[2])
+		require.Equal(f, bad, f.run("export -").out)
+	})
+}
+
+func TestRevertOfATableAsInTheManual(t *testing.T) {
+	type user struct {
+		ID    int
+		Email string
+	}
+	line := manualReverts(t)[3]
+	withRevertFixtures(t, func(f *revertFixture) {
+		ctx := f.Context()
+		users, err := table.Open[user](ctx, f.clerk, table.Definition{
+			Name: "users", Key: []string{"ID"},
+			Indexes: []table.Index{{Name: "email", Fields: []string{"Email"}, Unique: true}},
+		})
+		require.NoError(f, err)
+		put := func(rows ...user) error {
+			return f.clerk.Update(ctx, func(tx *clerk.Txn) error { return users.PutMulti(ctx, tx, rows...) })
+		}
+		want := []user{{2, "a"}, {1, "b"}}
+		require.NoError(f, put(want...))
+		before := time.Now().Format(time.RFC3339Nano)
+		time.Sleep(time.Second)
+		require.NoError(f, errors.Join(put(user{1, "c"}), put(user{3, "b"}), users.DropIndex(ctx, "email")))
+		require.Contains(f, f.run(`revert --key-format text ("table","users","row") --age 1s`).err, "part of a table")
+
+		require.NotContains(f, f.run(strings.Replace(line, manualTime, before, 1)).err, "warning")
+		got, err := clerk.DoView(ctx, f.clerk, func(s *clerk.Snapshot) ([]user, error) {
+			return users.List(ctx, s, table.Query{Index: "email"})
+		})
+		require.NoError(f, err)
+		require.Equal(f, want, got)
+		require.ErrorContains(f, put(user{4, "b"}), "email")
+		require.NoError(f, put(user{4, "c"}))
+	})
+}
+
+func TestRevertFromBackups(t *testing.T) {
+	withRevertFixtures(t, func(f *revertFixture) {
+		location := tempdir.New(f)
+		all := "revert --all --skip lease/ --apply --backup " + location
+		f.fails(all, cli.ExitNotFound, "there is no backup")
+		f.run("put a 1", "put b 1", "put lease/1 1", "put viewline/idempotency/1 1", "backup "+location)
+		first := f.at()
+		f.run("put a 2", "delete b", "backup --incremental "+location)
+		f.run("delete a lease/1 viewline/idempotency/1", "put c 3", "put viewline/idempotency/2 3")
+		f.run(all)
+		f.requireKeys("a=2 viewline/idempotency/2=3")
+		f.run("revert b --apply --save fix --backup " + location + first)
+		f.requireKeys("a=2 b=1 viewline/idempotency/2=3")
+		f.fails(all+" --age 1h", cli.ExitNotFound, "no such backup")
+		saved, err := os.Getwd()
+		require.NoError(f, err)
+
+		other := newRevertFixture(f.T, cluster.Options{Shards: 1})
+		other.fails("revert --apply --resume "+saved+"/fix", cli.ExitRefused, "belongs to cluster")
+		other.fails("revert --apply --undo "+saved+"/fix", cli.ExitRefused, "belongs to cluster")
+		other.fails(all, cli.ExitRefused, "--other-cluster")
+		other.run(all + " --other-cluster")
+		other.requireKeys("a=2")
+	})
+}
+
+func TestRevertRefusesDamagedFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newRevertFixture(t, cluster.Options{})
+		f.run("put a 1", "put b 1")
+		at := f.at()
+		f.run("put a 2", "put b 2", "revert --all --save fix"+at)
+		const first = `{"key":"a","value":"1"}` + "\n"
+		for _, c := range []struct{ file, from, to, want string }{
+			{"fix/old.jsonl", first, "", "has 24 bytes instead of 48"},
+			{"fix/old.jsonl", "\n", "\r\n", "has 50 bytes instead of 48"},
+			{"fix/current.jsonl", "2", "3", "was altered"},
+			{"fix/revert.json", `"reverted": 0`, `"reverted": 1`, "was altered"},
+			{"fix/revert.json", "}", "", "was altered"},
+		} {
+			intact, err := os.ReadFile(c.file)
+			require.NoError(t, err)
+			require.NoError(t, os.WriteFile(c.file, []byte(strings.ReplaceAll(string(intact), c.from, c.to)), 0o600))
+			f.fails("revert --apply --resume fix", cli.ExitVerification, c.file+" "+c.want)
+			f.fails("revert --apply --undo fix", cli.ExitVerification, c.file+" "+c.want)
+			require.NoError(t, os.WriteFile(c.file, intact, 0o600))
+		}
+		f.fails("revert --resume .", cli.ExitNotFound, "has no revert.json")
+		f.fails("revert --all --save fix"+at, cli.ExitRefused, "already has a file")
+		require.Equal(t, "that revert has written no key\n", f.run("revert --undo fix --apply").out)
+
+		r, err := revert.Open(t.Context(), f.clerk, "fix", revert.Options{})
+		require.NoError(t, err)
+		f.fails("revert --apply --resume fix", cli.ExitRefused, "another command is using fix")
+		require.NoError(t, os.WriteFile("fix/old.jsonl", []byte(first), 0o600))
+		require.ErrorIs(t, r.Apply(t.Context()), revert.ErrDamaged)
+		r.Close()
+		require.NoError(t, os.Remove("fix/old.jsonl"))
+		f.fails("revert --apply --resume fix", cli.ExitVerification, "is missing")
+		f.requireKeys("a=2 b=2")
+	})
+}
+
+func TestRevertWithAHungShard(t *testing.T) {
+	withRevertFixtures(t, func(f *revertFixture) {
+		f.run("put a 1", "put b 1", "put c 1")
+		at := f.at()
+		f.run("delete a b c", "revert --all --save fix"+at)
+		options := revert.Options{Timeout: time.Second}
+		r, err := revert.Open(f.Context(), f.clerk, "fix", options)
+		require.NoError(f, err)
+		heal := clustertest.Unreachable(f, f.cluster, f.clerk.ShardOf("b"))
+		ctx, cancel := context.WithTimeout(f.Context(), 3*time.Second)
+		defer cancel()
+		source := revert.FromHistory(r.Report().Began)
+		_, err = revert.Prepare(ctx, f.clerk, "other", revert.Selection{}, source, options)
+		require.ErrorIs(f, err, clerk.ErrUnavailable)
+		require.ErrorIs(f, r.Apply(ctx), clerk.ErrUnavailable)
+		require.NoError(f, ctx.Err())
+		r.Close()
+		f.fails("revert --resume fix --apply --timeout 1s", cli.ExitUnavailable, "viewline status")
+		f.fails("revert --all --age 1s --apply --timeout 1s", cli.ExitUnavailable, "viewline status")
+		heal()
+		f.requireKeys("")
+		f.run("revert --resume fix --apply")
+		f.requireKeys("a=1 b=1 c=1")
+	})
+}
+
+func TestRevertIsAtomicUpToTheLimits(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for _, c := range []struct {
+		keys, bytes       int
+		oldFormat, atomic bool
+	}{
+		{keys: txn.TxnKeysMax, atomic: true},
+		{keys: txn.TxnKeysMax + 1},
+		{keys: 16, bytes: txn.ValueBytesMax - 2*len("k00000"), atomic: true},
+		{keys: 16, bytes: txn.ValueBytesMax},
+		{keys: txn.KeysMax + 1, oldFormat: true},
+	} {
+		testutil.RunVirtual(t, fmt.Sprintf("%+v", c), func(t *testing.T) {
+			var options cluster.Options
+			if c.oldFormat {
+				options.Directory = oldformat.Directory(t, oldformat.WithoutSpilling)
+			}
+			f := newRevertFixture(t, options)
+			file := []byte("key,value\n")
+			for n := range c.keys {
+				file = fmt.Appendf(file, "k%05d,%s\n", n, strings.Repeat("v", c.bytes))
+			}
+			succeed(t, string(file), "import", "-")
+			got := f.run("revert k --apply --at " + deletePrefix(t, "k"))
+			require.Equal(t, !c.atomic, strings.Contains(got.err, "not atomic"), got.err)
+			require.Equal(t, c.atomic, strings.Contains(got.out, "in one transaction"), got.out)
+			_, objects := f.snapshot()
+			require.Equal(t, c.keys, len(objects))
+			require.Equal(t, c.atomic, objects[0].Version == objects[c.keys-1].Version)
+		})
+	}
+}
