@@ -26,6 +26,8 @@ type planning struct {
 	// changing is set while a change of the roster is in flight.
 	changing bool
 	auto     autoShards
+	// transfers has the last one that was logged for each group.
+	transfers map[uint32]plan.Transfer
 }
 
 // nodeCounts are totals since the start.
@@ -43,6 +45,7 @@ func (s *Server) planning() *planning {
 	}
 	if t.planning == nil {
 		t.planning = &planning{planner: plan.New(plan.Options{}), current: &plan.Plan{}, plannedAt: s.run.Now()}
+		t.planning.transfers = map[uint32]plan.Transfer{}
 		t.planning.auto.Auto = balance.NewAuto(s.options.AutoShards, s.run.Now())
 	}
 	return t.planning
@@ -83,6 +86,17 @@ func (s *Server) announce(event plan.Event) {
 	s.options.Logger.Log(context.Background(), level, message, "id", event.Node.ID.String(), "address", event.Node.Address, "was", event.From.String())
 }
 
+// announceTransfers logs each transfer once. It is a warning so that the default level explains the change of primary.
+func (s *Server) announceTransfers(p *planning, orders []plan.Order) {
+	for _, order := range orders {
+		if t := order.Transfer; order.TransferTo != 0 && t != p.transfers[order.Group] {
+			p.transfers[order.Group] = t
+			s.options.Logger.Warn("the planner transfers a primary",
+				"group", order.Group, "from", t.From, "to", t.To, "goal", string(t.Goal))
+		}
+	}
+}
+
 // changeRoster proposes a change, unless it is empty or another one is in flight. onResult may be nil.
 func (s *Server) changeRoster(p *planning, change roster.Change, onResult func(applied bool)) {
 	if change.Empty() || p.changing {
@@ -114,6 +128,7 @@ func (s *Server) heartbeat(request *pb.HeartbeatRequest) *pb.Response {
 	s.replan()
 	response := p.planner.Heartbeat(s.cluster(), p.current, report)
 	s.changeRoster(p, response.Change, nil)
+	s.announceTransfers(p, response.Orders)
 	return &pb.Response{Body: &pb.Response_Heartbeat{Heartbeat: planwire.Response(response, p.current, s.state.Roster().Policy)}}
 }
 

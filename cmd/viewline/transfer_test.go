@@ -24,6 +24,7 @@ func testTransferCommand(t *testing.T) {
 			got := execute(t, "", "transfer", group, fmt.Sprint(replica))
 			require.Equal(t, cli.ExitOK, got.code, got.err)
 			require.Contains(t, got.out, fmt.Sprintf("replica %d is the primary of view ", replica))
+			require.Contains(t, got.err, "The choice lasts until")
 		}
 	}
 	var done operator.TransferResult

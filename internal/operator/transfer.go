@@ -61,6 +61,23 @@ func Transfer(ctx context.Context, group Group, to uint32, dial ...grpc.DialOpti
 	return done, err
 }
 
+// ConfirmTransfer tells the new primary that an operator has chosen it, by a transfer to itself. Otherwise only its
+// predecessor would report that to the planner, and would forget it at a restart.
+func ConfirmTransfer(ctx context.Context, group Group, done TransferResult, dial ...grpc.DialOption) error {
+	if done.From == done.Primary {
+		return nil
+	}
+	primary, err := AwaitPrimary(ctx, group, dial...)
+	if err != nil {
+		return err
+	}
+	if primary != done.Primary {
+		return fmt.Errorf("replica %d has become the primary since", primary)
+	}
+	_, err = Transfer(ctx, group, primary, dial...)
+	return err
+}
+
 // transferError converts the error in a response. Only CODE_NOT_PRIMARY is retried.
 func transferError(rejection *pb.Error) error {
 	switch rejection.GetCode() {

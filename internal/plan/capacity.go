@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/viewline/viewline/internal/sys/diskspace"
 )
@@ -24,6 +25,18 @@ func (h *host) diskNeeded(g *group) uint64 {
 		bytes += diskspace.Headroom(node.DiskBytes) - diskspace.Reserved(node.DiskBytes)
 	}
 	return bytes
+}
+
+// room returns the disk space that a node has beyond the margin of its clients. A heartbeat gives the free space for
+// shards in memory, so the headroom is deducted here if spilled is set.
+func (h *host) room(spilled bool) uint64 {
+	if h.report == nil || h.report.DiskBytes == 0 {
+		return math.MaxInt64
+	}
+	total := h.report.DiskBytes
+	deducted := diskspace.ThresholdsOf(total, h.claims, false).Full
+	headroom := diskspace.ThresholdsOf(total, h.claims, spilled).Full - deducted
+	return h.report.DiskFreeBytes - min(h.report.DiskFreeBytes, headroom+diskspace.Margin(total))
 }
 
 // shortage is a resource of which a node has too little for a replica. The zero value means none.

@@ -39,6 +39,14 @@ type Order struct {
 	Epoch      uint64
 	Members    []Member
 	TransferTo uint32
+	Transfer   Transfer
+}
+
+// Transfer describes the transfer of a primary for the log. It is equal each time that the order is repeated.
+type Transfer struct {
+	Goal     Goal
+	From, To string
+	View     uint64
 }
 
 // Move says that the node which a group knows by one address has another.

@@ -59,17 +59,14 @@ func (r *round) pair(coordinator *group) {
 	if shard.weight() <= 2*others { // rule: PairNeedsMostLoad
 		return
 	}
-	mover, target := coordinator, coordinator.seatOn(shard.primary)
+	mover, target := coordinator, r.successorOn(coordinator, shard.primary)
 	if target == nil {
-		mover, target = shard, shard.seatOn(coordinator.primary)
+		mover, target = shard, r.successorOn(shard, coordinator.primary)
 		for i := 0; target == nil && i < len(coordinator.members); i++ {
-			target = shard.seatOn(coordinator.members[i].host)
+			target = r.successorOn(shard, coordinator.members[i].host)
 		}
 	}
-	if coordinator.chosen() || mover.chosen() { // rule: PairRespectsOperator
-		return
-	}
-	if target == nil || r.planner.now < r.planner.pinnedUntil[mover.ID] {
+	if target == nil || !r.mayMove(mover) || (mover == shard && coordinator.chosen()) {
 		return
 	}
 	if r.await(wait{waitPair, shard.ID, target.Replica}) < overloadMillis { // rule: PairWaits
@@ -78,16 +75,11 @@ func (r *round) pair(coordinator *group) {
 	r.transfer(mover, GoalLoad, target)
 }
 
-// seatOn returns the member on a node, if that can take the primary.
-func (g *group) seatOn(h *host) *seat {
+// successorOn returns a group's member on a node, if that may lead.
+func (r *round) successorOn(g *group, h *host) *seat {
 	at := slices.IndexFunc(g.members, func(s seat) bool { return s.host == h })
-	if at < 0 || !h.accepts() || h.report.full() {
+	if at < 0 || !r.mayLead(g, &g.members[at]) {
 		return nil
 	}
 	return &g.members[at]
-}
-
-// chosen reports whether an operator has chosen the group's primary.
-func (g *group) chosen() bool {
-	return slices.ContainsFunc(g.members, func(s seat) bool { return s.host.report.replicaOf(g.ID).PrimaryChosen })
 }

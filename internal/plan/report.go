@@ -24,6 +24,8 @@ type Report struct {
 	ShardFormat, CoordinatorFormat uint32
 	// MeasuresShards is set if its release reports LogicalBytes, and knows roster.ShardMode.
 	MeasuresShards bool
+	// ReadsSlowly is set if its last reads of data files were slow. Its backups hardly read, so they are healthy.
+	ReadsSlowly bool
 	// Replicas has the last replica that the node has created of each group, ascending by group.
 	Replicas []Replica
 	// InitialPolicy applies if this is the first node to register.
@@ -44,7 +46,7 @@ type Replica struct {
 	// Problem says why it is not healthy, and Cause classifies that.
 	Problem string
 	Cause   health.Cause
-	// PrimaryChosen is set if it has handed over to the current primary at an operator's request.
+	// PrimaryChosen is set if it has handed over to the current primary, or kept that role, at an operator's request.
 	PrimaryChosen bool
 	// Report is set while it is the serving primary.
 	Report *GroupReport
@@ -94,6 +96,12 @@ func (g *GroupReport) totalBytes() uint64 { return g.DataBytes + g.TableBytes }
 // diskBytes estimates the disk space of a replica. Data in memory need room for a checkpoint and for the next one.
 // Checkpoints share the tables, which need a margin for compactions.
 func (g *GroupReport) diskBytes() uint64 { return 2*g.DataBytes + g.TableBytes + g.TableBytes/4 }
+
+// fileBytes estimates the size of a checkpoint of the data in memory. It has about a fifth of a key's overhead.
+func (g *GroupReport) fileBytes() uint64 {
+	logical := min(g.LogicalBytes, g.DataBytes)
+	return logical + (g.DataBytes-logical)/5
+}
 
 func (g *GroupReport) has(replica uint32) bool {
 	return slices.ContainsFunc(g.Members, func(m Member) bool { return m.Replica == replica })

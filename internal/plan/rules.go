@@ -54,10 +54,16 @@ const (
 	RulePairIsHeld
 	// RulePairNeedsMostLoad: the coordinator's primary joins only a shard that has two thirds of the load.
 	RulePairNeedsMostLoad
-	// RulePairRespectsOperator: a primary that an operator has chosen does not move to join another.
-	RulePairRespectsOperator
+	// RuleChosenPrimaryStays: a primary that an operator has chosen moves only for a drain.
+	RuleChosenPrimaryStays
 	// RulePairWaits: primaries are joined only after the reason has lasted for a minute.
 	RulePairWaits
+	// RulePrimaryNeedsRoom: no primary moves to a node whose disk is nearly full.
+	RulePrimaryNeedsRoom
+	// RulePrimaryReadsFast: no primary moves to a node that reads slowly, unless its own does too.
+	RulePrimaryReadsFast
+	// RuleVacatedNodeStays: no primary moves to a node that an operator has left without any.
+	RuleVacatedNodeStays
 	ruleCount
 )
 

@@ -273,10 +273,17 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.checkConverged()
 		return w
 	},
-	RulePairIsHeld:           func(options Options) *world { return hoverAboveHalf(options, 1) },
-	RulePairNeedsMostLoad:    func(options Options) *world { return alternate(options, 1, 50, 62, 200) },
-	RulePairWaits:            func(options Options) *world { return alternate(options, 1, 70, 100, 50) },
-	RulePairRespectsOperator: transferCoordinator,
+	RulePairIsHeld:         func(options Options) *world { return hoverAboveHalf(options, 1) },
+	RulePairNeedsMostLoad:  func(options Options) *world { return alternate(options, 1, 50, 62, 200) },
+	RulePairWaits:          func(options Options) *world { return alternate(options, 1, 70, 100, 50) },
+	RuleChosenPrimaryStays: transferCoordinator,
+	RulePrimaryNeedsRoom:   func(options Options) *world { return spareNode(options, fillDisk) },
+	RulePrimaryReadsFast: func(options Options) *world {
+		return spareNode(options, func(_ *world, n *modelNode) { n.ReadsSlowly = true })
+	},
+	RuleVacatedNodeStays: func(options Options) *world {
+		return spareNode(options, func(_ *world, n *modelNode) { n.Replicas[1].PrimaryChosen = true })
+	},
 	RuleTransferGains: func(options Options) *world {
 		w := grownWorld(options, 5, "b", "c")
 		w.groups[1].Load, w.groups[2].Load = 10_000, 10_000 // a single hot shard would be paired, and never move

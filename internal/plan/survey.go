@@ -7,6 +7,7 @@ import (
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 )
 
 const coordinatorGroup = 0
@@ -30,6 +31,8 @@ type round struct {
 	inherited bool // see isInherited
 	// miscounted is set while a group's report is briefly missing. A replica that it is moving counts on both nodes.
 	miscounted bool
+	// unsettled is set while some group is changing. The reports may then lack an operator's transfer.
+	unsettled bool
 }
 
 // host is a node, with totals that include the steps planned so far.
@@ -41,6 +44,8 @@ type host struct {
 	// and pendingBytes also those that are queued.
 	replicas                       int
 	bytes, copyBytes, pendingBytes uint64
+	// claims estimates what those replicas keep free on its disk.
+	claims diskspace.Claims
 	// coordinators counts those of replicas that belong to the coordinator.
 	coordinators int
 	// leftovers counts its former members that are still needed, or that it is about to delete.
@@ -133,6 +138,7 @@ func (p *Planner) survey(c Cluster) *round {
 	for _, g := range r.groups {
 		r.findPrimary(g)
 		r.findSeats(g)
+		r.unsettled = r.unsettled || (c.Map.Group(g.ID) != nil && r.changing(g))
 	}
 	return r
 }
@@ -326,6 +332,8 @@ func (r *Report) hasStopped(a roster.Assignment) bool {
 func (h *host) add(g *group) {
 	h.count(g, 1)
 	h.bytes += g.report.DataBytes
+	h.claims.CheckpointBytes += g.report.fileBytes()
+	h.claims.TableBytes = max(h.claims.TableBytes, g.report.TableBytes)
 }
 
 // healthy returns the number of healthy members that are not on the node except, which may be nil.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/internal/roster"
@@ -163,7 +164,7 @@ func (a *agent) report(ctx context.Context) *plan.Report {
 		Node: a.id, Process: a.node.processID, Sequence: a.sequence, Address: a.store.Address, Zone: a.store.zone(),
 		MemoryBytes: uint64(a.node.memoryBudget()),
 		ShardFormat: datadir.FormatNewest, CoordinatorFormat: datadir.FormatMovesCoordinator, InitialPolicy: a.initialPolicy(),
-		MeasuresShards: true,
+		MeasuresShards: true, ReadsSlowly: a.node.diskState().ReadDelay >= health.SlowLatency,
 	}
 	disk := a.disk.Load()
 	report.DiskBytes, report.DiskFreeBytes, report.History = disk.total, disk.free, a.currentRecord().History

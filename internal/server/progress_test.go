@@ -27,14 +27,17 @@ import (
 // TestFaultPairs searches for lost progress. Each seed gives two faults to a cluster with the default timeouts, and
 // package progress judges the result. Consecutive seeds cover all pairs of kinds, and draw everything else.
 func TestFaultPairs(t *testing.T) {
-	first, count := *firstSeed, *seedCount
-	if count == 0 {
+	var seeds []uint64
+	for n := range *seedCount {
+		seeds = append(seeds, *firstSeed+n)
+	}
+	if len(seeds) == 0 {
 		testutil.SkipUnlessFull(t)
-		first, count = 9, 1 // a hung disk and a broken link
+		seeds = []uint64{9, 12} // a hung disk and a broken link; a nearly full disk and a restart
 	}
 	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {
-			for seed := first; seed < first+count; seed++ {
+			for _, seed := range seeds {
 				testutil.RunVirtualParallel(t, fmt.Sprint(seed), func(t *testing.T) { runFaultPair(t, backend, seed) })
 			}
 		})
@@ -55,6 +58,14 @@ const (
 	missingDisk    faultKind = "missing disk"
 	crashedNode    faultKind = "crash"
 )
+
+// balancingTime allows for a second round of balancing. The first may move the planner, which then waits again.
+const balancingTime = 70 * time.Second
+
+// allowsBalancing reports whether all replicas can be healthy after a fault. Otherwise the planner moves no primary.
+func (k faultKind) allowsBalancing() bool {
+	return k == slowDisk || k == nearlyFullDisk || k == restartedNode
+}
 
 // kindsOfSeed returns the kinds of a seed's faults, in random order. A slow disk is listed twice, because its latency
 // decides what the nodes do about it.
@@ -90,7 +101,14 @@ func runFaultPair(t *testing.T, backend string, seed uint64) {
 				backend, seed)
 		}
 	})
-	f := newFleet(t, provision.StoreLayout{Backend: backend, Shards: 1 + random.IntN(2)})
+	shards := 1 + random.IntN(2)
+	hold := progress.Steady
+	first, second := kindsOfSeed(seed, random)
+	if first.allowsBalancing() && second.allowsBalancing() {
+		shards = 5 // if two nodes have all these primaries, one of them is overloaded
+		hold += balancingTime
+	}
+	f := newFleet(t, provision.StoreLayout{Backend: backend, Shards: shards})
 	f.history = 4 * time.Minute // for the monitor
 	p := &faultPair{site: newUserSite(f), booting: map[int]func() error{}}
 	p.random = random
@@ -99,7 +117,6 @@ func runFaultPair(t *testing.T, backend string, seed uint64) {
 	require.NoError(t, os.Chmod(filepath.Join(identity, certs.KeyFile), 0o600))
 	f.identity = identity
 	t.Cleanup(p.heal)
-	first, second := kindsOfSeed(seed, random)
 	i, j := p.drawNodes(first, second)
 	for group := range uint32(f.layout.Shards + 1) {
 		p.placePrimary(group, choose(random, i, j, 1+random.IntN(progress.Nodes)))
@@ -110,7 +127,6 @@ func runFaultPair(t *testing.T, backend string, seed uint64) {
 	p.inject(first, i)
 	time.Sleep(choose(random, 0, p.span(0, 3*time.Second), p.span(3*time.Second, 15*time.Second)))
 	p.inject(second, j)
-	hold := progress.Steady
 	if _, can := progress.CanWork(p.faults, time.Now()); !can {
 		hold = p.span(time.Second, 20*time.Second)
 	}
@@ -162,6 +178,7 @@ func (p *faultPair) startMonitor() *progress.Monitor {
 // inject starts a fault on a node. A restart has ended when it returns.
 func (p *faultPair) inject(kind faultKind, i int) {
 	fault, heal := progress.Fault{Node: i, Disables: true, From: time.Now()}, func() {}
+	fault.Full = kind == nearlyFullDisk || kind == fullDisk
 	switch kind {
 	case slowDisk: // from 30 ms to 1.5 s, as often below 200 ms as above
 		fault.Disables, fault.Latency = false, time.Duration(30*math.Pow(50, p.random.Float64()))*time.Millisecond

@@ -3,7 +3,9 @@ package server
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -13,7 +15,9 @@ import (
 
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testutil/bubble"
 )
 
 // writeContinuously starts callers that put keys until stop is called.
@@ -53,4 +57,35 @@ func TestTransferToADistantReplica(t *testing.T) {
 			})
 		}
 	}
+}
+
+// All primaries but the coordinator's are chosen, and on one node. The planner moves only that one, and thus itself.
+func TestAChoiceOutlastsThePlannerAndTheFormerPrimary(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
+		log := &syncText{}
+		f.logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		s := newSite(f)
+		s.form()
+		s.converge()
+		s.placePrimary(0, 1)
+		for _, shard := range []uint32{1, 2} {
+			s.placePrimary(shard, 3)
+			group := operator.Group{ID: shard}
+			for i := 1; i <= 3; i++ {
+				replica := s.nodes[i].node.localOf(shard).config.Replica
+				group.Members = append(group.Members, operator.Member{Replica: replica, Address: s.address(i)})
+			}
+			done, err := operator.Transfer(s.ctx, group, group.Members[0].Replica, s.dial()...)
+			require.NoError(s, err)
+			require.NoError(s, operator.ConfirmTransfer(s.ctx, group, done, s.dial()...))
+		}
+		require.NoError(s, s.stop(3))
+		s.boot(3)
+		time.Sleep(140 * time.Second)
+		bubble.Settle()
+		require.Equal(s, []int{1, 1}, []int{s.primaryOf(1), s.primaryOf(2)})
+		require.Contains(s, []int{2, 3}, s.primaryOf(0))
+		require.Equal(s, 1, strings.Count(log.String(), "the planner transfers a primary"), log.String())
+	})
 }

@@ -66,6 +66,8 @@ type Shard struct {
 	CallsRefused uint64
 	// CanForbidDependencies is set if the release knows PrepareTxnRequest.no_dependencies.
 	CanForbidDependencies bool
+	// TermsServed counts the terms in which this process was the primary.
+	TermsServed uint64
 }
 
 // OfShard converts the counters of a replica.
@@ -82,6 +84,7 @@ func OfShard(values map[string]uint64) Shard {
 	logicalBytes, hasLogicalBytes := values["logical_bytes"]
 	return Shard{
 		Term:               values["lead_number"],
+		TermsServed:        values["leads"],
 		InTermWithoutSlots: values["in_term"] > 0,
 		Started:            time.Unix(int64(values["start_time_seconds"]), 0),
 		OldClientScan:      time.Unix(int64(values["old_client_scan_time_seconds"]), 0),

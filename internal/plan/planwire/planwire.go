@@ -32,7 +32,7 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 		Node: uint64(r.Node), Process: r.Process, Sequence: r.Sequence, Address: r.Address, Zone: r.Zone, MemoryBytes: r.MemoryBytes,
 		NewestShardFormat: r.ShardFormat, NewestCoordinatorFormat: r.CoordinatorFormat, InitialPolicy: wire.Policy(r.InitialPolicy), Problem: r.Problem,
 		DiskBytes: r.DiskBytes, DiskFreeBytes: r.DiskFreeBytes, MeasuresShards: r.MeasuresShards,
-		PossibleAddresses: r.History.Possible, PossibleSince: r.History.Since,
+		PossibleAddresses: r.History.Possible, PossibleSince: r.History.Since, ReadsSlowly: r.ReadsSlowly,
 		Replicas: wire.Each(r.Replicas, func(r plan.Replica) *pb.HostedReplica {
 			m := &pb.HostedReplica{
 				Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: r.Present, Failed: r.Failed,
@@ -62,6 +62,8 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 		InitialPolicy: wire.ParsePolicy(m.GetInitialPolicy()), Problem: m.GetProblem(),
 		DiskBytes: m.GetDiskBytes(), DiskFreeBytes: m.GetDiskFreeBytes(), MeasuresShards: m.GetMeasuresShards(),
 		History: roster.AddressHistory{Possible: m.GetPossibleAddresses(), Since: m.GetPossibleSince()},
+
+		ReadsSlowly: m.GetReadsSlowly(),
 	}
 	for i, hosted := range m.GetReplicas() {
 		replica := plan.Replica{

@@ -30,6 +30,7 @@ func sampleReport() *plan.Report {
 func TestAReportSurvivesTheWire(t *testing.T) {
 	report := sampleReport()
 	report.Replicas[0].PrimaryChosen = true
+	report.ReadsSlowly = true
 	parsed, err := ParseReport(Report(report))
 	require.NoError(t, err)
 	require.Equal(t, report, parsed)

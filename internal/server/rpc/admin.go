@@ -122,7 +122,10 @@ func (a *adminServer) TransferPrimary(ctx context.Context, request *pb.TransferP
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	err := errTransferUnsupported
-	if primary, can := replica.Replicator.(replication.PrimaryTransferer); can {
+	switch primary, can := replica.Replicator.(replication.PrimaryTransferer); {
+	case can && request.GetTo() == replica.Replica && replica.Replicator.Status().Leading:
+		err = nil // it only records the choice
+	case can:
 		replica.prepareHandover(ctx)
 		err = primary.TransferPrimary(ctx, replication.ReplicaID(request.GetTo()))
 	}

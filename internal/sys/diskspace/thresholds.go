@@ -5,6 +5,9 @@ const (
 	deletesPercent = 75
 	// Overwrites have 1/overwriteShare more space than the claims, which is enough to make a new base file worthwhile.
 	overwriteShare = 8
+	// The margin is 1/marginShare of the disk, and at most marginMax.
+	marginShare = 32
+	marginMax   = 256 << 20
 )
 
 // Claims are the needs of all shards on a disk.
@@ -28,3 +31,6 @@ func ThresholdsOf(total uint64, claims Claims, spilled bool) Thresholds {
 	}
 	return t
 }
+
+// Margin returns the space above Thresholds.Full that background work leaves to the clients of a disk of this size.
+func Margin(total uint64) uint64 { return min(total/marginShare, marginMax) }

@@ -34,6 +34,7 @@ const (
 var (
 	ErrPause     = sentinel.New("no commit")
 	ErrUnsettled = sentinel.New("the primary does not settle")
+	ErrReturned  = sentinel.New("the primary has returned to a full disk")
 )
 
 // Fault is what a fault does to the cluster's ability to work. One without any effect only raises the pause limit.
@@ -41,12 +42,18 @@ type Fault struct {
 	Node int
 	// Disables means that the node cannot store new data.
 	Disables bool
+	// Full means that the cause of that is a lack of space.
+	Full bool
 	// Latency is that of each durable write of the node.
 	Latency time.Duration
 	// Peer, if set, is a node with which it cannot exchange messages, in one direction or both.
 	Peer int
 	// Until is zero if the fault has not ended.
 	From, Until time.Time
+}
+
+func (f Fault) isActive(at time.Time) bool {
+	return !f.From.After(at) && (f.Until.IsZero() || f.Until.After(at))
 }
 
 // Record is what a Monitor has seen. Times are in ascending order.
@@ -56,6 +63,24 @@ type Record struct {
 	Commits map[uint32][]time.Time
 	// Elections has, by group, the time at which each new primary first served.
 	Elections map[uint32][]time.Time
+	// Successions are the changes of all shards with their nodes, including those that were too brief for a poll.
+	Successions []Succession
+}
+
+// Succession is the change of a shard's primary from one node to another.
+type Succession struct {
+	Group    uint32
+	From, To int
+	At       time.Time
+}
+
+// returns reports whether a shard's primary has left a node without a fault for a full one. Its writers are then
+// refused, if too briefly for a pause. A slow majority is excused, because its elections can have any winner.
+func (s Succession) returns(faults []Fault) bool {
+	affectsSource := func(f Fault) bool { return f.isActive(s.At) && (f.Node == s.From || f.Peer == s.From) }
+	fillsTarget := func(f Fault) bool { return f.isActive(s.At) && f.Node == s.To && f.Full }
+	latency, _ := CanWork(faults, s.At)
+	return latency == 0 && slices.ContainsFunc(faults, fillsTarget) && !slices.ContainsFunc(faults, affectsSource)
 }
 
 // phase is a period in which no fault begins or ends.
@@ -75,7 +100,7 @@ func (p phase) pauseStart(commits []time.Time) time.Time {
 	return p.pausesFrom
 }
 
-// Judge returns the violations in a record, each of which is an ErrPause or an ErrUnsettled.
+// Judge returns the violations in a record, each of which is an ErrPause, an ErrUnsettled or an ErrReturned.
 func Judge(faults []Fault, record Record) (err error) {
 	for _, p := range phasesOf(faults, record.From, record.Until) {
 		if p.pauseMax == 0 {
@@ -89,6 +114,12 @@ func Judge(faults []Fault, record Record) (err error) {
 			}
 		}
 		steady := p.from.Add(p.pauseMax)
+		for _, s := range record.Successions {
+			if s.At.After(steady) && s.At.Before(p.until) && s.returns(faults) {
+				err = errors.Join(err, fmt.Errorf("shard %d: %w: from node %d to %d at %.1f s",
+					s.Group, ErrReturned, s.From, s.To, s.At.Sub(record.From).Seconds()))
+			}
+		}
 		for _, group := range slices.Sorted(maps.Keys(record.Elections)) {
 			if changes := mostInWindow(between(record.Elections[group], steady, p.until)); changes > changesMax {
 				err = errors.Join(err, fmt.Errorf("group %d: %w: %d changes in a minute after %.1f s; the limit is %d",
@@ -104,8 +135,7 @@ func CanWork(faults []Fault, at time.Time) (latency time.Duration, can bool) {
 	for spare := 1; spare <= Nodes; spare++ {
 		slowest, works := time.Duration(0), true
 		for _, f := range faults {
-			active := !f.From.After(at) && (f.Until.IsZero() || f.Until.After(at))
-			if active && f.Node != spare && f.Peer != spare {
+			if f.isActive(at) && f.Node != spare && f.Peer != spare {
 				slowest, works = max(slowest, f.Latency), works && !f.Disables && f.Peer == 0
 			}
 		}

@@ -48,7 +48,7 @@ func TestJudge(t *testing.T) {
 		"frequent elections":       {[]Fault{down(1, 10)}, [2]int{}, []int{20, 100, 120, 140, 159}, ErrUnsettled},
 	} {
 		t.Run(name, func(t *testing.T) {
-			record := Record{at(0), at(200), map[uint32][]time.Time{}, map[uint32][]time.Time{}}
+			record := Record{at(0), at(200), map[uint32][]time.Time{}, map[uint32][]time.Time{}, nil}
 			for second := range 200 {
 				record.Commits[1] = append(record.Commits[1], at(second))
 				if second <= c.pause[0] || second >= c.pause[1] {
@@ -60,5 +60,24 @@ func TestJudge(t *testing.T) {
 			}
 			require.ErrorIs(t, Judge(c.faults, record), c.want)
 		})
+	}
+}
+
+func TestAPrimaryMustNotReturnToAFullDisk(t *testing.T) {
+	full := Fault{Node: 3, Disables: true, Full: true, From: at(10)}
+	for name, c := range map[string]struct {
+		faults []Fault
+		change Succession
+		want   error
+	}{
+		"it returns":             {[]Fault{full}, Succession{1, 1, 3, at(70)}, ErrReturned},
+		"another node":           {[]Fault{full}, Succession{1, 1, 2, at(70)}, nil},
+		"before it is noticed":   {[]Fault{full}, Succession{1, 1, 3, at(12)}, nil},
+		"after space is freed":   {[]Fault{ended(full, 50)}, Succession{1, 1, 3, at(70)}, nil},
+		"the source has a fault": {[]Fault{full, link(3, 1, 10)}, Succession{1, 1, 3, at(70)}, nil},
+		"a slow majority":        {[]Fault{full, slow(2, 10)}, Succession{1, 1, 3, at(70)}, nil},
+	} {
+		record := Record{From: at(0), Until: at(200), Successions: []Succession{c.change}}
+		require.ErrorIs(t, Judge(c.faults, record), c.want, name)
 	}
 }

@@ -14,9 +14,11 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/workload"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 const (
@@ -41,13 +43,18 @@ type Monitor struct {
 	mu      sync.Mutex // guards the fields below
 	record  Record
 	views   map[uint32]uint64 // the latest with a serving primary, by group
-	failure error             // of the last insert that has failed
+	leaders map[uint32]int    // the nodes of those primaries
+	// terms counts those that each replica has served, by node and group, unless it was serving at its last poll.
+	terms   map[[2]int]uint64
+	failure error // of the last insert that has failed
 }
 
 // Dial connects to a cluster whose shards are numbered from 1. options.Coordinators must list all nodes.
 func Dial(ctx context.Context, options clerk.Options, shards int) (m *Monitor, err error) {
 	m = &Monitor{history: mixed.New(fmt.Sprintf("mixed/%x/", rand.Uint64())), views: map[uint32]uint64{}}
 	m.history.FullDisks = true
+	m.leaders = map[uint32]int{}
+	m.terms = map[[2]int]uint64{}
 	m.record = Record{Commits: map[uint32][]time.Time{}, Elections: map[uint32][]time.Time{}}
 	for shard := range uint32(shards) {
 		m.record.Commits[shard+1] = nil
@@ -63,6 +70,7 @@ func Dial(ctx context.Context, options clerk.Options, shards int) (m *Monitor, e
 }
 
 // Start starts the load, and polls the nodes with the options of an administrator. It may be called once.
+// The nodes are in the order of their numbers.
 func (m *Monitor) Start(ctx context.Context, nodes []string, dial []grpc.DialOption) {
 	m.record.From, m.driver = time.Now(), workload.NewDriver(ctx)
 	m.driver.Start(m.history.Step, workload.Options{
@@ -79,10 +87,10 @@ func (m *Monitor) Start(ctx context.Context, nodes []string, dial []grpc.DialOpt
 		}
 	})
 	groups, dial := append([]uint32{0}, shards...), append(slices.Clone(dial), &m.pool)
-	for _, address := range nodes {
+	for i, address := range nodes {
 		m.tasks.Go(func() {
 			for ok := true; ok; ok = env.Pause(ctx, pollInterval) {
-				m.poll(ctx, address, groups, dial)
+				m.poll(ctx, i+1, address, groups, dial)
 			}
 		})
 	}
@@ -112,11 +120,12 @@ func (m *Monitor) insert(ctx context.Context, shard uint32) {
 	}
 }
 
-func (m *Monitor) poll(ctx context.Context, address string, groups []uint32, dial []grpc.DialOption) {
+func (m *Monitor) poll(ctx context.Context, node int, address string, groups []uint32, dial []grpc.DialOption) {
 	status, _ := operator.GroupsStatus(ctx, address, groups, dial...) // a silent node shows no primary
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, r := range status.GetReplicas() {
+		m.noteSuccession(node, r)
 		group := r.GetGroup()
 		view, known := m.views[group]
 		if !r.GetServing() || known && r.GetView() <= view {
@@ -126,6 +135,20 @@ func (m *Monitor) poll(ctx context.Context, address string, groups []uint32, dia
 		if known {
 			m.record.Elections[group] = append(m.record.Elections[group], time.Now())
 		}
+		m.leaders[group] = node
+	}
+}
+
+// noteSuccession records a backup that has served since its last poll, however briefly. The caller holds mu.
+func (m *Monitor) noteSuccession(node int, r *pb.ReplicaStatus) {
+	group, terms := r.GetGroup(), counters.OfShard(r.GetCounters()).TermsServed
+	key := [2]int{node, int(group)}
+	if before, wasBackup := m.terms[key]; wasBackup && terms > before {
+		m.record.Successions = append(m.record.Successions, Succession{group, m.leaders[group], node, time.Now()})
+	}
+	m.terms[key] = terms
+	if r.GetServing() {
+		delete(m.terms, key)
 	}
 }
 
@@ -133,7 +156,8 @@ func (m *Monitor) poll(ctx context.Context, address string, groups []uint32, dia
 func (m *Monitor) Record() Record {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return Record{m.record.From, time.Now(), maps.Clone(m.record.Commits), maps.Clone(m.record.Elections)}
+	r := &m.record
+	return Record{r.From, time.Now(), maps.Clone(r.Commits), maps.Clone(r.Elections), slices.Clone(r.Successions)}
 }
 
 // Judge judges the record so far, and adds the error of the last failed insert to a violation.

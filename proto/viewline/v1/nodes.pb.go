@@ -1188,6 +1188,7 @@ type HeartbeatRequest struct {
 	PossibleAddresses []string `protobuf:"bytes,22,rep,name=possible_addresses,json=possibleAddresses,proto3" json:"possible_addresses,omitempty"`
 	PossibleSince     uint64   `protobuf:"varint,23,opt,name=possible_since,json=possibleSince,proto3" json:"possible_since,omitempty"`
 	MeasuresShards    bool     `protobuf:"varint,24,opt,name=measures_shards,json=measuresShards,proto3" json:"measures_shards,omitempty"` // its release knows logical_bytes, SampleRequest and RosterPolicy.shards
+	ReadsSlowly       bool     `protobuf:"varint,25,opt,name=reads_slowly,json=readsSlowly,proto3" json:"reads_slowly,omitempty"`          // its last reads of data files were slow, which only a primary would notice
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1334,6 +1335,13 @@ func (x *HeartbeatRequest) GetMeasuresShards() bool {
 	return false
 }
 
+func (x *HeartbeatRequest) GetReadsSlowly() bool {
+	if x != nil {
+		return x.ReadsSlowly
+	}
+	return false
+}
+
 type HostedReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1345,7 +1353,7 @@ type HostedReplica struct {
 	Problem       string                 `protobuf:"bytes,20,opt,name=problem,proto3" json:"problem,omitempty"`                                   // why it is not healthy, if it is not
 	Damaged       bool                   `protobuf:"varint,21,opt,name=damaged,proto3" json:"damaged,omitempty"`                                  // it has failed because its files lack data; the node can create a later replica beside it
 	Cause         string                 `protobuf:"bytes,22,opt,name=cause,proto3" json:"cause,omitempty"`                                       // classifies problem, as in ReplicaStatus
-	PrimaryChosen bool                   `protobuf:"varint,23,opt,name=primary_chosen,json=primaryChosen,proto3" json:"primary_chosen,omitempty"` // it has handed over to the current primary at an operator's request
+	PrimaryChosen bool                   `protobuf:"varint,23,opt,name=primary_chosen,json=primaryChosen,proto3" json:"primary_chosen,omitempty"` // it has handed over to the current primary, or kept that role, for an operator
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2334,7 +2342,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06assign\x18\x04 \x03(\v2\x17.viewline.v1.AssignmentR\x06assign\x12/\n" +
 	"\x06retire\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\x06retire\x12+\n" +
 	"\x04drop\x18\x06 \x03(\v2\x17.viewline.v1.AssignmentR\x04drop\x12.\n" +
-	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xf3\x04\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\x96\x05\n" +
 	"\x10HeartbeatRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\x06R\aprocess\x12\x1a\n" +
@@ -2353,7 +2361,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\x12-\n" +
 	"\x12possible_addresses\x18\x16 \x03(\tR\x11possibleAddresses\x12%\n" +
 	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\x12'\n" +
-	"\x0fmeasures_shards\x18\x18 \x01(\bR\x0emeasuresShards\"\xb6\x02\n" +
+	"\x0fmeasures_shards\x18\x18 \x01(\bR\x0emeasuresShards\x12!\n" +
+	"\freads_slowly\x18\x19 \x01(\bR\vreadsSlowly\"\xb6\x02\n" +
 	"\rHostedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +

@@ -19,7 +19,11 @@ REPLICA is a replica number, or 0 for the most up-to-date replica.
 
 The primary first completes the requests in flight and redirects later ones, so no request fails. If
 the target lags too far behind, the transfer is refused and the primary keeps its role. A node does
-this automatically when it receives SIGTERM.`,
+this automatically when it receives SIGTERM.
+
+The choice lasts until the group next changes its primary or its members, for example after a fault,
+a restart, a drain or a join. Meanwhile the planner does not move this primary for load. If the former
+primary's node has no primary left, the planner sends it none, until that node restarts.`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if _, err := cli.ParseGroup(arguments[0]); err != nil { // withGroups would take "" as all groups
@@ -34,6 +38,7 @@ this automatically when it receives SIGTERM.`,
 				if err != nil {
 					return err
 				}
+				a.confirmTransfer(ctx, groups[0], result)
 				if a.Output == "json" {
 					return a.WriteJSON(result)
 				}
@@ -42,4 +47,14 @@ this automatically when it receives SIGTERM.`,
 			})
 		},
 	}
+}
+
+// confirmTransfer says how long a transfer lasts. The transfer has succeeded, so a failure is only a warning.
+func (a *app) confirmTransfer(ctx context.Context, group operator.Group, result operator.TransferResult) {
+	if err := operator.ConfirmTransfer(ctx, group, result, a.DialOptions...); err != nil {
+		fmt.Fprintf(a.Err, "warning: the choice may not last: %v\n", err)
+		return
+	}
+	fmt.Fprintln(a.Err,
+		"The choice lasts until the primary fails, restarts or is drained, or the group's members change.")
 }
