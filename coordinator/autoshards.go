@@ -20,6 +20,8 @@ type autoShards struct {
 	stage string
 	// steps describe the last goal that it has logged, unless an operator has changed that.
 	steps []*pb.PlanStep
+	// blocked is set if its last decision was.
+	blocked bool
 }
 
 func isAutomatic(policy roster.Policy) bool {
@@ -40,12 +42,14 @@ func (s *Server) observeShards(p *planning) *balance.Cluster {
 
 // balanceShards starts the next step of viewline plan --shards auto, if one is due.
 func (s *Server) balanceShards(p *planning) {
+	p.auto.blocked = false
 	if !isAutomatic(s.state.Roster().Policy) || p.auto.stage != "" {
 		return
 	}
 	c := s.observeShards(p)
 	p.auto.Observe(c, s.run.Now())
 	decision := p.auto.Next(c, s.run.Now())
+	p.auto.blocked = decision.Blocked
 	if decision.Problem == nil {
 		return
 	}
@@ -133,6 +137,8 @@ func (s *Server) describeAutoShards(p *planning, c plan.Cluster, into *pb.NodesR
 		into.Steps = append(into.Steps, shardsStep(0, pb.StepState_STEP_STATE_RUNNING, p.auto.stage))
 	case !decision.Pending:
 		into.ShardsNote = validText(decision.Detail)
+	case decision.Blocked:
+		into.Steps = append(into.Steps, shardsStep(0, pb.StepState_STEP_STATE_BLOCKED, decision.Detail))
 	case observed.Moving:
 		into.Steps = append(into.Steps, shardsStep(0, pb.StepState_STEP_STATE_RUNNING, decision.Detail))
 		into.Steps = append(into.Steps, p.auto.steps...)

@@ -63,6 +63,9 @@ type mover struct {
 	layout *state.Map
 	began  uint64 // the last move that this mover has proposed
 	ticks  int    // the pause after the current move
+	sizing partSizing
+	// refusal is why the move that it has proposed does not fit, or nil. Only a move that has begun can abandon a goal.
+	refusal error
 
 	// Only steps may use these fields; see pb.MovesResponse.
 	stage       string
@@ -187,6 +190,14 @@ func (m *mover) beginPart(ctx context.Context, next state.BeginMove) {
 		return
 	}
 	next.Slots = m.moves.Part(m.layout, next.Source, next.Target, size.GetBytes(), uint64(m.server.options.MovePartBytes))
+	count, refusal := m.fitPart(ctx, next)
+	if count == 0 && refusal == nil {
+		m.report(0, "waiting for disk space at shard %d", next.Target)
+		m.pause(ctx, idleTicks*m.server.options.TickInterval)
+		return
+	}
+	next.Slots = next.Slots[:max(count, 1)]
+	m.refusal = refusal
 	m.began = next.Number
 	m.report(0, "starting")
 	m.propose(ctx, next)
@@ -196,6 +207,9 @@ func (m *mover) beginPart(ctx context.Context, next state.BeginMove) {
 func (m *mover) transfer(ctx context.Context, move *state.Move) error {
 	if m.replicator.Status().Durability == "async" { // the shards check their own
 		return errAsync
+	}
+	if m.refusal != nil {
+		return &route.Error{Code: pb.Code_CODE_LIMIT, Message: m.refusal.Error()}
 	}
 	m.server.options.Logger.Info("moving slots", "move", move.Number, "slots", len(move.Slots), "from", move.Source, "to", move.Target)
 	page := m.step(move, pb.MoveStep_MOVE_STEP_COPY, move.Slots)

@@ -43,6 +43,9 @@ func (s *Server) changeSlots(w *waiter, request *pb.ChangeSlotsRequest) {
 	if err == nil {
 		err = cmp.Or(s.state.CheckMoves(operation), s.checkRemoval(request.GetRemoving()))
 	}
+	if goal, isGoal := operation.(state.SetGoal); isGoal && err == nil {
+		err = s.checkRoom(goal.Goal, nil)
+	}
 	switch t := s.term; {
 	case t == nil || s.state.Map() == nil:
 	case errors.Is(err, state.ErrMovesDisabled):

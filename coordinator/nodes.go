@@ -192,4 +192,7 @@ func (s *Server) describeNodes(counters map[string]uint64) {
 	}
 	counters["steps.running"], counters["steps.queued"] = uint64(current.Count(plan.Running)), uint64(current.Count(plan.Queued))
 	counters["steps.blocked"] = uint64(current.Count(plan.Blocked))
+	if p := s.planning(); p != nil && p.auto.blocked {
+		counters["steps.blocked"]++
+	}
 }

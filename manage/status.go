@@ -137,7 +137,7 @@ func (s *Status) Node(name string) (found *Node) {
 // only ask for more nodes or zones.
 func (s *Status) Settled() bool {
 	return s.Expect == 0 && len(s.Incomplete) == 0 && !slices.ContainsFunc(s.Steps, func(step Step) bool {
-		return step.State != Blocked || step.Goal != "grow" && step.Goal != "zones"
+		return step.State != Blocked || !slices.Contains([]string{"grow", "zones", "shards"}, step.Goal)
 	})
 }
 

@@ -24,6 +24,8 @@ const (
 	reclaimCheckpoints = 2
 	// A state in memory has shrunk once it has lost 1/shrinkShare of its size, and at least shrinkBytesMin.
 	shrinkShare, shrinkBytesMin = 4, 1 << 20
+	// During a move, the log is truncated once it takes 1/moveLogShare of the spare space.
+	moveLogShare = 8
 )
 
 // diskSpace is a replica's part in its node's disk budget; see docs/internals/DISK.md. Except for written, it belongs to
@@ -38,13 +40,16 @@ type diskSpace struct {
 	// current is the state of the disks that a commit needs, and settled the best one within reclaimTime.
 	current, settled rows.DiskState
 	// seenAt has the last time at which the disks were in each state.
-	seenAt [rows.DiskExhausted + 1]time.Time
+	seenAt   [rows.DiskExhausted + 1]time.Time
+	crowding crowding
 
 	// checkpoints counts those that were written. The next ones free space until it reaches changedUntil or shrunkUntil.
 	checkpoints, changedUntil, shrunkUntil uint64
 	// bytes is the state's approximate size on the disk at the last poll, and peakBytes the largest since it has shrunk.
 	bytes, peakBytes int64
 	commits          uint64
+	// move is the last one that the shard has taken part in. The checkpoints up to movedUntil truncate its log.
+	move, movedUntil uint64
 }
 
 func (d *diskDriver) isClaimOutdated() bool {
@@ -112,7 +117,7 @@ func (d *diskDriver) measure() {
 }
 
 // reclaim requests a checkpoint that frees space: after any change on a full disk, and otherwise when the state has
-// shrunk. An idle shard would write none.
+// shrunk or a move needs the space of the log. An idle shard would write none.
 func (d *diskDriver) reclaim() {
 	s, space := d.server, &d.space
 	liveBytes := s.primary.SpillStatus().FileBytes
@@ -126,6 +131,11 @@ func (d *diskDriver) reclaim() {
 	space.peakBytes = max(space.peakBytes, bytes)
 	full := space.room.Own >= rows.DiskFull
 	due := space.checkpoints < space.shrunkUntil || full && space.checkpoints < space.changedUntil
+	if move := s.state.Move(); move.Number != space.move || move.Phase == history.MoveImporting {
+		space.move = move.Number
+		space.movedUntil = until
+	}
+	due = due || (space.checkpoints < space.movedUntil && d.log.end-d.log.previous > space.room.SpareBytes/moveLogShare)
 	mayFit := !full || min(d.log.unwritten(), liveBytes) <= space.room.FreeBytes
 	if due && mayFit && d.isIdle() {
 		d.requestCheckpoint()

@@ -24,6 +24,8 @@ const (
 	cutWait = 200 * time.Millisecond
 	// importReserveRatio is the fraction of the memory limit that a move leaves free for the target's own writes.
 	importReserveRatio = 8
+	// crowdedMovesMax is the number of attempts after which a move to a crowded disk is abandoned.
+	crowdedMovesMax = 3
 )
 
 // moveCall is one step of a move; package history describes the protocol. All its progress is in the replicated state,
@@ -194,24 +196,48 @@ func (m *moveCall) moving() func(slot uint16) bool {
 	return func(slot uint16) bool { return moving[slot] }
 }
 
-// checkRoom checks that the shard can import a page of some size.
+// crowding counts the moves that have stopped at a crowded disk since the shard has had its share. Time would not do,
+// because each cancellation frees the space again.
+type crowding struct {
+	share, lastMove uint64
+	moves           int
+}
+
+// persists counts a move, and reports whether to give up.
+func (c *crowding) persists(share, move uint64) bool {
+	if share != c.share || (move != c.lastMove && c.moves == crowdedMovesMax) {
+		*c = crowding{share: share}
+	}
+	if move != c.lastMove {
+		c.lastMove = move
+		c.moves++
+	}
+	return c.moves == crowdedMovesMax
+}
+
+// checkRoom checks that the shard can import a page of some size. It stops before the clients run out of disk space.
 func (m *moveCall) checkRoom(bytes int64) error {
 	s := m.server
 	status, limit := s.primary.SpillStatus(), s.options.MemoryMax-s.options.MemoryMax/importReserveRatio
 	fits := limit == 0 || s.state.DataBytes()+bytes <= limit
 	// Once the horizon has reached the copy, only the next page lets the shard compact.
 	frees := status.Frozen || s.primary.HorizonForMemory(s.state.Move().Position.UpTo) != 0
+	crowded := s.disk.space.room.Crowded
+	givesUp := crowded && s.disk.space.crowding.persists(s.state.Share(), m.number)
 	switch {
 	case s.disk.isLogFull():
 		return errorf(pb.Code_CODE_OVERLOADED, "%s", rows.Slowed)
-	case fits && s.disk.store == nil && s.disk.space.current < rows.DiskFull:
+	case fits && s.disk.store == nil && s.disk.space.current < rows.DiskFull && !crowded:
 	case !fits && !s.disk.canSpill():
 		return errorf(pb.Code_CODE_LIMIT, "shard %d is full: a move may fill it to %d bytes, "+
 			"seven eighths of its memory setting; raise that, or move fewer slots",
 			s.options.Shard, limit)
-	case s.disk.space.settled >= rows.DiskFull, !fits && s.disk.store == nil && s.disk.space.room.IfSpilled >= rows.DiskFull:
+	case givesUp, s.disk.space.settled >= rows.DiskFull,
+		!fits && s.disk.store == nil && s.disk.space.room.IfSpilled >= rows.DiskFull:
 		return errorf(pb.Code_CODE_LIMIT, "the disk of shard %d is nearly full; free some space, or move fewer slots",
 			s.options.Shard)
+	case crowded:
+		return errorf(pb.Code_CODE_OVERLOADED, "a member of shard %d has no disk space for the move", s.options.Shard)
 	case status.SpillDue, status.Saturated && frees, s.disk.space.current >= rows.DiskFull:
 		return errorf(pb.Code_CODE_OVERLOADED, "%s", rows.Slowed)
 	}

@@ -50,16 +50,23 @@ func SlowedWritesWarning(replicas []Replica) string {
 		". If this persists, " + advice + ", or use faster disks."
 }
 
+// groupSizeMin is the size to which a single replica grows by default, once nodes join.
+const groupSizeMin = 3
+
 // DiskWarning lists the nodes whose disks are too full for the shards that need them, or returns "". Backups count,
 // because each may be the next primary.
 func DiskWarning(replicas []Replica) string {
 	var nodes []string
+	var group uint32
+	sizes := map[uint32]int{}
 	for i := range replicas {
+		sizes[replicas[i].Group]++
 		shard := counters.OfShard(replicas[i].Counters)
 		limit := shard.MemoryMaxBytes
 		mustSpill := shard.Spilled || shard.Spilling || limit > 0 && shard.DataBytes >= limit/2
 		if shard.DiskSpareBytes == 0 || mustSpill && shard.CanSpill && shard.DiskFull {
 			nodes = append(nodes, replicas[i].Address)
+			group = replicas[i].Group
 		}
 	}
 	if len(nodes) == 0 {
@@ -68,5 +75,6 @@ func DiskWarning(replicas []Replica) string {
 	slices.Sort(nodes)
 	return "The disk is nearly full at " + strings.Join(slices.Compact(nodes), ", ") +
 		"; the rest is reserved for checkpoints and deletes, so writes that add data may fail. " +
-		"Delete keys, provide more disk space, or add nodes and shards (viewline plan --shards auto)."
+		"Delete keys, provide more disk space, or add nodes and shards (viewline plan --shards auto): " +
+		fmt.Sprintf("a new shard needs %d nodes with room.", max(sizes[group], groupSizeMin))
 }

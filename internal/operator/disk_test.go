@@ -17,6 +17,7 @@ func TestWarningsOfAShardThatCanSpill(t *testing.T) {
 		"unable to spill":    {counters{"data_bytes": 99e6, "disk_full": 1}, "The disk is nearly full at a:1;"},
 		"far from the limit": {counters{"data_bytes": 1e6, "disk_full": 1}, ""},
 		"spilled":            {counters{"spilled": 1, "disk_full": 1}, "The disk is nearly full at a:1;"},
+		"no spare space":     {counters{"disk_spare_bytes": 0}, "a new shard needs 3 nodes with room."},
 		"slowed long ago":    {counters{"writes_slowed": 5}, ""},
 		"slowed": {
 			counters{"writes_slowed_last_minute": 1, "spilled": 1}, "to disk: shard 1 (limit 100 MB).",

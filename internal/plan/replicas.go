@@ -51,7 +51,7 @@ func (r *round) balance(g *group, mayGive func(*host) bool) {
 	}
 	gains := func(from, to *host) bool {
 		return from.competitors(g) >= to.competitors(g)+2 && (!r.inherited || from.replicas >= to.replicas+2) &&
-			to.accepts() && !to.stalled
+			to.accepts() && !to.stalled && r.hasRoomToBalance(g, to)
 	}
 	var sources []*host
 	for _, s := range g.members {

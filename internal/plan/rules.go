@@ -64,6 +64,12 @@ const (
 	RulePrimaryReadsFast
 	// RuleVacatedNodeStays: no primary moves to a node that an operator has left without any.
 	RuleVacatedNodeStays
+	// RuleGoalFitsRoom: moves are refused unless every node of their targets has room for all of them.
+	RuleGoalFitsRoom
+	// RulePartFitsRoom: a part has only as many slots as fit on every node of its target.
+	RulePartFitsRoom
+	// RuleBalanceLeavesMargin: a replica moves for balance only to a node that keeps the margin of its clients.
+	RuleBalanceLeavesMargin
 	ruleCount
 )
 

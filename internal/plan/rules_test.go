@@ -284,6 +284,9 @@ var scenarios = map[omit.Rule]func(Options) *world{
 	RuleVacatedNodeStays: func(options Options) *world {
 		return spareNode(options, func(_ *world, n *modelNode) { n.Replicas[1].PrimaryChosen = true })
 	},
+	RuleGoalFitsRoom:        growByOneNode,
+	RulePartFitsRoom:        fitParts,
+	RuleBalanceLeavesMargin: balanceOntoASmallDisk,
 	RuleTransferGains: func(options Options) *world {
 		w := grownWorld(options, 5, "b", "c")
 		w.groups[1].Load, w.groups[2].Load = 10_000, 10_000 // a single hot shard would be paired, and never move

@@ -40,7 +40,8 @@ func (p *Planner) ForBalancing(c Cluster, current *Plan) *balance.Cluster {
 	r := p.survey(c)
 	result := &balance.Cluster{
 		Layout: balance.Layout{Plan: c.Map.Plan, Slots: c.Map.Slots}, Replicas: int(c.Roster.Policy.Replicas),
-		Obstacle: r.urgentWork(current),
+		Obstacle:  r.urgentWork(current),
+		CheckRoom: func(flows []balance.Flow) error { return p.CheckRoom(c, flows) },
 	}
 	for _, h := range r.hosts {
 		if h.accepts() {

@@ -357,12 +357,17 @@ func (g *group) stable() bool {
 // complete reports whether a group has as many members as the policy and the nodes allow, all of them healthy and in
 // the map, where clients and commands look for them.
 func (r *round) complete(g *group) bool {
+	return g.report != nil && g.report.Settled && g.report.Epoch == r.Map.Group(g.ID).Epoch &&
+		g.healthy(nil) == len(g.report.Members) && len(g.members) >= r.possibleSize()
+}
+
+// possibleSize returns the largest size of a group that the policy and the nodes allow.
+func (r *round) possibleSize() int {
 	size := min(int(r.Roster.Policy.Replicas), r.countHosts(func(h *host) bool { return h.HasAddress() && !h.Draining }))
 	if size%2 == 0 {
 		size--
 	}
-	return g.report != nil && g.report.Settled && g.report.Epoch == r.Map.Group(g.ID).Epoch &&
-		g.healthy(nil) == len(g.report.Members) && len(g.members) >= size
+	return size
 }
 
 func (r *round) countHosts(matches func(*host) bool) (count int) {

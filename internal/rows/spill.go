@@ -58,6 +58,8 @@ type Room struct {
 	Others DiskState
 	// LogFull is set if the disk has no room even for deletes, so that the backend refuses all operations.
 	LogFull bool
+	// Crowded is set if the spare space of any member is needed for clients, so that a move must not add data.
+	Crowded bool
 	// FreeBytes are what a checkpoint may take. SpareBytes may be used before Own is DiskFull.
 	FreeBytes, SpareBytes int64
 	// WritableBytes may be used before Own is DiskExhausted, and OthersWritableBytes before Others is.

@@ -27,12 +27,14 @@ type diskAccount struct {
 	total   uint64 // the size of the disk
 	own     rows.DiskState
 	others  memberDisk // the worst among the other members that a commit needs
+	// leastSpare is the spare space of the fullest other member, whether or not a commit needs it.
+	leastSpare uint64
 }
 
 // openDiskAccount adds the replica to the budget until it is closed.
 func (r *localReplica) openDiskAccount() *diskAccount {
 	b, group := &r.node.disks, r.config.Group
-	a := &diskAccount{budget: b, replica: r, others: diskOfQuorum(nil, 0)}
+	a := &diskAccount{budget: b, replica: r, others: diskOfQuorum(nil, 0), leastSpare: math.MaxInt64}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.accounts == nil {
@@ -63,10 +65,12 @@ func (a *diskAccount) claim(claim rows.Claim) rows.Room {
 	own, spilled := diskspace.ThresholdsOf(total, claims, claim.Spilled), diskspace.ThresholdsOf(total, claims, true)
 	above := func(threshold uint64) int64 { return int64(free - min(free, threshold)) }
 	a.own = diskStateOf(free > own.Full, above(own.Exhausted))
+	spareOfAll := uint64(above(diskspace.ThresholdsOf(total, claims, claim.Spilled || claims.TableBytes > 0).Full))
 	return rows.Room{
 		Own: a.own, IfSpilled: diskStateOf(free > spilled.Full, above(spilled.Exhausted)), Others: a.others.state,
 		LogFull: free < diskspace.Reserved(total), FreeBytes: above(diskspace.Reserved(total) / 2),
 		SpareBytes: above(own.Full), WritableBytes: above(own.Exhausted), OthersWritableBytes: a.others.writableBytes,
+		Crowded: min(spareOfAll, a.leastSpare) <= diskspace.Margin(total),
 	}
 }
 
@@ -99,11 +103,12 @@ func diskStateOf(mayGrow bool, writableBytes int64) rows.DiskState {
 }
 
 // inform tells a shard the state of the other members' disks.
-func (b *diskBudget) inform(group uint32, others memberDisk) {
+func (b *diskBudget) inform(group uint32, others memberDisk, leastSpare uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if a := b.accounts[group]; a != nil {
 		a.others = others
+		a.leastSpare = leastSpare
 	}
 }
 

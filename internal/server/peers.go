@@ -47,6 +47,8 @@ type memberReport struct {
 	health.Peer
 	status *pb.ReplicaStatus
 	disk   memberDisk
+	// spareBytes is the space by which its data may grow, as it has reported that.
+	spareBytes uint64
 }
 
 // due returns when the node must be polled. A suspicion needs current reports.
@@ -141,7 +143,7 @@ func (r *watchedReplica) parseReport(
 	own, vitals := r.status.Load(), counters.OfNode(result.status.GetCounters())
 	lag, shard := counters.OfReplication(s.GetCounters()).Lag, counters.OfShard(s.GetCounters())
 	takesPart := s.GetStatus() == "normal" || s.GetStatus() == "view-change"
-	report = memberReport{status: s, Peer: health.Peer{
+	report = memberReport{status: s, spareBytes: shard.DiskSpareBytes, Peer: health.Peer{
 		Replica: s.GetReplica(), AskedAt: result.askedAt, Witness: s.GetRole() == replication.RoleWitness.String(),
 		Able:      s.GetReason() == "" && takesPart && lag <= health.LagMax,
 		Current:   s.GetOp() >= uint64(own.Op) && lag == 0,
@@ -163,6 +165,15 @@ func (r *watchedReplica) parseReport(
 		return report, sicknessTick
 	}
 	return report, max(time.Duration(min(spare/(fillRate/1000), math.MaxInt32))*time.Millisecond, pollIntervalMin)
+}
+
+// leastSpare returns the spare disk space of the fullest other member.
+func (r *watchedReplica) leastSpare() uint64 {
+	least := uint64(math.MaxInt64)
+	for _, report := range r.reports {
+		least = min(least, report.spareBytes)
+	}
+	return least
 }
 
 // followsOtherPrimary reports whether a member knows of a primary that has replaced this replica, or leads it.

@@ -204,7 +204,7 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 		}
 		group, disks := r.describeGroup()
 		r.wellPeers.Store(new(group.WellPeers()))
-		w.node.disks.inform(r.config.Group, diskOfQuorum(disks, group.Members/2))
+		w.node.disks.inform(r.config.Group, diskOfQuorum(disks, group.Members/2), r.leastSpare())
 		condition := r.assessor.Assess(w.now(), own, group)
 		if condition.Successor != 0 {
 			r.handOver(r.handover, condition.Successor, durationOf(2*own.StallAfter))

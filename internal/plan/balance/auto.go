@@ -38,8 +38,10 @@ type Cluster struct {
 	NextShard uint32
 	// Nodes counts those that accept replicas, and Replicas is the size of a group.
 	Nodes, Replicas int
-	// ShortOfDisk is set if one of those nodes has used over half of its disk.
+	// ShortOfDisk is set if one of those nodes has under half of its disk to spare. Auto then prefers smaller steps.
 	ShortOfDisk bool
+	// CheckRoom returns why the disks have no room for some moves, or nil.
+	CheckRoom func([]Flow) error
 	// Moving is set while there is a goal. Failure is why the last move was cancelled.
 	Moving  bool
 	Failure string
@@ -120,6 +122,8 @@ type Decision struct {
 	// Pending is set if a step is due, now or after a wait. Detail describes it, or else says why there is none.
 	Pending bool
 	Detail  string
+	// Blocked is set if that step needs more nodes or disk space.
+	Blocked bool
 }
 
 // Next returns the decision for a cluster. It changes nothing.
@@ -151,6 +155,9 @@ func (a *Auto) Next(c *Cluster, now time.Time) Decision {
 	case now.Before(a.restUntil):
 		return Decision{Detail: fmt.Sprintf("cannot %s: %s; the next check is in %v",
 			d.Detail, a.finding, until(a.restUntil))}
+	}
+	if err := c.CheckRoom(evenFlows(problem.Shards)); err != nil && c.Obstacle == "" {
+		return Decision{Pending: true, Blocked: true, Detail: fmt.Sprintf("cannot %s: %v", d.Detail, err)}
 	}
 	wait := max(until(a.readyAt), until(a.calmAt))
 	if c.hasRoomForShard() { // rule: EmptyNodesDoNotWait

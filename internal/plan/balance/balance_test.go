@@ -146,6 +146,7 @@ func TestAWalkStaysSmallAndDrawsKeysBySize(t *testing.T) {
 func TestAutoSaysWhatItWaitsFor(t *testing.T) {
 	w := newWorld(t, 0, 1, placement.Plan{}).add("k%06d", 100, 3e9, 0).automate()
 	c := &Cluster{Layout: w.Layout, Shards: w.totals(), NextShard: 7, Nodes: 3, Replicas: 3}
+	c.CheckRoom = func([]Flow) error { return nil }
 	next := func() Decision { return w.auto.Next(c, w.now) }
 	require.Equal(t, Decision{Detail: "nothing to move with 1 shard of 3.0 GB"}, next())
 	c.Nodes = 4

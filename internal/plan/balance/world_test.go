@@ -170,7 +170,7 @@ func (w *world) automate() *autoWorld {
 func (w *autoWorld) cluster() *Cluster {
 	c := &Cluster{
 		Layout: w.Layout, Shards: slices.Clone(w.sizes), NextShard: uint32(w.shards + 1), Nodes: w.nodes, Replicas: 3,
-		Moving: w.moving != nil,
+		Moving: w.moving != nil, CheckRoom: func([]Flow) error { return nil },
 	}
 	for i := range c.Shards {
 		if i < len(w.stale) && w.now.Sub(w.moveEnds) < 2*time.Minute {

@@ -28,9 +28,15 @@ func (a *app) idleNodesNote(ctx context.Context, groups []operator.Group) string
 }
 
 // noteOnIdleNodes lists the nodes that have no data because there are too few shards, or returns "". It advises as many
-// shards as nodes, which lets every node have a primary and an equal share.
+// shards as nodes, which lets every node have a primary and an equal share. With AutoShards, it only says what
+// blocks that.
 func noteOnIdleNodes(status *manage.Status, groups []operator.Group) string {
 	if status.Policy.Shards == manage.AutoShards {
+		for _, step := range status.Steps {
+			if step.Goal == "shards" && step.State == manage.Blocked {
+				return "The cluster " + step.Detail + "."
+			}
+		}
 		return ""
 	}
 	shards, hasData := 0, map[string]bool{}

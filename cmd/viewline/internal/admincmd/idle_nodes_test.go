@@ -51,3 +51,9 @@ func TestNoteOnIdleNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusSaysWhatBlocksAutoShards(t *testing.T) {
+	step := manage.Step{Goal: "shards", State: manage.Blocked, Detail: "cannot grow: add 2 more nodes"}
+	status := &manage.Status{Policy: manage.Policy{Shards: manage.AutoShards}, Steps: []manage.Step{step}}
+	require.Equal(t, "The cluster cannot grow: add 2 more nodes.", noteOnIdleNodes(status, nil))
+}
