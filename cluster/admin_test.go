@@ -248,8 +248,8 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 	var documented []string
 	for line := range strings.Lines(string(text)) {
 		// A copied replica is shown only while it is running, and a healthy cluster has none. Nor has this one certificates,
-		// moves or older clients.
-		absent := regexp.MustCompile("^[^ ]* `viewline_(peers_clones|\\w*certificate_|coordinator_(move|slots_to_move)|old_client_)")
+		// moves, zones or older clients.
+		absent := regexp.MustCompile("^[^ ]* `viewline_(peers_clones|\\w*certificate_|coordinator_(move|slots_to_move|zone)|old_client_)")
 		if strings.HasPrefix(line, "| `viewline_") && !absent.MatchString(line) {
 			documented = append(documented, strings.TrimSpace(line))
 		}

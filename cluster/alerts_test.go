@@ -58,6 +58,8 @@ func alertFaults() map[string]alertFault {
 		"MoveStalled":      {series: moving + "coordinator_moved_bytes_total" + coordinator + "0+100 0"},
 		"MovesFailing": {series: moving + `coordinator_moved_bytes_total{group="0"} 0+100
 			coordinator_moves_total{group="0",outcome="cancelled"} 0 0+1`},
+		"ZoneCritical": {series: `coordinator_zone_dependent_groups{group="0",node_zone="a"} 0 2
+			coordinator_zone_dependent_groups{group="0",node_zone="b"} 0`},
 		"BackupOverdue": {series: `node_backup_max_age_seconds{} 300
 			node_backup_expected_since_timestamp_seconds{} 1
 			node_backup_last_success_timestamp_seconds{} 1+60 0`},

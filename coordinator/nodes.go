@@ -183,6 +183,9 @@ func (s *Server) describeNodes(counters map[string]uint64) {
 	if p := s.planning(); p != nil && s.state.Roster().Version > 0 {
 		nodes, _ = p.planner.Describe(s.cluster())
 		current = p.current
+		for zone, groups := range p.planner.ZoneDependents(s.cluster()) {
+			counters["zones."+zone] = uint64(groups)
+		}
 	}
 	for health := plan.Unknown; health <= plan.Dead; health++ {
 		counters["nodes."+health.String()] = 0

@@ -138,3 +138,37 @@ func TestStatusAdvisesShardsForIdleNodes(t *testing.T) {
 		})
 	}
 }
+
+func TestCommandsReportTheSafetyThatExists(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for _, backend := range []string{"vr", "raft"} {
+		testutil.RunVirtual(t, backend, func(t *testing.T) {
+			const founders = "127.0.0.1:9001,127.0.0.1:9002,127.0.0.1:9003"
+			t.Setenv("VIEWLINE_COORDINATORS", founders)
+			root := tempdir.New(t)
+			for i, zone := range strings.Fields("a b c a") {
+				flags := []string{"--join", founders, "--zone", zone}
+				if i < 3 {
+					flags = append(flags, "--expect", "3", "--backend", backend)
+				}
+				startInProcess(t, filepath.Join(root, strconv.Itoa(i)), fmt.Sprintf("127.0.0.1:%d", 9001+i), flags...)
+			}
+			const warning = "warning: the cluster will not survive the loss of a zone"
+			require.Contains(t, eventually(t, "nodes", "drain", "127.0.0.1:9003", "--dry-run").err, warning)
+			require.NotContains(t, eventually(t, "plan", "--wait", "--strict").err, warning)
+			require.Contains(t, succeed(t, "", "status"), "survives the loss of any one zone")
+			require.Contains(t, eventually(t, "nodes", "stop", "127.0.0.1:9003", "--dry-run").err, "another zone")
+
+			require.Equal(t, 1, strings.Count(eventually(t, "nodes", "drain", "127.0.0.1:9003").err, warning))
+			require.Contains(t, eventually(t, "plan", "--wait").err, warning)
+			require.Contains(t, succeed(t, "", "status"), "would not survive the loss of zone a.")
+			require.Regexp(t, `"critical":\s*\[\s*"a"\s*\]`, succeed(t, "", "status", "-o", "json"))
+
+			require.Equal(t, cli.ExitOK, execute(t, "", "plan", "--replicas", "5", "--wait").code)
+			got := execute(t, "", "plan", "--wait", "--strict")
+			require.Equal(t, cli.ExitVerification, got.code, got.err)
+			require.Contains(t, got.err, "5 replicas need 5 nodes")
+			require.Equal(t, cli.ExitUsage, execute(t, "", "plan", "--strict").code)
+		})
+	}
+}

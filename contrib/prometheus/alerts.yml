@@ -241,6 +241,18 @@ groups:
           summary: "{{ $value }} steps of the planner are blocked."
           description: "`viewline plan` says what is missing."
 
+      # A cluster in a single zone is not meant to survive its loss.
+      - alert: ViewlineZoneCritical
+        expr: |
+          max by (cluster, node_zone) (viewline_coordinator_zone_dependent_groups) > 0
+          and on (cluster)
+          count by (cluster) (group by (cluster, node_zone) (viewline_coordinator_zone_dependent_groups)) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of zone {{ $labels.node_zone }} would stop {{ $value }} groups."
+          description: "Every group needs working replicas in at least three zones. See `viewline status`."
+
       - alert: ViewlineMovesFailing
         expr: |
           max by (cluster) (viewline_coordinator_slots_to_move unless viewline_ready == 0) > 0

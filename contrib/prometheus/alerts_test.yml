@@ -254,6 +254,19 @@ tests:
           - {labels: '{alertname="ViewlineNodesFlapping", cluster="x"}', value: 1}
           - {labels: '{alertname="ViewlinePlanBlocked", cluster="x"}', value: 1}
 
+  - name: one cluster depends on one of its zones; another has only one
+    interval: 1m
+    input_series:
+      - *target
+      - {series: 'viewline_coordinator_zone_dependent_groups{cluster="x", node_zone="a"}', values: 2+0x30}
+      - {series: 'viewline_coordinator_zone_dependent_groups{cluster="x", node_zone="b"}', values: 0+0x30}
+      - {series: 'viewline_coordinator_zone_dependent_groups{cluster="y", node_zone="a"}', values: 2+0x30}
+    promql_expr_test:
+      - expr: count by (alertname, cluster, node_zone) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="ViewlineZoneCritical", cluster="x", node_zone="a"}', value: 1}
+
   - name: one cluster keeps cancelling a move; another has cancelled some and then finished
     interval: 1m
     input_series:

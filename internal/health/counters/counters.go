@@ -146,11 +146,22 @@ func byLabel(values map[string]uint64, prefix string) map[string]uint64 {
 }
 
 // Coordinator has the counters of the coordinator's server.
-type Coordinator struct{ Requests uint64 }
+type Coordinator struct {
+	Requests uint64
+	// Zones has, for each zone, the number of groups that would stop without it. Only the primary reports it, and only
+	// if the zones are explicit.
+	Zones map[string]uint64
+}
 
 // OfCoordinator converts the counters of a replica.
 func OfCoordinator(values map[string]uint64) Coordinator {
-	return Coordinator{Requests: values["requests"]}
+	c := Coordinator{Requests: values["requests"], Zones: map[string]uint64{}}
+	for name, groups := range values {
+		if zone, found := strings.CutPrefix(name, "zones."); found {
+			c.Zones[zone] = groups
+		}
+	}
+	return c
 }
 
 // Replication has the counters of a replica's backend.

@@ -223,6 +223,8 @@ func coordinatorMetrics() []metric {
 		counter("coordinator_moved_bytes_total", "moved_bytes", "Bytes that the moves of this replica have copied."),
 		gauges("coordinator_plan_steps", "state", "steps.", "Steps of the planner, by state: running, queued or blocked. 0 except on the primary."),
 		gauge("coordinator_map_version", "map_version", "Version of the shard map; 0 before the first one."),
+		gauges("coordinator_zone_dependent_groups", "node_zone", "zones.",
+			"Groups that would stop without each explicit zone. Only on the primary."),
 		gauges("coordinator_map_members", "map_group", "map_members.", "Members of each group in the shard map."),
 	}
 }

@@ -52,7 +52,7 @@ func noteOnIdleNodes(status *manage.Status, groups []operator.Group) string {
 	nodes, zoneSizes := 0, map[string]int{}
 	for i := range status.Nodes {
 		n := &status.Nodes[i]
-		if n.Health == manage.Dead || n.Draining || n.Displaced || n.Removed {
+		if !stays(n) {
 			continue
 		}
 		nodes++

@@ -133,6 +133,7 @@ of the drains begins. Interrupting the command does not stop them, and --timeout
 			return status, forEach("%s can get replicas again."), err
 		}
 		status, err := c.Drain(ctx, list, change.options)
+		warned := a.warnOfZones(status)
 		if err != nil || noWait || change.options.DryRun {
 			return status, forEach("%s is draining.") + " To see the progress: viewline plan", err
 		}
@@ -141,6 +142,9 @@ of the drains begins. Interrupting the command does not stop them, and --timeout
 			ids = append(ids, status.Node(node).ID)
 		}
 		status, err = a.awaitDrained(command.Context(), c, ids)
+		if !warned { // a node in the right zone may have lacked room
+			a.warnOfZones(status)
+		}
 		const drained = "%s has no replicas, and can be switched off. To forget it: viewline nodes remove %[1]s"
 		return status, forEach(drained), err
 	}
@@ -203,6 +207,9 @@ To keep such a node down, check with --dry-run that no group needs it, and stop 
 	change.run = func(ctx context.Context, c *manage.Client, node string) (*manage.Status, string, error) {
 		a.warnOfForce(ctx, c.Stop, node, change.options, "they stop serving until it returns")
 		status, err := c.Stop(ctx, node, change.options)
+		if err == nil && hasZones(status) && status.Node(node) != nil && status.Node(node).Replicas > 0 {
+			fmt.Fprintf(a.Err, "warning: until %s returns, the cluster may not survive the loss of another zone\n", node)
+		}
 		const restart = "A container engine or service manager may restart it at once; to keep it down, stop it there."
 		return status, node + " has stopped.\n" + restart, err
 	}
@@ -222,6 +229,7 @@ Its directory can never join again, but the machine can with an empty one.`,
 		a.warnOfForce(ctx, c.Remove, node, change.options,
 			"its replicas can never return, so these groups lose their data unless enough of their other members do")
 		status, err := c.Remove(ctx, node, change.options)
+		a.warnOfZones(status)
 		return status, node + " is removed.", err
 	}
 	change.addForce(command)

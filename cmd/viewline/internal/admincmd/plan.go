@@ -14,10 +14,14 @@ import (
 	"github.com/viewline/viewline/manage"
 )
 
+// errPolicyNotMet is the failure of plan --wait --strict.
+var errPolicyNotMet = cli.NewError(cli.ExitVerification, "the policy is not met", "")
+
 type planFlags struct {
 	policy  manage.Policy
 	options manage.ChangeOptions
 	wait    bool
+	strict  bool
 }
 
 func (a *app) planCommand() *cobra.Command {
@@ -32,7 +36,10 @@ a setting, change that first.
   on       also spread replicas over zones and nodes, and move primaries off overloaded nodes
 
 With --shards auto, the mode on also adds shards as nodes join, and keeps their bytes even. That
-enables moves as viewline shard add does. Any change by viewline shard pauses it for an hour.`,
+enables moves as viewline shard add does. Any change by viewline shard pauses it for an hour.
+
+--wait succeeds when nothing more can be done, even if every key has only one copy. With --strict, it
+then exits with code 8 if a group has too few replicas, or a step is blocked for lack of nodes.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if len(arguments) > 0 {
@@ -50,6 +57,9 @@ enables moves as viewline shard add does. Any change by viewline shard pauses it
 			if cmd.Flags().Changed("shards") && mode != manage.AutoShards && mode != manage.ManualShards {
 				return cli.Usagef("invalid --shards %.40q: must be auto or manual", mode)
 			}
+			if f.strict && (!f.wait || f.options.DryRun) {
+				return cli.Usagef("--strict needs --wait, and no --dry-run")
+			}
 			return a.withManager(cmd, func(ctx context.Context, c *manage.Client) error { return a.plan(ctx, cmd.Context(), c, &f) })
 		},
 	}
@@ -60,7 +70,8 @@ enables moves as viewline shard add does. Any change by viewline shard pauses it
 		"set who adds shards and evens out their bytes: auto or manual")
 	flags.BoolVar(&f.options.DryRun, "dry-run", false, "show the plan that would follow, but change nothing (VIEWLINE_DRY_RUN)")
 	flags.BoolVar(&f.wait, "wait", false, "wait, regardless of --timeout, until no step is left that the nodes allow, and each group has its healthy replicas")
-	cli.CommandLineOnly(flags, "replicas", "dead-after", "shards", "wait")
+	flags.BoolVar(&f.strict, "strict", false, "with --wait, fail unless the policy is met")
+	cli.CommandLineOnly(flags, "replicas", "dead-after", "shards", "wait", "strict")
 	return command
 }
 
@@ -83,6 +94,14 @@ func (a *app) plan(ctx, unlimited context.Context, c *manage.Client, f *planFlag
 	if err != nil {
 		return err
 	}
+	a.warnOfZones(status)
+	if err := a.writePlan(status, f); err != nil || !f.strict {
+		return err
+	}
+	return checkPolicy(status)
+}
+
+func (a *app) writePlan(status *manage.Status, f *planFlags) error {
 	if a.Output == "json" {
 		return a.WriteJSON(status)
 	}

@@ -36,6 +36,8 @@ away. In JSON, see distant_shards.
 
 The line "History" says how far back all shards can be read now. In JSON, see oldest_snapshot.
 
+If the nodes run with --zone, a line says whether the cluster survives the loss of one. In JSON, see zones.
+
 An administrator also sees the nodes that have no data because there are too few shards.
 
 The last line states which further failures the cluster can tolerate. The exit code is 2 if a group
@@ -82,6 +84,9 @@ func (a *app) writeStatus(
 		if oldest := operator.OldestSnapshotOf(replicas); oldest != nil {
 			result["oldest_snapshot"] = oldest
 		}
+		if zones := operator.ZonesOf(replicas); zones != nil {
+			result["zones"] = zones
+		}
 		return a.WriteJSON(result)
 	}
 	columns := []string{"group", "replica", "address", "role", "state", "durability", "log", "view", "op", "commit", "lag"}
@@ -115,6 +120,7 @@ func (a *app) writeStatus(
 		return err
 	}
 	text := assessment.Sentence
+	notes = append(notes, operator.ZonesOf(replicas).Note(assessment))
 	for _, line := range append(operator.Warnings(replicas, assessment, time.Now()), notes...) {
 		if line != "" {
 			text = line + "\n" + text
