@@ -28,7 +28,7 @@ const (
 	// A call is admitted if the queues would delay it by at most this percentage of its spare time. Normally it is
 	// high, because a slower disk or link looks like a queue. It still leaves room for the calls that start before a
 	// sudden overload has been measured.
-	delayPercent, overloadDelayPercent = 27, 10
+	delayPercent, overloadDelayPercent = 29, 10
 	// At its capacity, a group delays a request by up to this many times its base latency: it waits for the batch
 	// before its own, and both are larger than under a light load.
 	batchFactor = 2
@@ -233,7 +233,11 @@ func (g *Gate) hasRoom(t *Ticket, now int64) bool {
 	if g.isOverloadedFor(t.Timeout(), now) { // rule: ShortDelayInOverload
 		allowed = min(allowed, max(spare/100*overloadDelayPercent, batchFactor*base)) // rule: DelayFillsBatches
 	}
-	return load*(t.Reads*g.reads.perRequest+t.Commits*g.commit.perRequest) <= allowed
+	perCommit := g.commit.perRequest
+	if g.commit.load <= lightLoadMax*loadScale { // rule: CommitDelayFollowsReads
+		perCommit = max(perCommit, g.reads.perRequest)
+	}
+	return load*(t.Reads*g.reads.perRequest+t.Commits*perCommit) <= allowed
 }
 
 // tryAdmit reports whether a call may start, apart from the calls that are ahead of it. Without a recent measurement,

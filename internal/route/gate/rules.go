@@ -39,6 +39,9 @@ const (
 
 	// RuleStartingCallsCount: admitted calls count as load before they send a request.
 	RuleStartingCallsCount
+	// RuleCommitDelayFollowsReads: commits that have met only a light load expect at least the delay of reads. When an
+	// overload begins, its reads are measured long before its commits.
+	RuleCommitDelayFollowsReads
 	// RuleSpareExcludesBase: the base latency of a call's requests is not spare time.
 	RuleSpareExcludesBase
 	// RuleSomeTimeIsSpare: a share of the time is always spare, because a call may have fewer rounds than expected.

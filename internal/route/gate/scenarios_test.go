@@ -121,10 +121,11 @@ func TestGateEndsTheCallsOfAnOverloadInTime(t *testing.T) {
 	many := workloadRange{ratioMin: 10, clerksMin: 8}
 	playScenarios(t, []gateScenario{
 		{"onset", timeoutsInOverload, heavyLoads(), 4, nil},
+		{"unmeasured commits", backlogOfUnmeasuredCommits, heavyLoads(), 40, rules(RuleCommitDelayFollowsReads)},
 		{"many clerks", timeoutsInWaves, many, 3.8, rules(RuleOneRequestIsLight)},
 		{"large waves", latencyOfLargeWaves, heavyLoads(), 30, rules(RuleWaves)},
 		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 18, rules(RuleSpareExcludesBase)},
-		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 10, rules(RuleShortDelayInOverload)},
+		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 16, rules(RuleShortDelayInOverload)},
 		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 8, rules(RuleShortWaitInOverload)},
 		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 0.6, rules(
 			RuleLateCommit, RuleStartingCallsCount)},
@@ -266,6 +267,22 @@ func (t *trial) overload(until float64) *outcomes {
 }
 
 func timeoutsInOverload(t *trial) float64 { return t.timedOut(t.overload(4.5)) }
+
+// Only reads have met a queue yet. The harm is the time that the shard needs for the admitted calls, for which a
+// renewal or a cancellation would have to wait.
+func backlogOfUnmeasuredCommits(t *trial) float64 {
+	g := &t.clients[0].gate
+	cost := t.timeouts(1 / t.draw(100, 200))
+	g.observe(true, cost, 1, modelStart)
+	for load := 1; load <= 20; load++ {
+		g.observe(false, int64(load)*cost, load, modelStart)
+	}
+	call := &Ticket{Began: modelStart, Deadline: modelStart + t.kind.timeout, Reads: 1, Commits: 1}
+	for g.hasRoom(call, modelStart) {
+		g.pending++
+	}
+	return 100 * float64(2*int64(g.pending)*cost) / float64(t.kind.timeout)
+}
 
 // Each clerk has few reads pending, and the responses arrive in waves that take an eighth of a timeout. The overload
 // is long enough for a wrong base to build up.

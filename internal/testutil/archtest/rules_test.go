@@ -10,7 +10,7 @@ import (
 )
 
 // The limits of the special cases of turns and the gate in the client, and of those of the wait queues in the shard.
-const clientCasesMax, shardCasesMax = 101, 17
+const clientCasesMax, shardCasesMax = 102, 17
 
 // countRules returns the number of rules that a file declares after some text.
 func countRules(t *testing.T, file, after string) int {
