@@ -17,7 +17,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$work/source" "$logs"
 git archive "$(sed -n 's/^latest=//p' scripts/promises.sh)" | tar x -C "$work/source"
-cp "$package/versions_e2e_test.go" "$work/source/$package"
+cp "$package"/{probe,versions_e2e_test}.go "$work/source/$package"
 format=$(sed -n 's/^const FormatNewest = //p' "$work/source/txn/history/format.go")
 
 build() { # build SOURCE VERSION

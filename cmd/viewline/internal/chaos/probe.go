@@ -61,16 +61,17 @@ func (c *stalenessChecker) openProbe(ctx context.Context, address string, group 
 
 // send sends one request.
 func (p *probe) send(ctx context.Context) error {
+	// The bound must precede the timestamp of a snapshot, which need not show later writes.
+	now := lowerBound{highest: p.checker.highest.Load()}
+	if p.counter != nil {
+		now.acked = p.counter.acked.Load()
+	}
 	request, err := p.nextRequest(ctx)
 	if err != nil {
 		return err
 	}
 	p.sent++
 	request.Id, request.Group, request.RemainingMillis = p.sent, p.group, probeMillis
-	now := lowerBound{highest: p.checker.highest.Load()}
-	if p.counter != nil {
-		now.acked = p.counter.acked.Load()
-	}
 	p.inFlight[p.sent] = now
 	frame := &pb.SessionRequest{Requests: []*pb.Request{request}}
 	if p.sent == 1 {
