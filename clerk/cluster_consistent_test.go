@@ -354,6 +354,12 @@ func TestConsistentRunOutlastsTheHistory(t *testing.T) {
 			s.number(getters[i].GetMulti, key)
 			require.NoError(t, scanner(t.Context(), scanners[i], key, clerk.ScanOptions{})())
 		}
+		for _, key := range []string{"a", "b"} {
+			bulk := onShard(s.other, s.other.ShardOf(key), "z")
+			for range 9 { // more than the extra history holds
+				require.NoError(t, s.other.Put(t.Context(), bulk, make([]byte, 1<<20)))
+			}
+		}
 		for range 15 {
 			s.bump("a", "b")
 			time.Sleep(10 * time.Second)
