@@ -199,6 +199,11 @@ func (j *revertJob) run(ctx context.Context) (err error) {
 	} else {
 		defer r.Close()
 	}
+	if j.undo != "" && j.directory != "" && r.Report().Keys() > 0 { // a saved undo can be applied later
+		if err := revert.MarkUndone(ctx, c, j.undo); err != nil {
+			return cli.Interrupted(ctx, err, unchanged)
+		}
+	}
 	if j.apply && r.Report().Done() < r.Report().Keys() {
 		fmt.Fprintf(j.Err, "the old and the current values are saved in %s\n", keytext.ShellQuote(j.directory))
 		err = r.Apply(ctx)

@@ -43,7 +43,9 @@ type state struct {
 	// Watched is the timestamp up to which deletedFile is complete, unless Gap is set.
 	Watched txn.Timestamp      `json:"watched,string"`
 	Files   map[string]summary `json:"files"`
-	CRC     uint32             `json:"crc32"`
+	// Undone is set once an undo may have written a key. The progress then no longer describes the cluster.
+	Undone bool   `json:"undone,omitempty"`
+	CRC    uint32 `json:"crc32"`
 }
 
 // bounds is a range whose keys need not be valid UTF-8.

@@ -105,12 +105,27 @@ func Open(ctx context.Context, c *clerk.Clerk, path string, options Options) (*R
 	if err != nil {
 		return nil, err
 	}
+	if d.state.Undone {
+		d.close()
+		return nil, fmt.Errorf("%w: %s was undone; begin a new revert, or import its %s", ErrDirectory, path, oldFile)
+	}
 	r := newRevert(c, d, options)
 	if err := r.resumeWatch(ctx); err != nil {
 		r.Close()
 		return nil, err
 	}
 	return r, nil
+}
+
+// MarkUndone makes Open refuse a saved revert. It precedes the first write of an undo.
+func MarkUndone(ctx context.Context, c *clerk.Clerk, path string) error {
+	d, err := openDirectory(ctx, path, clusterOf(c))
+	if err != nil {
+		return err
+	}
+	defer d.close()
+	d.state.Undone = true
+	return d.pin.Explain(d.writeState())
 }
 
 // resumeWatch continues where the previous run has stopped, and waits to learn whether the history reaches back there.
