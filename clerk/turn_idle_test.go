@@ -22,7 +22,7 @@ func TestKeysAreNotKeptIdle(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"slow reader", delayByASlowReader, 60, rules(turns.RuleReadsAreOptimistic)},
 		{"reader of a key that is often written", delayByAnUnexpectedReader, 170, rules(turns.RuleLearnWrites)},
-		{"reads in sequence", delayByReadsInSequence, 145, rules(turns.RuleLearnKeys)},
+		{"reads in sequence", delayByReadsInSequence, 128, rules(turns.RuleLearnKeys)},
 		{"waiter for another key", timeAtAnIdleKey, 40, rules(turns.RulePromiseLastWait)},
 		{"waiter at another shard", delayByAWaiter, 40, rules(turns.RuleWaitWithoutKeys)},
 		{"two keys that are never free together", timeAtAlternatingKeys, 1000, rules(turns.RuleTriesEnd)},
