@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
@@ -97,25 +96,19 @@ type SnapshotOptions struct {
 func copySnapshot(
 	ctx context.Context, s *clerk.Snapshot, within clerk.Range, scratch Store, options SnapshotOptions,
 ) ([]File, error) {
-	scanning, cancel := context.WithCancel(ctx)
-	defer cancel()
-	timeout := cmp.Or(options.Timeout, stallTimeout)
-	stall := time.AfterFunc(timeout, cancel)
-	defer stall.Stop()
+	scanning, stall := WithStallTimer(ctx, cmp.Or(options.Timeout, stallTimeout))
+	defer stall.Close()
 	out := newWriter(scratch, s.Timestamp())
 	p := &part{BackupPart: &pb.BackupPart{}}
 	for object, err := range s.Scan(scanning, within, clerk.ScanOptions{}) {
-		if err != nil && scanning.Err() != nil && ctx.Err() == nil {
-			return nil, fmt.Errorf("backup: the cluster has not responded for %v: %w", timeout, clerk.ErrUnavailable)
-		}
 		if err != nil {
-			return nil, err
+			return nil, stall.Explain(err)
 		}
 		p.add(object.OID, pb.BackupState_BACKUP_STATE_PRESENT, object.Value, object.Expires)
 		if !p.full() {
 			continue
 		}
-		stall.Stop()
+		stall.Pause()
 		if err := out.write(ctx, p); err != nil {
 			return nil, err
 		}
@@ -123,7 +116,7 @@ func copySnapshot(
 			options.Progress(Progress{Objects: out.objects, Bytes: out.written(), Name: object.OID})
 		}
 		p = &part{BackupPart: &pb.BackupPart{}}
-		stall.Reset(timeout)
+		stall.Restart()
 	}
 	if err := out.write(ctx, p); err != nil {
 		return nil, err

@@ -3,7 +3,6 @@ package revert
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"time"
 
@@ -195,10 +194,8 @@ func (r *Revert) readOld(ctx context.Context, source Source, scratch string, emi
 // readCurrent scans the keys as of the revert's start. If the shards drop that snapshot, it continues with newer ones,
 // which differ only in keys that will not be written. It returns the timestamp of the last.
 func (r *Revert) readCurrent(ctx context.Context, emit func(clerk.Object) error) (txn.Timestamp, error) {
-	scanning, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stall := time.AfterFunc(r.options.Timeout, cancel)
-	defer stall.Stop()
+	scanning, stall := backup.WithStallTimer(ctx, r.options.Timeout)
+	defer stall.Close()
 	rest := r.state.selection().Within
 	var last txn.Timestamp
 	scan := func(s *clerk.Snapshot) error {
@@ -207,11 +204,11 @@ func (r *Revert) readCurrent(ctx context.Context, emit func(clerk.Object) error)
 			if err != nil {
 				return err
 			}
-			stall.Stop()
+			stall.Pause()
 			if err := emit(object); err != nil {
 				return err
 			}
-			stall.Reset(r.options.Timeout)
+			stall.Restart()
 			rest.From = txn.Successor(object.OID)
 		}
 		return nil
@@ -220,8 +217,5 @@ func (r *Revert) readCurrent(ctx context.Context, emit func(clerk.Object) error)
 	for errors.Is(err, clerk.ErrSnapshotTooOld) {
 		err = r.clerk.View(scanning, scan)
 	}
-	if err != nil && scanning.Err() != nil && ctx.Err() == nil {
-		err = fmt.Errorf("revert: the cluster has not responded for %v: %w", r.options.Timeout, clerk.ErrUnavailable)
-	}
-	return last, err
+	return last, stall.Explain(err)
 }
