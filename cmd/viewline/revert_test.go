@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,9 +38,13 @@ type revertFixture struct {
 }
 
 func newRevertFixture(t *testing.T, options cluster.Options) *revertFixture {
+	options.Tuning = cluster.Tuning{VersionHorizonLag: revertHistory, ThresholdLag: time.Second}
+	return newUntunedRevertFixture(t, options)
+}
+
+func newUntunedRevertFixture(t *testing.T, options cluster.Options) *revertFixture {
 	options.Coordinators = max(options.Coordinators, 1)
 	options.Replicas = max(options.Replicas, 1)
-	options.Tuning = cluster.Tuning{VersionHorizonLag: revertHistory, ThresholdLag: time.Second}
 	c := startCluster(t, options)
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	t.Chdir(tempdir.New(t))
@@ -137,6 +142,7 @@ func TestRevertUsage(t *testing.T) {
 		{"revert --all --skip= --age 1s", "are skipped"},
 		{"revert a --resume d", "pass neither"},
 		{"revert --undo d --age 1s", "pass neither"},
+		{"revert --undo d --skip a", "--skip"},
 		{"revert --resume d --undo d", "cannot be used with"},
 	})
 }
@@ -176,8 +182,9 @@ func TestRevertOfAPrefixAsInTheManual(t *testing.T) {
 		f.fails("revert user/ --apply --save late --at "+at, cli.ExitRefused, "--backup")
 		require.NoDirExists(f, "late")
 
-		for range 2 {
-			require.Regexp(f, "^reverted 7 of 7 keys .* in one transaction\n", f.run(lines[1]).out)
+		const outcome = `reverted 7 of 7 keys \(created 2, replaced 3, deleted 2\) .* in one transaction\n`
+		for _, start := range []string{"^", "^this revert was already finished.*\nan earlier command "} {
+			require.Regexp(f, start+outcome, f.run(lines[1]).out)
 			require.Equal(f, want, f.run("export - --prefix user/").out)
 		}
 		f.run(lines[2])
@@ -342,4 +349,121 @@ func TestRevertIsAtomicUpToTheLimits(t *testing.T) {
 			require.Equal(t, c.atomic, objects[0].Version == objects[c.keys-1].Version)
 		})
 	}
+}
+
+func TestRevertOfAPrefixDeletedAnHourAgo(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		testutil.RunVirtual(t, backend, func(t *testing.T) {
+			f := newUntunedRevertFixture(t, cluster.Options{Backend: backend, Shards: 1})
+			f.run("put user/a1 1", "put user/a2 2", "put user/b1 3", "put user/b2 4 --for 2h")
+			want := f.run("export - --prefix user/").out
+			at := deletePrefix(t, "user/")
+			for i := range 3600 {
+				require.NoError(t, f.clerk.Put(t.Context(), fmt.Sprint("key", i%100), make([]byte, 1<<10)))
+				time.Sleep(time.Second)
+			}
+			require.EqualValues(t, 2, f.report("user/a --apply --at "+at).Reverted)
+			require.NoError(t, errors.Join(f.cluster.Kill(0, 1), f.cluster.Kill(1, 1)))
+			require.NoError(t, errors.Join(f.cluster.Restart(0, 1), f.cluster.Restart(1, 1)))
+			time.Sleep(30 * time.Second)
+			require.EqualValues(t, 2, f.report("user/ --apply --at "+at).Reverted)
+			require.Equal(t, want, f.run("export - --prefix user/").out)
+		})
+	}
+}
+
+func TestRevertWarnsOfLikelyMistakes(t *testing.T) {
+	withRevertFixtures(t, func(f *revertFixture) {
+		f.run("put a 1")
+		at := f.at()
+		f.run("put b1 1", "put b2 1")
+		require.Empty(f, f.run("revert --all --skip b1"+at).err)
+		require.Contains(f, f.run("revert c"+at).err, "no key matches")
+		require.Contains(f, f.run("revert --all --skip c"+at).err, `--skip "c" matches none`)
+		require.Contains(f, f.run("revert --all --skip a"+at).err, "deletes all 2")
+		require.Contains(f, f.run("revert b --save fix"+at).err, "deletes all 2")
+		f.run("put b2 2")
+		got := f.run("revert --resume fix --apply")
+		require.Contains(f, got.err, "deletes all 2")
+		require.Contains(f, got.out, "reverted 1 of 2 keys (created 0, replaced 0, deleted 1)")
+		require.Contains(f, f.run("revert --resume fix --apply -o json").out, "already_finished")
+
+		f.Setenv("VIEWLINE_IDEMPOTENCY_PREFIX", "b")
+		require.Contains(f, f.run("revert --all"+at).err, `VIEWLINE_IDEMPOTENCY_PREFIX is "b"`)
+		require.Empty(f, f.run("revert --all --skip b"+at).err)
+		require.Empty(f, f.run("revert a"+at).err)
+	})
+}
+
+func TestRevertExplainsTimes(t *testing.T) {
+	withRevertFixtures(t, func(f *revertFixture) {
+		saved := regexp.MustCompile(`as of (\S+), timestamp (\d+)`).FindStringSubmatch(f.run("put a 1", "backup b").out)
+		f.run("put a 2")
+		f.loseHistory()
+		got := f.run("revert a --backup b" + f.at())
+		require.Contains(f, got.err, "the keys return to "+saved[1])
+		require.Contains(f, got.out, "replace --at with: --at "+saved[2]+" --apply")
+		for _, command := range []string{"revert a", "revert a --backup b", "export -", "get a"} {
+			f.fails(command+" --at 2100-01-01T00:00:00Z", cli.ExitUsage, "2100-01-01T00:00:00.000Z is in the future")
+		}
+		f.fails("revert a --at "+saved[2], cli.ExitRefused, "s, not to "+saved[1])
+		f.fails("export - --age 1h", cli.ExitRefused, "the history reaches back only")
+		f.fails("export - --age 1h", cli.ExitRefused, "--history")
+	})
+}
+
+func TestDeleteSuggestsARevertOfItsPrefix(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newRevertFixture(t, cluster.Options{})
+		for arguments, want := range map[string]string{
+			"user/":                      "user/",
+			"$a;b":                       "'$a;b'",
+			"-- -a":                      `--key-format text '"-a"'`,
+			"\x02a\x00":                  `--key-format text '"\x02a\x00"'`,
+			`--key-format text ("a")`:    `--key-format text '("a")'`,
+			`--key-format text "" --all`: "--all",
+		} {
+			require.Contains(t, f.run("delete --prefix "+arguments).err, "viewline revert "+want+" --at ")
+		}
+	})
+}
+
+func TestRevertCanResumeUntilItsUndoIsApplied(t *testing.T) {
+	withRevertFixtures(t, func(f *revertFixture) {
+		f.run("put a 1", "put b 1")
+		source := f.history()
+		f.run("put a 2", "put b 2")
+		ctx, cancel := context.WithCancel(f.Context())
+		defer cancel()
+		onProgress := func() {}
+		r := f.prepare(f.clerk, source, revert.Options{KeysMax: 1, Progress: func(string, ...any) { onProgress() }})
+		onProgress = func() { onProgress = cancel }
+		require.ErrorIs(f, r.Apply(ctx), context.Canceled)
+		r.Close()
+		f.run("revert --undo fix --save early", "revert --resume fix --apply")
+		f.fails("revert --resume early --apply", cli.ExitRefused, "has continued since")
+		f.requireKeys("a=1 b=1")
+		f.run("revert --undo fix --save undo", "revert --resume undo --apply")
+		f.fails("revert --resume fix --apply", cli.ExitRefused, "fix was undone")
+		f.requireKeys("a=2 b=2")
+		f.run("revert --undo undo --save redo")
+		require.NoError(f, os.RemoveAll("undo"))
+		f.run("revert --resume redo --apply")
+		f.requireKeys("a=1 b=1")
+	})
+}
+
+func TestRevertRemovesTheFilesOfAKilledPlan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newRevertFixture(t, cluster.Options{})
+		f.run("put a 1")
+		copyFiles := sync.OnceFunc(func() { require.NoError(t, os.CopyFS("killed", os.DirFS("fix"))) })
+		f.prepare(f.clerk, f.history(), revert.Options{Progress: func(string, ...any) { copyFiles() }}).Close()
+		require.DirExists(t, "killed/temporary-old-keys")
+		f.run("revert a --save killed" + f.at())
+		require.NoDirExists(t, "killed/temporary-old-keys")
+		require.NoError(t, os.Remove("killed/revert.json"))
+		f.fails("revert a --save killed"+f.at(), cli.ExitRefused, "already has a file old.jsonl")
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -38,12 +39,14 @@ A key that changes after the revert has begun is left as it is, and reported; th
 Before it writes, it saves the keys that differ in a directory, as the export files old.jsonl and
 current.jsonl. --resume and --undo need only that directory, and not the history. --undo leaves the
 keys that no longer have the value that the revert wrote. The directory also needs room for a
-temporary copy of all old keys with the prefix; a preview without --save uses $TMPDIR.
+temporary copy of all old keys with the prefix; a preview without --save uses $TMPDIR. If the
+command is killed while it makes that copy, repeat it with the same --save, or delete the directory.
 
 Once it has started, the revert waits a minute for each transaction, or for an explicit --timeout.
 
-With -o json, the plan is in the fields timestamp, began, create, replace, delete and atomic. The
-result is in reverted, changed, unverified, gap, directory and dry_run.
+With -o json, the plan is in the fields timestamp, began, create, replace, delete, atomic and
+was_empty. The result is in reverted, changed, unverified, gap, directory, dry_run and
+already_finished.
 
 ` + locationHelp
 
@@ -64,6 +67,8 @@ type revertJob struct {
 	until     txn.Timestamp // the parsed --at
 	store     backup.Store  // nil without --backup
 	directory string
+	// wasFinished is set if an earlier command has finished the revert.
+	wasFinished bool
 }
 
 func (a *app) revertCommand() *cobra.Command {
@@ -121,7 +126,8 @@ func (j *revertJob) parse(arguments []string) error {
 	case j.resume != "" && (j.undo != "" || j.saveTo != ""):
 		return cli.Usagef("--resume cannot be used with --undo or --save")
 	case len(arguments) > 0 || slices.ContainsFunc(planningFlags(), j.isSet):
-		return cli.Usagef("--resume and --undo take the keys and the time from the directory: pass neither")
+		return cli.Usagef("--resume and --undo take the keys and the time from the directory: "+
+			"pass neither a prefix nor any of --%s", strings.Join(planningFlags(), ", --"))
 	}
 	return nil
 }
@@ -159,6 +165,7 @@ func (j *revertJob) parseKeys(arguments []string) (err error) {
 	if tuple, err := keys.Unpack(j.keys.Within.From); err == nil && len(tuple) > 2 && tuple[0] == "table" {
 		fmt.Fprintln(j.Err, "warning: the prefix is only a part of a table, whose rows and indexes may then disagree")
 	}
+	j.warnOfIdempotencyRecords()
 	return nil
 }
 
@@ -199,22 +206,31 @@ func (j *revertJob) run(ctx context.Context) (err error) {
 	} else {
 		defer r.Close()
 	}
-	if j.undo != "" && j.directory != "" && r.Report().Keys() > 0 { // a saved undo can be applied later
-		if err := revert.MarkUndone(ctx, c, j.undo); err != nil {
+	j.writePlanWarnings(r)
+	j.wasFinished = j.resume != "" && r.Report().Done() == r.Report().Keys()
+	if j.apply && r.Report().Done() < r.Report().Keys() {
+		if err := r.MarkUndone(ctx); err != nil {
 			return cli.Interrupted(ctx, err, unchanged)
 		}
-	}
-	if j.apply && r.Report().Done() < r.Report().Keys() {
 		fmt.Fprintf(j.Err, "the old and the current values are saved in %s\n", keytext.ShellQuote(j.directory))
 		err = r.Apply(ctx)
 		j.Progress().Clear()
 	}
 	if err != nil {
-		hint := fmt.Sprintf("at least %d of %d keys were reverted; to finish, run: %s",
-			r.Report().Reverted, r.Report().Keys(), j.suggest("--resume"))
+		hint := j.unfinishedHint(r.Report(), err)
 		return cli.Interrupted(ctx, cli.WithHint(err, hint), hint)
 	}
-	return j.writeResult(r)
+	return j.writeResult(ctx, r)
+}
+
+// unfinishedHint says how to go on after Apply has failed.
+func (j *revertJob) unfinishedHint(report revert.Report, err error) string {
+	finish := "run"
+	if errors.Is(err, clerk.ErrDenied) {
+		finish = "get the grant or use another identity, and run"
+	}
+	return fmt.Sprintf("at least %d of %d keys were reverted; to finish, %s: %s\n  to undo them, run: %s",
+		report.Reverted, report.Keys(), finish, j.suggest("--resume"), j.suggest("--undo"))
 }
 
 // suggest returns the command line that applies --resume or --undo to the directory.
@@ -224,6 +240,7 @@ func (j *revertJob) suggest(flag string) string {
 
 // explain adds the remedy to an error of open.
 func (j *revertJob) explain(err error) error {
+	err = cli.ExplainSnapshot(err, j.until)
 	switch {
 	case errors.Is(err, clerk.ErrSnapshotTooOld):
 		return cli.WithHint(err, "nothing was changed; choose a later time, or read a backup with --backup LOCATION")
@@ -268,13 +285,11 @@ func (j *revertJob) open(ctx context.Context, c *clerk.Clerk) (*revert.Revert, e
 }
 
 func (j *revertJob) source(ctx context.Context, c *clerk.Clerk) (none revert.Source, err error) {
+	limited, cancel := j.WithTimeout(ctx)
+	defer cancel()
+	now, err := clerk.DoView(limited, c, func(s *clerk.Snapshot) (txn.Timestamp, error) { return s.Timestamp(), nil })
 	if j.isSet("age") {
-		limited, cancel := j.WithTimeout(ctx)
-		defer cancel()
-		err = c.View(limited, func(s *clerk.Snapshot) error {
-			j.until = s.Timestamp().Before(uint64(j.age.Milliseconds()))
-			return nil
-		})
+		j.until = now.Before(uint64(j.age.Milliseconds()))
 	}
 	if err != nil || j.store == nil {
 		return revert.FromHistory(j.until), err
@@ -290,6 +305,14 @@ func (j *revertJob) source(ctx context.Context, c *clerk.Clerk) (none revert.Sou
 	chain, err := manifest.Until(j.until)
 	if err != nil {
 		return none, err
+	}
+	used := chain[len(chain)-1].Timestamp
+	if j.isSet("at") && j.until.Millis() > max(now, used).Millis() { // another cluster's clock may be ahead
+		return none, clerk.ErrFutureTimestamp
+	}
+	if (j.isSet("at") || j.isSet("age")) && used.Millis() != j.until.Millis() {
+		fmt.Fprintf(j.Err, "note: the keys return to %s, the time of the last backup before %s\n",
+			cli.FormatTimestamp(used), cli.FormatTimestamp(j.until))
 	}
 	backup.ReportSuspect(chain, j.suspectWarning("this revert uses", "a key that the backup lacks is deleted"))
 	return revert.FromBackup(j.store, chain), nil

@@ -1,10 +1,15 @@
 package admincmd
 
 import (
+	"context"
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/gateway"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
 )
 
@@ -17,7 +22,7 @@ const (
 )
 
 // writeResult prints the plan or the outcome of a revert. cli.Run reports a failed write.
-func (j *revertJob) writeResult(r *revert.Revert) error {
+func (j *revertJob) writeResult(ctx context.Context, r *revert.Revert) error {
 	report := r.Report()
 	planned, changed, err := r.Examples(revertExamples)
 	if err != nil {
@@ -29,7 +34,8 @@ func (j *revertJob) writeResult(r *revert.Revert) error {
 			revert.Report
 			Directory string `json:"directory,omitempty"`
 			DryRun    bool   `json:"dry_run"`
-		}{report, j.directory, !j.apply})
+			Finished  bool   `json:"already_finished,omitempty"`
+		}{report, j.directory, !j.apply, j.wasFinished})
 	}
 	state := fmt.Sprintf("the state as of %s, timestamp %d", cli.FormatTimestamp(report.Timestamp), report.Timestamp)
 	switch {
@@ -38,17 +44,60 @@ func (j *revertJob) writeResult(r *revert.Revert) error {
 	case report.Keys() == 0:
 		fmt.Fprintf(j.Out, "no key differs from %s\n", state)
 	case report.Done() == report.Keys():
-		how := "several transactions"
-		if report.Atomic {
-			how = "one transaction"
-		}
-		fmt.Fprintf(j.Out, "reverted %d of %d keys to %s, in %s\n", report.Reverted, report.Keys(), state, how)
-		fmt.Fprintf(j.Out, "to undo this, run: %s\n", j.WithProgramName(j.suggest("--undo")))
+		return j.writeOutcome(ctx, r, state)
 	default:
 		fmt.Fprintf(j.Out, "would return to %s\n", state)
 		j.writePreview(report, planned)
 	}
 	return nil
+}
+
+func (j *revertJob) writeOutcome(ctx context.Context, r *revert.Revert, state string) error {
+	counts, err := r.Outcome(ctx)
+	if err != nil {
+		return cli.Interrupted(ctx, err, "the revert is finished")
+	}
+	report := r.Report()
+	how := "several transactions"
+	if report.Atomic {
+		how = "one transaction"
+	}
+	if j.wasFinished {
+		fmt.Fprint(j.Out, "this revert was already finished, so nothing was written now\nan earlier command ")
+	}
+	fmt.Fprintf(j.Out, "reverted %d of %d keys (created %d, replaced %d, deleted %d) to %s, in %s\n", report.Reverted,
+		report.Keys(), counts[revert.Create], counts[revert.Replace], counts[revert.Delete], state, how)
+	fmt.Fprintf(j.Out, "to undo this, run: %s\n", j.WithProgramName(j.suggest("--undo")))
+	return nil
+}
+
+// warnOfIdempotencyRecords warns if the environment moves the gateway's records to keys that would be reverted.
+func (j *revertJob) warnOfIdempotencyRecords() {
+	variable := cli.EnvName("idempotency-prefix")
+	prefix := os.Getenv(variable)
+	isSkipped := slices.ContainsFunc(j.keys.Skip, func(r clerk.Range) bool { return r.Contains(prefix) })
+	overlaps := j.keys.Within.Contains(prefix) || clerk.Prefix(prefix).Contains(j.keys.Within.From)
+	if prefix != "" && overlaps && !isSkipped {
+		fmt.Fprintf(j.Err, "warning: %s is %q; pass it to --skip, or retried HTTP requests may run twice\n",
+			variable, prefix)
+	}
+}
+
+// writePlanWarnings points out a time or a prefix that is probably wrong, before any key is written.
+func (j *revertJob) writePlanWarnings(r *revert.Revert) {
+	report := r.Report()
+	at := cli.FormatTimestamp(report.Timestamp)
+	if report.WasEmpty && report.Keys() == 0 {
+		fmt.Fprintf(j.Err, "warning: no key matches, now or at %s; check the prefix and the time\n", at)
+	} else if report.WasEmpty && report.Done() < report.Keys() {
+		fmt.Fprintf(j.Err, "warning: none of these keys existed at %s, so the revert deletes all %d; check the time\n",
+			at, report.Delete)
+	}
+	for _, skipped := range r.UnusedSkips() {
+		if skipped.From != gateway.DefaultIdempotencyPrefix {
+			fmt.Fprintf(j.Err, "warning: --skip %s matches none of the keys\n", j.KeyFormat.Quote(skipped.From))
+		}
+	}
 }
 
 func (j *revertJob) writeWarnings(report revert.Report, changed []string) {
@@ -96,6 +145,8 @@ func (j *revertJob) writePreview(report revert.Report, planned []revert.Example)
 		next = fmt.Sprintf("replace --age with: --at %d --apply", report.Timestamp)
 	case j.store != nil && !j.isSet("at"): // a newer backup may have the mistake
 		next = fmt.Sprintf("add: --at %d --apply", report.Timestamp)
+	case j.until != report.Timestamp:
+		next = fmt.Sprintf("replace --at with: --at %d --apply", report.Timestamp)
 	}
 	fmt.Fprintf(j.Out, "this is a preview; to write the keys, %s\n", next)
 }

@@ -280,7 +280,7 @@ func refusedErrors() []errorClass {
 		{
 			[]error{clerk.ErrSnapshotTooOld},
 			ExitRefused,
-			"history in node.toml sets how long old versions are kept (docs/reference/CONFIGURATION.md); " +
+			"a node's --history (history in node.toml) sets how long old versions are kept; " +
 				"a shard at its memory limit keeps less, and a force or a restore discards all earlier history",
 		},
 		{

@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
 	"math"
 	"strconv"
 	"time"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/txn"
 )
@@ -27,4 +30,20 @@ func ParseAt(text string) (txn.Timestamp, error) {
 // FormatTimestamp returns the time of a timestamp.
 func FormatTimestamp(at txn.Timestamp) string {
 	return time.UnixMilli(int64(at.Millis())).UTC().Format(backup.TimeLayout)
+}
+
+// ExplainSnapshot adds readable times to the error of a read at a timestamp, which is 0 if it is unknown.
+func ExplainSnapshot(err error, at txn.Timestamp) error {
+	var age *txn.LimitError
+	switch {
+	case errors.Is(err, clerk.ErrFutureTimestamp):
+		return fmt.Errorf("%s is in the future: %w", FormatTimestamp(at), clerk.ErrFutureTimestamp)
+	case errors.Is(err, clerk.ErrSnapshotTooOld) && errors.As(err, &age):
+		kept := (time.Duration(age.Limit) * time.Millisecond).Round(time.Second)
+		if at == 0 {
+			return fmt.Errorf("the history reaches back only %v: %w", kept, err)
+		}
+		return fmt.Errorf("the history reaches back only %v, not to %s: %w", kept, FormatTimestamp(at), err)
+	}
+	return err
 }

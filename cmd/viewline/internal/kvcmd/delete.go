@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -88,7 +90,7 @@ func (a *app) deletePrefix(ctx context.Context, arguments []string, all, dryRun 
 	if dryRun {
 		return cli.Interrupted(ctx, a.previewDelete(ctx, c, within, arguments[0]), "nothing was deleted")
 	}
-	if err := a.writeReturnPoint(ctx, c); err != nil {
+	if err := a.writeReturnPoint(ctx, c, within); err != nil {
 		return cli.Interrupted(ctx, err, "nothing was deleted")
 	}
 	deleted, err := a.deleteRange(ctx, c, within)
@@ -107,13 +109,28 @@ func (a *app) deletePrefix(ctx context.Context, arguments []string, all, dryRun 
 }
 
 // writeReturnPoint prints a current timestamp. It does so before the deletion, which may be killed.
-func (a *app) writeReturnPoint(ctx context.Context, c *clerk.Clerk) error {
+func (a *app) writeReturnPoint(ctx context.Context, c *clerk.Clerk, within clerk.Range) error {
 	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	return c.View(ctx, func(s *clerk.Snapshot) error {
-		fmt.Fprintf(a.Err, "to undo this, use %s --at %d\n", a.WithProgramName("viewline revert"), s.Timestamp())
+		fmt.Fprintf(a.Err, "to undo this, use %s %s --at %d\n",
+			a.WithProgramName("viewline revert"), revertArguments(within), s.Timestamp())
 		return nil
 	})
+}
+
+// revertArguments returns the shell words that select the range of a prefix in viewline revert.
+func revertArguments(within clerk.Range) string {
+	switch prefix := within.From; {
+	case prefix == "":
+		return "--all"
+	case within == keytext.TuplePrefix(prefix):
+		return "--key-format text " + keytext.ShellQuote(keytext.Format(prefix))
+	case keytext.IsLiteral(prefix) && prefix[0] != '-':
+		return keytext.ShellQuote(prefix)
+	default:
+		return "--key-format text " + keytext.ShellQuote(strconv.Quote(prefix))
+	}
 }
 
 // previewDelete counts the keys of a range. Like the deletion, it works in batches, so that neither --timeout nor the

@@ -192,9 +192,9 @@ func (f *snapshotFlags) validate() (err error) {
 func (f *snapshotFlags) view(ctx context.Context, c *clerk.Clerk, read func(*clerk.Snapshot) error) error {
 	switch {
 	case f.changed("at"):
-		return c.ViewAt(ctx, f.at, read)
+		return cli.ExplainSnapshot(c.ViewAt(ctx, f.at, read), f.at)
 	case f.changed("age"):
-		return c.ViewAgo(ctx, f.age, read)
+		return cli.ExplainSnapshot(c.ViewAgo(ctx, f.age, read), 0)
 	default:
 		return c.View(ctx, read)
 	}

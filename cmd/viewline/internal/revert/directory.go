@@ -25,6 +25,8 @@ const (
 	deletedFile = "deleted.jsonl"
 	// ChangedFile lists the keys that were left to another writer.
 	ChangedFile = "changed.jsonl"
+	// scratchDirectory holds the old keys while the plan is made.
+	scratchDirectory = "temporary-old-keys"
 
 	stateFormat   = 1
 	stateBytesMax = 16 << 20
@@ -43,9 +45,17 @@ type state struct {
 	// Watched is the timestamp up to which deletedFile is complete, unless Gap is set.
 	Watched txn.Timestamp      `json:"watched,string"`
 	Files   map[string]summary `json:"files"`
+	// Undoes is set in an undo until it has marked the original revert as Undone.
+	Undoes *original `json:"undoes,omitempty"`
 	// Undone is set once an undo may have written a key. The progress then no longer describes the cluster.
 	Undone bool   `json:"undone,omitempty"`
 	CRC    uint32 `json:"crc32"`
+}
+
+// original is the directory of the revert that an undo inverts, and its progress when the undo was planned.
+type original struct {
+	Path []byte `json:"path"`
+	Sent int64  `json:"sent"`
 }
 
 // bounds is a range whose keys need not be valid UTF-8.
@@ -117,8 +127,11 @@ func createDirectory(path string, initial state) (*directory, error) {
 	if err != nil {
 		return nil, err
 	}
+	if d.has(scratchDirectory) && !d.has(stateFile) { // a command was killed while it made its plan
+		d.removeFiles()
+	}
 	for _, name := range allFiles() {
-		if _, err := os.Lstat(d.path(name)); err == nil {
+		if d.has(name) {
 			d.close()
 			return nil, fmt.Errorf("%w: %s already has a file %s", ErrDirectory, path, name)
 		}
@@ -153,6 +166,11 @@ func openDirectory(ctx context.Context, path, cluster string) (*directory, error
 }
 
 func (d *directory) path(name string) string { return filepath.Join(d.pin.Path(), name) }
+
+func (d *directory) has(name string) bool {
+	_, err := os.Lstat(d.path(name))
+	return err == nil
+}
 
 func (d *directory) damaged(name, fault string) error {
 	return fmt.Errorf("%w: %s %s", ErrDamaged, filepath.Join(d.name, name), fault)
@@ -197,12 +215,17 @@ func (d *directory) close() {
 
 // remove is close, but also undoes createDirectory as far as it can.
 func (d *directory) remove() {
-	for _, name := range allFiles() {
-		_ = os.Remove(d.path(name))
-	}
+	d.removeFiles()
 	location := d.pin.Location()
 	d.close()
 	if d.isNew {
 		_ = os.Remove(location)
 	}
+}
+
+func (d *directory) removeFiles() {
+	for _, name := range allFiles() {
+		_ = os.Remove(d.path(name))
+	}
+	_ = os.RemoveAll(d.path(scratchDirectory))
 }

@@ -136,6 +136,24 @@ func (d *directory) changes(do func(change) error) error {
 	return join(d.records(oldFile), d.records(currentFile), do)
 }
 
+// written calls do for each key of the plan that may have been written, in ascending order.
+func (d *directory) written(do func(change) error) error {
+	skipped := newCursor(d.keys(ChangedFile))
+	defer skipped.stop()
+	remaining := d.state.Sent
+	err := d.changes(func(c change) error {
+		if remaining == 0 {
+			return errStop
+		}
+		remaining--
+		if skipped.take(c.key).present || skipped.err != nil {
+			return skipped.err
+		}
+		return do(c)
+	})
+	return d.pin.Explain(ignoreStop(err))
+}
+
 // records returns the content of an export file.
 func (d *directory) records(name string) stream {
 	return func(emit func(clerk.Object) error) error {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
@@ -38,7 +40,15 @@ func Prepare(
 ) (*Revert, error) {
 	initial := newState(clusterOf(c), keys, source.at)
 	return prepare(ctx, c, path, initial, options, func(r *Revert, add func(change) error) error {
-		return r.compare(ctx, source, add)
+		r.state.WasEmpty = true
+		r.unusedSkips = slices.Clone(keys.Skip)
+		return r.compare(ctx, source, func(c change) error {
+			if c.old.present && keys.contains(c.key) {
+				r.state.WasEmpty = false
+			}
+			r.unusedSkips = slices.DeleteFunc(r.unusedSkips, func(s clerk.Range) bool { return s.Contains(c.key) })
+			return add(c)
+		})
 	})
 }
 
@@ -51,21 +61,13 @@ func PrepareUndo(ctx context.Context, c *clerk.Clerk, path, of string, options O
 	}
 	defer earlier.close()
 	initial := newState(clusterOf(c), earlier.state.selection(), earlier.state.Began)
+	absolute, err := filepath.Abs(of)
+	if err != nil {
+		return nil, err
+	}
+	initial.Undoes = &original{Path: []byte(absolute), Sent: earlier.state.Sent}
 	return prepare(ctx, c, path, initial, options, func(_ *Revert, add func(change) error) error {
-		skipped := newCursor(earlier.keys(ChangedFile))
-		defer skipped.stop()
-		remaining := earlier.state.Sent
-		err := earlier.changes(func(c change) error {
-			if remaining == 0 {
-				return errStop
-			}
-			remaining--
-			if skipped.take(c.key).present || skipped.err != nil {
-				return skipped.err
-			}
-			return add(change{key: c.key, old: c.current, current: c.old})
-		})
-		return earlier.pin.Explain(ignoreStop(err))
+		return earlier.written(func(c change) error { return add(change{key: c.key, old: c.current, current: c.old}) })
 	})
 }
 
@@ -148,8 +150,8 @@ func writeValue(file dump.Writer, key string, v value) error {
 
 // compare passes each key that exists in the source or in the cluster to add.
 func (r *Revert) compare(ctx context.Context, source Source, add func(change) error) (err error) {
-	scratch, err := os.MkdirTemp(r.pin.Path(), "temporary-")
-	if err != nil {
+	scratch := r.path(scratchDirectory)
+	if err := os.Mkdir(scratch, 0o700); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()

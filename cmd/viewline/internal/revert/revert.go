@@ -8,11 +8,13 @@ package revert
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
@@ -59,6 +61,8 @@ type Report struct {
 	Create  int64 `json:"create"`
 	Replace int64 `json:"replace"`
 	Delete  int64 `json:"delete"`
+	// WasEmpty is set if the old state has none of the selected keys.
+	WasEmpty bool `json:"was_empty,omitempty"`
 	// Atomic is set if one transaction writes all of them.
 	Atomic bool `json:"atomic"`
 	// Reverted counts those that have their old state again, and Changed those that were left to another writer.
@@ -82,6 +86,8 @@ type Revert struct {
 	clerk     *clerk.Clerk
 	options   Options
 	deletions *deletions
+
+	unusedSkips []clerk.Range
 }
 
 func newRevert(c *clerk.Clerk, d *directory, options Options) *Revert {
@@ -117,13 +123,27 @@ func Open(ctx context.Context, c *clerk.Clerk, path string, options Options) (*R
 	return r, nil
 }
 
-// MarkUndone makes Open refuse a saved revert. It precedes the first write of an undo.
-func MarkUndone(ctx context.Context, c *clerk.Clerk, path string) error {
-	d, err := openDirectory(ctx, path, clusterOf(c))
-	if err != nil {
+// MarkUndone must precede the Apply of an undo, and has no effect on other reverts. It makes Open refuse the original
+// revert, if that is still in its directory.
+func (r *Revert) MarkUndone(ctx context.Context) error {
+	of := r.state.Undoes
+	if of == nil {
+		return nil
+	}
+	r.state.Undoes = nil // Apply saves this
+	d, err := openDirectory(ctx, string(of.Path), r.state.Cluster)
+	if errors.Is(err, ErrNone) || errors.Is(err, ErrDamaged) { // it cannot be resumed anyway
+		return nil
+	} else if err != nil {
 		return err
 	}
 	defer d.close()
+	if d.state.Began != r.state.Timestamp { // another revert has reused the directory
+		return nil
+	}
+	if d.state.Sent != of.Sent {
+		return fmt.Errorf("%w: %s has continued since this undo was saved; begin a new undo", ErrDirectory, d.name)
+	}
 	d.state.Undone = true
 	return d.pin.Explain(d.writeState())
 }
@@ -152,6 +172,22 @@ func (r *Revert) resumeWatch(ctx context.Context) error {
 
 // Report returns the plan and the progress.
 func (r *Revert) Report() Report { return r.state.Report }
+
+// UnusedSkips returns the ranges of Selection.Skip in which Prepare has found no key, old or current.
+func (r *Revert) UnusedSkips() []clerk.Range { return r.unusedSkips }
+
+// Outcome counts the keys that a finished revert has reverted, by action.
+func (r *Revert) Outcome(ctx context.Context) (map[Action]int64, error) {
+	if s := r.Report(); s.Changed == 0 {
+		return map[Action]int64{Create: s.Create, Replace: s.Replace, Delete: s.Delete}, nil
+	}
+	counts := map[Action]int64{}
+	err := r.written(func(c change) error {
+		counts[c.action()]++
+		return ctxerr.Cause(ctx)
+	})
+	return counts, err
+}
 
 // Close releases the directory.
 func (r *Revert) Close() {
