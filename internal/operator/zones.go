@@ -35,7 +35,8 @@ func (z *Zones) Note(assessment Assessment) string {
 		return ""
 	case len(z.Critical) > 0:
 		return "The cluster would not survive the loss of zone " + strings.Join(z.Critical, " or ") +
-			". Every group needs working replicas in at least three zones; see viewline plan."
+			". Every group needs working replicas in at least three zones, on nodes with --zone; " +
+			"viewline plan on spreads them."
 	case assessment.Health != Healthy:
 		return "The cluster may not survive the loss of a zone until all replicas are healthy."
 	default:

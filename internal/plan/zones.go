@@ -14,7 +14,9 @@ func IsExplicitZone(address, zone string) bool {
 }
 
 // ZoneDependents returns, for each zone, how many groups would have no majority without it. It returns nil unless some
-// zone is explicit. It reads the members from the map, so that a new term has the result at once.
+// zone is explicit; a node without one could then be in any.
+//
+// It reads the members from the map, so that a new term has the result at once.
 func (p *Planner) ZoneDependents(c Cluster) map[string]int {
 	isExplicit := func(n roster.Node) bool { return n.HasAddress() && IsExplicitZone(n.Address, n.Zone) }
 	if !slices.ContainsFunc(c.Roster.Nodes, isExplicit) {
@@ -24,7 +26,7 @@ func (p *Planner) ZoneDependents(c Cluster) map[string]int {
 	dependents := map[string]int{}
 	var zones []string
 	for _, h := range r.hosts {
-		if h.HasAddress() && !slices.Contains(zones, h.Zone) {
+		if isExplicit(h.Node) && !slices.Contains(zones, h.Zone) {
 			zones = append(zones, h.Zone)
 		}
 	}
@@ -39,7 +41,7 @@ func (p *Planner) ZoneDependents(c Cluster) map[string]int {
 			if !assigned { // its zone is unknown
 				return nil
 			}
-			if h := r.host(a.Node); h.health <= Up && !r.lost(a) && !h.report.fails(a) {
+			if h := r.host(a.Node); isExplicit(h.Node) && h.health <= Up && !r.lost(a) && !h.report.fails(a) {
 				working = append(working, seat{host: h})
 			}
 		}

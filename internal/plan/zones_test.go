@@ -31,3 +31,9 @@ func TestDefaultZonesAreNotReported(t *testing.T) {
 	require.Len(t, w.state.Roster().Nodes, 2)
 	require.Nil(t, w.primary.planner.ZoneDependents(w.cluster()))
 }
+
+func TestANodeWithoutAZoneCountsInEveryZone(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "n2")
+	require.False(t, IsExplicitZone(w.nodes[2].Address, w.nodes[2].Zone))
+	require.Equal(t, map[string]int{"a": 2, "b": 2}, w.primary.planner.ZoneDependents(w.cluster()))
+}

@@ -24,7 +24,7 @@ func zonesWarning(s *manage.Status) string {
 	const lost = "the cluster will not survive the loss of a zone: "
 	sizes, seats := map[string]int{}, 0
 	for i := range s.Nodes {
-		if n := &s.Nodes[i]; stays(n) && sizes[n.Zone] < s.Policy.Replicas/2 {
+		if n := &s.Nodes[i]; stays(n) && plan.IsExplicitZone(n.Address, n.Zone) && sizes[n.Zone] < s.Policy.Replicas/2 {
 			sizes[n.Zone]++
 			seats++
 		}
@@ -35,7 +35,7 @@ func zonesWarning(s *manage.Status) string {
 	case s.Policy.Replicas == 1:
 		return lost + "each group has only one replica"
 	case seats < s.Policy.Replicas:
-		return lost + fmt.Sprintf("that needs %d nodes, with at most %d in each zone; add nodes in another zone",
+		return lost + fmt.Sprintf("that needs %d nodes, with at most %d in each zone; start nodes with another --zone",
 			s.Policy.Replicas, s.Policy.Replicas/2)
 	case slices.ContainsFunc(s.Steps, isCrowded):
 		return lost + "no node in another zone can take a replica; see viewline plan"
