@@ -162,6 +162,9 @@ func blocker(s *manage.Status) string {
 		return node.Address + " is suspect, and keeps its replicas until it returns or is dead: " +
 			cmp.Or(node.Problem, "start it or, if its data is lost, run viewline nodes remove "+node.Address)
 	}
+	if s.Policy.Mode == manage.Off && len(s.Incomplete) > 0 {
+		return "some replicas are unhealthy or missing, and the planner adds none until viewline plan on"
+	}
 	return ""
 }
 

@@ -27,6 +27,7 @@ func TestZonesWarning(t *testing.T) {
 	require.Empty(t, zonesWarning(statusInZones(5, "a a b b c")))
 	require.Contains(t, zonesWarning(statusInZones(3, "a a b -c")), "3 nodes, with at most 1 in each zone")
 	require.Contains(t, zonesWarning(statusInZones(3, "a a a -b -c")), "3 nodes, with at most 1 in each zone")
+	require.Contains(t, zonesWarning(statusInZones(3, "a b db2")), "another --zone")
 	require.Contains(t, zonesWarning(statusInZones(5, "a a a b c")), "5 nodes, with at most 2 in each zone")
 	require.Contains(t, zonesWarning(statusInZones(1, "a b c")), "only one replica")
 	crowded := manage.Step{Goal: "zones", State: manage.Blocked}
@@ -41,4 +42,12 @@ func TestASettledClusterMayNotMeetItsPolicy(t *testing.T) {
 		require.True(t, status.Settled(), goal)
 		require.ErrorIs(t, checkPolicy(status), errPolicyNotMet, goal)
 	}
+}
+
+func TestAWaitSaysThatThePlanIsOff(t *testing.T) {
+	status := statusInZones(3, "a b c")
+	status.Incomplete = []uint32{1}
+	require.Empty(t, blocker(status))
+	status.Policy.Mode = manage.Off
+	require.Contains(t, blocker(status), "viewline plan on")
 }

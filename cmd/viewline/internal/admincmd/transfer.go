@@ -23,7 +23,8 @@ this automatically when it receives SIGTERM.
 
 The choice lasts until the group next changes its primary or its members, for example after a fault,
 a restart, a drain or a join. Meanwhile the planner does not move this primary for load. If the former
-primary's node has no primary left, the planner sends it none, until that node restarts.`,
+primary's node has no primary left, the planner also sends it none for that time, unless it restarts.
+An election can select any member.`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if _, err := cli.ParseGroup(arguments[0]); err != nil { // withGroups would take "" as all groups
