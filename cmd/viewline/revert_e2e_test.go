@@ -25,11 +25,17 @@ import (
 // A shard with ten times its memory loses half of its keys, and gets wrong values for the others. The revert is killed
 // once.
 func TestRevertOfASpilledShardInBoundedMemory(t *testing.T) {
+	for _, backend := range []string{"vr", "raft"} {
+		t.Run(backend, func(t *testing.T) { testRevertOfASpilledShard(t, backend) })
+	}
+}
+
+func testRevertOfASpilledShard(t *testing.T, backend string) {
 	const memoryMiB, valueBytes = 32, 4 << 10
 	const dataMiB = 10 * memoryMiB
 	const keys = dataMiB << 20 / valueBytes
 	t.Chdir(t.TempDir())
-	store := startStore(t, "127.0.0.1:0", "--dir", "db", "--memory", fmt.Sprint(memoryMiB, "MiB"))
+	store := startStore(t, "127.0.0.1:0", "--dir", "db", "--backend", backend, "--memory", fmt.Sprint(memoryMiB, "MiB"))
 	c, err := clerk.Dial(t.Context(), clerk.Options{Coordinators: []string{store.Address}})
 	require.NoError(t, err)
 	defer c.Close()
