@@ -358,6 +358,7 @@ func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (r
 		return nil
 	})
 	took := t.clerk.env.Now().Sub(sent)
+	longestWait = min(longestWait, took) // the shard measures it with another clock
 	result.roundTrip = took - longestWait
 	if (queued || result.Found()) && t.reservations() != nil {
 		if result.Queued || longestWait == 0 { // it has read nothing, or an older node has not reported the wait
