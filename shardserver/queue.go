@@ -400,14 +400,19 @@ func (r *readCall) awaitTimestamp() {
 		r.finish()
 		return
 	}
-	s.timestamps.refill(func(ts txn.Timestamp) {
+	resume := func(ts txn.Timestamp) {
 		if err := r.checkDeadline(); err != nil {
 			r.fail(err)
 			return
 		}
 		r.commitTS = ts
 		r.finish()
-	})
+	}
+	if r.run.LastWait {
+		s.timestamps.refill(resume)
+	} else { // a block may be too old for the other shards of such runs, whose rejections then spread
+		s.timestamps.fetch(func(ts txn.Timestamp, _ error) { resume(ts) })
+	}
 	s.queues.resume()
 }
 
