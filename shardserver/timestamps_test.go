@@ -303,24 +303,35 @@ func TestCurrentReadIsDeclinedWithoutCoordinator(t *testing.T) {
 }
 
 // After a commit above the block, the next turn fetches a block, from which the turn after it gets its timestamp.
+// Runs that also wait at other shards each fetch their own.
 func TestAMissedBlockIsReplaced(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		server, runs := c.shards[1].primary(), newRuns(t, c, 3)
-		server.loop.Step(func() { server.options.Router = blockRouter{server.options.Router} })
-		runs[0].mustRead(t)
-		second := runs[1].read()
-		require.False(t, second.done())
-		third := runs[2].read()
-		require.False(t, third.done())
-		runs[0].mustCommit(t, "a")
-		runs[1].got(second.await(t).GetRead())
-		later := c.newTimestamp()
-		runs[1].mustCommit(t, "b")
-		runs[2].got(third.await(t).GetRead())
-		require.NotZero(t, runs[2].ts)
-		require.Less(t, runs[2].ts, later)
-		runs[2].mustCommit(t, "c")
-	})
+	for _, isLastWait := range []bool{true, false} {
+		read := func(r *run) *pending {
+			request := readRequest(pb.ReadMode_READ_MODE_UPDATE, r.oid)
+			request.GetRead().Claim = r.claim
+			if isLastWait {
+				request.RunFlags = wire.RunLastWait
+			}
+			return r.send(request)
+		}
+		withCluster(t, func(t *testing.T, c *cluster) {
+			server, runs := c.shards[1].primary(), newRuns(t, c, 3)
+			server.loop.Step(func() { server.options.Router = blockRouter{server.options.Router} })
+			runs[0].mustRead(t)
+			second := read(runs[1])
+			require.False(t, second.done())
+			third := read(runs[2])
+			require.False(t, third.done())
+			runs[0].mustCommit(t, "a")
+			runs[1].got(second.await(t).GetRead())
+			later := c.newTimestamp()
+			runs[1].mustCommit(t, "b")
+			runs[2].got(third.await(t).GetRead())
+			require.NotZero(t, runs[2].ts)
+			require.Equal(t, isLastWait, runs[2].ts < later)
+			runs[2].mustCommit(t, "c")
+		})
+	}
 }
 
 // slowRouter issues each timestamp after a delay.
