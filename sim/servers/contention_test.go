@@ -60,7 +60,7 @@ func TestContentionThroughput(t *testing.T) {
 		{name: "zipf2", keys: manyKeys, theta: 0.99, duration: 500 * ms, rateMin: 9600},
 		{name: "wide", shards: 4, keys: manyKeys, theta: 0.9, reads: 8, duration: 500 * ms, rateMin: 2480},
 		{name: "viewed", keys: manyKeys, theta: 0.99, viewers: 8, duration: 750 * ms, rateMin: 5936},
-		{name: "zones", keys: manyKeys, theta: 0.99, replication: 5 * ms, duration: 400 * ms, rateMin: 3896},
+		{name: "zones", keys: manyKeys, theta: 0.99, replication: 5 * ms, duration: 1200 * ms, rateMin: 3896},
 		{name: "distant", keys: manyKeys, theta: 0.99, distance: 20 * ms, duration: 1000 * ms, rateMin: 850},
 		{name: "r4w1", keys: manyKeys, theta: 0.99, reads: 4, writes: 1, duration: 200 * ms, rateMin: 3200},
 	} {
