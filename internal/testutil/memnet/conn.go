@@ -2,6 +2,7 @@ package memnet
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"net"
@@ -28,7 +29,8 @@ type conn struct {
 	peer     *conn
 
 	inbox  []segment // written by the peer and not yet read
-	unread int       // the bytes in inbox
+	unread int       // the bytes in inbox, and in the peer's outbox
+	outbox [][]byte  // written, and waiting for a link
 
 	readable, writable          sync.Cond
 	readDeadline, writeDeadline time.Time
@@ -123,10 +125,19 @@ func (c *conn) Write(data []byte) (written int, err error) {
 	}
 }
 
-// send appends a segment to the peer's inbox.
+// send passes data, or the end of the stream, to the peer.
 func (c *conn) send(data []byte, now time.Time) {
-	c.peer.inbox = append(c.peer.inbox, segment{data: data, arrives: now.Add(c.network.latency + c.network.delays[c.endpoint])})
 	c.peer.unread += len(data)
+	if l := cmp.Or(c.network.uplinks[c.endpoint], c.network.downlinks[c.peer.endpoint]); l != nil {
+		l.enqueue(c, data)
+		return
+	}
+	c.deliver(data, now)
+}
+
+// deliver appends a segment to the peer's inbox.
+func (c *conn) deliver(data []byte, now time.Time) {
+	c.peer.inbox = append(c.peer.inbox, segment{data: data, arrives: now.Add(c.network.latency + c.network.delays[c.endpoint])})
 	if len(c.peer.inbox) == 1 {
 		c.peer.readable.Broadcast()
 	}

@@ -1,4 +1,4 @@
-// Package memnet is an in-memory network for tests, with latency, partitions and pauses.
+// Package memnet is an in-memory network for tests, with latency, limited bandwidth, partitions and pauses.
 //
 // Its connections block only on channels, timers and condition variables, so they work in a testing/synctest bubble, where
 // a socket would stop the virtual clock. Both ends of a connection must be in one bubble.
@@ -44,6 +44,8 @@ type Network struct {
 	delays    map[string]time.Duration
 	paused    map[string]bool
 	changed   chan struct{} // closed and replaced when a fault ends
+
+	uplinks, downlinks map[string]*link // by endpoint; see SetBandwidth
 }
 
 // New returns an empty network with DefaultLatency.
@@ -51,6 +53,7 @@ func New() *Network {
 	return &Network{
 		latency: DefaultLatency, listeners: map[string]*listener{}, conns: map[*conn]struct{}{},
 		cut: map[[2]string]bool{}, delays: map[string]time.Duration{}, paused: map[string]bool{}, changed: make(chan struct{}),
+		uplinks: map[string]*link{}, downlinks: map[string]*link{},
 	}
 }
 
