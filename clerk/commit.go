@@ -128,18 +128,21 @@ func (t *Txn) describeCommit(attempt txn.Attempt, all content) Committed {
 func (t *Txn) runCommit(ctx context.Context, all content) (*commitCall, commit.Outcome, error) {
 	t.dropUnusableTimestamps()
 	t.reservations().beginCommit(all)
+	var transit time.Duration
 	for restarts := 0; ; restarts++ {
 		call, err := t.startCommit(ctx, all)
 		if err != nil {
 			return nil, commit.Outcome{}, err
 		}
 		call.restarts = restarts
+		call.transit = transit
 		outcome := call.wait(ctx, t)
 		t.reservations().endCommit(call.shards, outcome.Kind == commit.Committed)
 		t.trace().recordCommit(outcome, call.lastRejection())
 		if !call.restarting || outcome.Kind != commit.Aborted || !call.awaitAborts(ctx) {
 			return call, outcome, nil
 		}
+		transit = call.awaitTransit(ctx)
 	}
 }
 
@@ -253,6 +256,9 @@ type commitCall struct {
 	prefetched     bool            // the current attempt's timestamp was issued before Commit was called
 	queued         time.Duration   // time in wait queues that wait has not recorded yet
 	done           bool            // the machine has nothing left to send
+	attemptSent    time.Time       // when the last attempt began
+	transit        time.Duration   // the longest time that an attempt needed to reach its shards; see recordTransit
+	awaitsPrepares bool            // see awaitTransit
 
 	// The initial storage of shards and prepares.
 	firstShards   [2]txn.ShardID
@@ -401,7 +407,11 @@ type shardRequest struct {
 func (r *shardRequest) Complete(response *pb.Response, err error) {
 	r.call.mu.Lock()
 	defer r.call.mu.Unlock()
+	r.call.recordTransit(r.sent)
 	r.call.handleResponse(r.send, response, err)
+	if r.call.awaitsPrepares {
+		r.call.permit.wake()
+	}
 }
 
 func (call *commitCall) send(send commit.Send) {
@@ -532,6 +542,7 @@ func (call *commitCall) addSizeHints(prepare *pb.PrepareTxnRequest) {
 		prepare.Deletes = prepare.Deletes || slices.ContainsFunc(part.Writes, func(w txn.WriteEntry) bool { return w.Kind == txn.Delete })
 		slowest = max(slowest, call.clerk.router.Timeout(uint32(part.Shard), bytes))
 	}
+	slowest += transitAllowance(call.transit)
 	prepare.WholeBytes, prepare.PatienceMillis = uint64(whole), uint32(slowest.Milliseconds())
 }
 

@@ -75,14 +75,19 @@ type timestampState struct {
 	prefetchRequested, prefetchReady bool
 	// shardIsFaster: a shard-assigned timestamp is expected to be faster, and a recent placeholder is known.
 	shardIsFaster bool
+	// outlastsSpan: an attempt is in transit for too much of txn.AttemptSpan, so each one needs a new id. Several
+	// shards cannot get a common timestamp that late.
+	outlastsSpan, severalShards bool
 }
 
 // chooseTimestamp selects the source of the next attempt's timestamp. One that is already here costs nothing, and
 // so comes before the choice between the clerk's request and the shard's.
 func chooseTimestamp(s timestampState) timestampSource {
 	switch {
-	case s.arrivedLate && s.mayRestart:
+	case (s.arrivedLate || s.outlastsSpan) && s.mayRestart:
 		return sourceRestart
+	case s.outlastsSpan && s.severalShards:
+		return sourceOnDemand
 	case s.firstAttempt && s.restarted:
 		return sourceShard
 	case s.piggybacked:
@@ -100,12 +105,14 @@ func chooseTimestamp(s timestampState) timestampSource {
 
 // supplyTimestamp passes the machine a timestamp for its next attempt, or cancels it.
 func (call *commitCall) supplyTimestamp(ctx context.Context, t *Txn) {
-	source := chooseTimestamp(call.timestampState(t))
+	transit := call.awaitTransit(ctx)
+	source := chooseTimestamp(call.timestampState(t, transit))
 	if source == sourceRestart {
 		call.restarting = true
 		call.cancel(nil, nil)
 		return
 	}
+	call.announceTransit(ctx, transit, source)
 	waiting := t.watch().start(stageTimestamp)
 	timestamp, prefetched, err := t.timestampFrom(ctx, source)
 	waiting.end()
@@ -127,22 +134,24 @@ func (call *commitCall) supplyTimestamp(ctx context.Context, t *Txn) {
 }
 
 // timestampState collects the input of chooseTimestamp. For the first attempt it starts the latency measurement.
-func (call *commitCall) timestampState(t *Txn) timestampState {
+func (call *commitCall) timestampState(t *Txn, transit time.Duration) timestampState {
+	c, now := call.clerk, call.clerk.env.Now()
 	call.mu.Lock()
 	attempt, rejection, shard := call.machine.Attempt().Number, call.rejection, call.parts[0].Shard
 	if len(call.parts) > 1 {
 		shard = multiShard
 	}
 	onDemand := !call.prefetched && !call.lastSent.IsZero()
-	if call.prefetched && call.offered > call.machine.Attempt().TS {
+	call.attemptSent = now
+	if call.prefetched && transit == 0 && call.offered > call.machine.Attempt().TS {
 		t.piggybacked = call.offered
 	}
 	call.mu.Unlock()
 
-	c, now := call.clerk, call.clerk.env.Now()
 	s := timestampState{
 		firstAttempt: attempt == 0, restarted: call.restarts > 0, piggybacked: t.piggybacked != 0,
 		prefetchRequested: t.prefetch.requested(), prefetchReady: t.prefetch.requested() && t.prefetch.pending.Ready(),
+		outlastsSpan: transit > transitWithinSpan, severalShards: shard == multiShard,
 	}
 	if !s.firstAttempt {
 		s.arrivedLate = onDemand && rejection != nil && rejection.Attempt.Number == attempt &&

@@ -417,6 +417,12 @@ func TestChooseTimestamp(t *testing.T) {
 		{"only a first attempt can be shard-assigned", timestampState{shardIsFaster: true, restarted: true}, sourceOnDemand},
 		{"a conflict needs no restart", timestampState{mayRestart: true}, sourceOnDemand},
 		{"a late timestamp restarts the commit", timestampState{arrivedLate: true, mayRestart: true}, sourceRestart},
+		{"a slow attempt needs a new id", timestampState{outlastsSpan: true, mayRestart: true}, sourceRestart},
+		{
+			"several shards cannot date a slow attempt",
+			timestampState{firstAttempt: true, restarted: true, outlastsSpan: true, severalShards: true},
+			sourceOnDemand,
+		},
 		{"restarts are limited", timestampState{arrivedLate: true}, sourceOnDemand},
 		{"a restart uses the shard even if it is slower", timestampState{firstAttempt: true, restarted: true}, sourceShard},
 	} {

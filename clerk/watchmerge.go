@@ -39,8 +39,8 @@ type watchedShard struct {
 	// received is the position up to which all its changes have arrived; events are those that were not returned yet.
 	received txn.ChangePosition
 	events   []Event
-	// inFlight holds at most two requests: a long poll and, when another shard has changes, one that returns without
-	// waiting.
+	// inFlight holds at most two requests: a long poll and, when another shard has changes, a probe that returns
+	// without waiting.
 	inFlight    []*watchRequest
 	accepted    bool   // the shard has responded at least once
 	stallReason string // why its last response did not advance, if known
@@ -50,6 +50,11 @@ type watchRequest struct {
 	shard *watchedShard
 	reach txn.Timestamp
 	sent  route.Sent
+	// probe is set if the request accompanies another one, which may already be returning the same changes. So it asks
+	// for no values, and only its mark is used.
+	probe bool
+	// overdue is set if the watch had exceeded its StallTimeout when the request was sent.
+	overdue bool
 }
 
 type watchResult struct {
@@ -175,8 +180,9 @@ func (w *watchMerge) poll() {
 	}
 	for _, s := range w.shards {
 		behind := reach > s.mark() && !slices.ContainsFunc(s.inFlight, func(request *watchRequest) bool { return request.reach > 0 })
-		if s.hasBufferSpace() && (len(s.inFlight) == 0 || behind) {
-			w.send(&watchRequest{shard: s, reach: reach})
+		polling := slices.ContainsFunc(s.inFlight, func(request *watchRequest) bool { return !request.probe })
+		if s.hasBufferSpace() && (!polling || behind) {
+			w.send(&watchRequest{shard: s, reach: reach, probe: polling})
 		}
 	}
 }
@@ -187,27 +193,25 @@ func (w *watchMerge) send(request *watchRequest) {
 		request.reach = 0
 	}
 	body := &pb.WatchRequest{
-		After: uint64(s.mark()), Ranges: w.ranges, NamesOnly: w.options.KeysOnly, Reach: uint64(request.reach), Split: true, Share: w.layout.Share(s.id),
+		After: uint64(s.mark()), Ranges: w.ranges, NamesOnly: w.options.KeysOnly || request.probe,
+		Reach: uint64(request.reach), Split: true, Share: w.layout.Share(s.id),
 	}
 	if s.received.OID != "" {
 		body.Last = &pb.Change{Timestamp: uint64(s.received.TS), Expired: s.received.Expired, Oid: []byte(s.received.OID)}
 	}
+	request.overdue = w.stalled >= w.options.StallTimeout
 	s.inFlight = append(s.inFlight, request)
 	results := w.results // start replaces it
 	request.sent = w.clerk.router.Send(route.Call{
-		Group: uint32(s.id), Deadline: w.clerk.env.Now().Add(timeouts.WatchRequest), Resend: true, Request: &pb.Request{Body: &pb.Request_Watch{Watch: body}},
+		Group: uint32(s.id), Timeout: timeouts.WatchRequest, Resend: true,
+		Request: &pb.Request{Body: &pb.Request_Watch{Watch: body}},
 	}, func(response *pb.Response, err error) { results <- watchResult{request, response, err} })
 }
 
 // wait handles the next response, or returns why the watch ends.
 func (w *watchMerge) wait(ctx context.Context) error {
-	limited, began := ctx, w.clerk.env.Now()
-	if w.options.StallTimeout > 0 {
-		var cancel context.CancelFunc
-		limited, cancel = env.WithTimeout(ctx, w.clerk.env, w.options.StallTimeout-w.stalled)
-		defer cancel()
-	}
-	a, ok := env.Receive(limited, w.clerk.env, w.results)
+	began := w.clerk.env.Now()
+	a, ok := w.receive(ctx)
 	if ok && ctx.Err() == nil {
 		if err := w.handle(ctx, a); err != nil {
 			return err
@@ -221,6 +225,22 @@ func (w *watchMerge) wait(ctx context.Context) error {
 		return w.stalledError()
 	default:
 		return cause
+	}
+}
+
+// receive waits for a response until the watch has stalled. It has not while a timely response may be in transit.
+func (w *watchMerge) receive(ctx context.Context) (watchResult, bool) {
+	if w.options.StallTimeout == 0 {
+		return env.Receive(ctx, w.clerk.env, w.results)
+	}
+	inTransit := func(request *watchRequest) bool { return !request.overdue && request.sent.InTransit() }
+	for timeout := w.options.StallTimeout - w.stalled; ; timeout = timeouts.Suspect {
+		limited, cancel := env.WithTimeout(ctx, w.clerk.env, timeout)
+		result, ok := env.Receive(limited, w.clerk.env, w.results)
+		cancel()
+		if ok || ctx.Err() != nil || !slices.ContainsFunc(w.slowest().inFlight, inTransit) {
+			return result, ok
+		}
 	}
 }
 
@@ -240,6 +260,11 @@ func (w *watchMerge) handle(ctx context.Context, a watchResult) error {
 	s.inFlight = slices.DeleteFunc(s.inFlight, func(request *watchRequest) bool { return request == a.request })
 	var refusal *route.Error
 	switch {
+	case a.err == nil && a.request.probe && slices.ContainsFunc(a.response.GetWatch().GetChanges(), s.isNew):
+		for _, request := range s.inFlight {
+			request.reach = a.request.reach // it returns those changes, so it needs no further probe
+		}
+		return nil
 	case a.err == nil:
 		w.backoff = w.clerk.options.BackoffMin
 		s.addChanges(a.response.GetWatch(), w.options.KeysOnly)
@@ -262,6 +287,14 @@ func (w *watchMerge) handle(ctx context.Context, a watchResult) error {
 		}
 		return err
 	}
+}
+
+// isNew reports whether a change has not been received yet.
+func (s *watchedShard) isNew(change *pb.Change) bool {
+	position := txn.ChangePosition{
+		TS: txn.Timestamp(change.GetTimestamp()), Expired: change.GetExpired(), OID: string(change.GetOid()),
+	}
+	return position.Compare(s.received) > 0
 }
 
 // addChanges buffers the new changes of a response, which may overlap with an earlier one.

@@ -565,11 +565,13 @@ func (p *prepareCall) newest() *pb.ReadResponse {
 // reserveCall is a Reserve request in progress.
 type reserveCall struct {
 	contender
-	action pb.ReserveAction
+	action  pb.ReserveAction
+	transit time.Duration // of an announced commit, or 0
 }
 
 func (c *call) parseReserve(request *pb.ReserveRequest) (*reserveCall, error) {
 	r := &reserveCall{contender: contender{call: c, claim: request.GetClaim()}, action: request.GetAction()}
+	r.transit = time.Duration(request.GetTransitMillis()) * time.Millisecond
 	if r.claim == 0 ||
 		r.action < pb.ReserveAction_RESERVE_ACTION_RENEW || r.action > pb.ReserveAction_RESERVE_ACTION_RELEASE {
 		return nil, fmt.Errorf("%w: a reserve request needs a claim and a known action, but has %d and %d",
@@ -579,6 +581,13 @@ func (c *call) parseReserve(request *pb.ReserveRequest) (*reserveCall, error) {
 }
 
 func (r *reserveCall) begin() {
+	if s := r.server; r.transit > 0 {
+		if err := s.checkServing(); err != nil {
+			r.fail(err)
+			return
+		}
+		s.resolver.lag.expect(s.loop.Now(), min(r.transit, s.options.ThresholdLag))
+	}
 	r.identify()
 	switch own := r.reservation(); {
 	case own == nil:

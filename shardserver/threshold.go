@@ -306,13 +306,37 @@ func (r *resolver) observeArrival(ts, placeholder txn.Timestamp) {
 //
 // One late transaction is weak evidence: its client may have been paused, or may retry with a shard-assigned timestamp.
 // If a second one is late about one retry later, the lag grows to cover its age. The lag decays when no transaction
-// needs it.
+// needs it. A clerk that has measured its link announces the lag that its retry needs.
 type lagEstimator struct {
 	current  time.Duration
 	neededAt time.Time // when current last decayed, or a transaction needed more than half of it
 	// late is the largest age of a recent late transaction. It was rejected at lateAt, and is forgotten at lateUntil.
 	late              time.Duration
 	lateAt, lateUntil time.Time
+	// announced are the periods in which announced commits are in transit. Their starts and their ends both ascend.
+	announced []transitPeriod
+}
+
+type transitPeriod struct{ start, end time.Time }
+
+// expect keeps the lag long enough for a commit that gets its timestamp now, and arrives within transit. Periods that
+// start within a second are merged, which bounds their number.
+func (l *lagEstimator) expect(now time.Time, transit time.Duration) {
+	l.dropArrived(now)
+	end := now.Add(transit)
+	switch last := len(l.announced) - 1; {
+	case last >= 0 && !end.After(l.announced[last].end):
+	case last >= 0 && now.Sub(l.announced[last].start) < time.Second:
+		l.announced[last].end = end
+	default:
+		l.announced = append(l.announced, transitPeriod{now, end})
+	}
+}
+
+func (l *lagEstimator) dropArrived(now time.Time) {
+	for len(l.announced) > 0 && now.After(l.announced[0].end) {
+		l.announced = l.announced[1:]
+	}
 }
 
 // withMargin returns the lag that a transaction of some age needs.
@@ -343,6 +367,10 @@ func (l *lagEstimator) next(now time.Time) time.Duration {
 		l.current, l.neededAt = l.current/2, now
 	}
 	l.current = max(l.current, resolveLagMin)
+	l.dropArrived(now)
+	if len(l.announced) > 0 {
+		return max(l.current, now.Sub(l.announced[0].start)+resolveLagMin)
+	}
 	return l.current
 }
 

@@ -291,3 +291,19 @@ func TestEstimatedTimestampBelowTheHorizonIsTooOld(t *testing.T) {
 		requireCode(t, pb.Code_CODE_SNAPSHOT_TOO_OLD, ask(t, server, &pb.Request{Body: &pb.Request_Scan{Scan: scan}}))
 	})
 }
+
+// An announced commit is admitted. Its lag ends with it, even if shorter announcements keep overlapping.
+func TestLagCoversAnnouncedCommits(t *testing.T) {
+	m := &lagModel{now: time.Unix(1e9, 0)}
+	m.expect(m.now, 30*time.Second)
+	m.expect(m.now, time.Second)
+	require.True(t, m.attempt(29*time.Second))
+	for range 100 {
+		m.expect(m.now, 2*time.Second)
+		m.pass(100 * time.Millisecond)
+	}
+	require.LessOrEqual(t, len(m.announced), 3)
+	require.Less(t, m.now.Sub(m.mark), 3100*time.Millisecond)
+	m.pass(2 * time.Second)
+	require.Equal(t, resolveLagMin, m.now.Sub(m.mark))
+}

@@ -117,13 +117,13 @@ func (r *Router) handleDue(q *request, now int64) {
 		r.handleEvent(q, event{kind: eventDeadline, address: q.address(), err: ErrDeadline, written: q.node != nil, silent: quiet && !q.watch})
 	case q.node == nil && q.queue == nil: // its backoff has ended
 		r.enqueue(q)
-	case q.node != nil && (now-q.written >= q.timeout || (quiet || q.watch || q.retry.resend && q.group.hasPrimary()) && q.node.address != q.group.choose()):
+	case q.node != nil && (r.timeoutAt(q) <= now || (quiet || q.watch || q.retry.resend && q.group.hasPrimary()) && q.node.address != q.group.choose()):
 		if q.group.silentSince != 0 && q.group.silentSince <= q.enqueued {
 			q.retry.silences++
 		}
 		r.handleEvent(q, event{kind: eventTimeout, address: q.node.address, err: ErrDeadline, silent: quiet})
 	case q.node != nil:
-		r.pollLocal(q, now, after(q.written, q.timeout))
+		r.pollLocal(q, now, r.timeoutAt(q))
 	default:
 		r.pollLocal(q, now, after(now, q.timeout))
 	}
@@ -144,7 +144,7 @@ func (r *request) isIgnored(now int64) bool {
 	if r.node == nil {
 		return false
 	}
-	waited := time.Duration(now - r.written)
+	waited := time.Duration(now - r.activeAt())
 	return silent(waited, time.Duration(now-r.node.heard)) ||
 		waited >= timeouts.Suspect && r.retry.resend && r.group.unreachable(now)
 }
@@ -178,7 +178,7 @@ func (r *Router) handleEvent(q *request, e event) {
 	}
 	if e.silent {
 		q.node.ignoring = true
-		r.subscription.endIfSilent(q.node.address, q.written)
+		r.subscription.endIfSilent(q.node.address, q.activeAt())
 	}
 	r.withdraw(q)
 	g := q.group
@@ -211,6 +211,9 @@ func (r *Router) handleEvent(q *request, e event) {
 
 // finish completes a request.
 func (r *Router) finish(q *request) {
+	if q.assumedTransit > 0 {
+		q.progress.sending = r.now() // the only bound that Sent.Arrived has without receipts
+	}
 	r.remove(q)
 	r.count(q, -1)
 	r.completed.push(q)
@@ -236,7 +239,8 @@ func (r *Router) expire(q *request) {
 	if q.queue != nil {
 		r.withdraw(q)
 	}
-	q.deadline = r.now()
+	q.callDeadline = r.now()
+	q.deadline = q.callDeadline
 	r.schedule(q, q.deadline)
 }
 
@@ -267,6 +271,9 @@ func (r *Router) enqueueAt(q *request, now int64) {
 		g.others.push(q)
 	}
 	q.enqueued = now
+	q.limitFrom = max(q.limitFrom, q.progress.last())
+	q.progress = progress{}
+	q.assumedTransit = 0
 	if g.silentSince == 0 && !q.watch {
 		g.silentSince = now
 	}

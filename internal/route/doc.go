@@ -9,6 +9,8 @@
 // retryState.next (retry.go) decides whether the request is retried at once, retried after a backoff, or completed.
 // Only that function decides whether an outcome is unknown; dispatch.go carries out its decisions.
 //
+// A request does not time out while it or its response is in transit (transit.go).
+//
 // New calls wait for admission at a gate for each group (admit.go, package gate).
 //
 // A read that any replica may serve goes to the nearest one (nearest.go).

@@ -251,7 +251,7 @@ func (g *group) noteServed(by *node, now int64) {
 // backOff raises the timeout after a request in flight has exceeded it. If the same primary has served others
 // meanwhile, it is slow rather than down.
 func (g *group) backOff(q *request, now int64) {
-	g.estimator.backOff(q.enqueued, now, q.size)
+	g.estimator.backOff(q.enqueued, now)
 	if g.servedBy == q.node && g.servedAt > q.written {
 		g.estimator.hold(now)
 	}

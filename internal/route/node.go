@@ -14,13 +14,13 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/sys/fastio"
+	"github.com/viewline/viewline/internal/sys/transit"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -78,6 +78,16 @@ type node struct {
 	watches, others int
 	// watchesMax is the node's separate limit for watches; 0 for a node of an older release, which has none.
 	watchesMax int
+
+	// sendsReceipts is set if the node reports frames that arrive slowly.
+	sendsReceipts bool
+	// frames counts the frames that were written to the stream, the last one at lastWrite. owesFrame is set if another
+	// is due even without requests.
+	frames    uint64
+	lastWrite int64
+	owesFrame bool
+	// newestAnswered is when the newest request that has a response was written.
+	newestAnswered int64
 }
 
 // pick returns a group's next request for which the node has a slot, or nil. Without a separate limit, watches get at
@@ -108,7 +118,7 @@ func (r *Router) connect(address string, dial []grpc.DialOption) (Connection, er
 		return r.options.Connect(address)
 	}
 	return grpc.NewClient("passthrough:///"+address, slices.Concat([]grpc.DialOption{
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithTransportCredentials(transit.Plaintext()),
 		grpc.WithNoProxy(),
 		dialerFor(address),
 		grpc.WithDisableRetry(),
@@ -135,7 +145,11 @@ func dialerFor(address string) grpc.DialOption {
 		return grpc.EmptyDialOption{}
 	}
 	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-		return fastio.Dial(ctx, address, keepaliveTimeout)
+		conn, err := fastio.Dial(ctx, address, keepaliveTimeout)
+		if err != nil {
+			return nil, err
+		}
+		return transit.Wrap(conn), nil // a caller's own credentials would not do it
 	})
 }
 
@@ -177,6 +191,8 @@ func (r *Router) runStream(n *node) (lived bool, err error) {
 	r.mu.Lock()
 	n.end, n.heard, n.watchesMax = end, r.now(), int(greeting.GetWatchesMax())
 	n.lastFailure, n.ignoring = event{}, false
+	n.sendsReceipts = greeting.GetFramesReceived() > 0
+	n.frames = 1 // the handshake
 	for _, g := range n.groups {
 		g.moved = n.heard
 	}
@@ -187,13 +203,14 @@ func (r *Router) runStream(n *node) (lived bool, err error) {
 			end(err)
 		}
 	})
+	meter := transit.Attach(stream.Context(), r.env.Now, func() { r.noteReceiving(n) })
 	for {
 		var response *pb.SessionResponse
-		if response, err = stream.Recv(); err != nil {
+		if response, err = transit.Receive(meter, stream.Recv); err != nil {
 			break
 		}
 		lived = true
-		r.receive(n, response.GetResponses())
+		r.receive(n, response)
 	}
 	r.mu.Lock()
 	n.end = nil // nothing more is written
@@ -247,7 +264,8 @@ func (r *Router) write(ctx context.Context, n *node, stream pb.SessionService_Se
 	for {
 		env.Yield(r.env) // let runnable goroutines add their requests to this frame
 		r.timestamps.shareFrame(n)
-		if frame = r.fill(n, frame[:0]); len(frame) == 0 {
+		var due bool
+		if frame, due = r.fill(n, frame[:0]); !due {
 			if _, woken := env.Receive(ctx, r.env, n.wake); !woken {
 				return nil
 			}
@@ -261,12 +279,13 @@ func (r *Router) write(ctx context.Context, n *node, stream pb.SessionService_Se
 	}
 }
 
-// fill moves queued requests into the next frame, up to the in-flight limit. From now on they count as written.
-func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
+// fill moves queued requests into the next frame, up to the in-flight limit. From now on they count as written. It
+// reports whether the frame must be sent.
+func (r *Router) fill(n *node, frame []*pb.Request) ([]*pb.Request, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if n.end == nil {
-		return frame
+		return frame, false
 	}
 	now, size, most := r.now(), 0, r.options.OutstandingMax
 	n.rotation++
@@ -281,6 +300,8 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 			r.lastID++
 			q.queue.remove(q)
 			q.node, q.id, q.written, q.enqueued = n, r.lastID, now, max(q.enqueued, g.moved)
+			q.frame = n.frames + 1
+			r.assumeTransit(n, q)
 			n.addInFlight(q)
 			frame = append(frame, q.takeMessage(now))
 		}
@@ -295,7 +316,13 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 		}
 		return g.node == nil
 	})
-	return frame
+	if len(frame) == 0 && !n.owesFrame {
+		return frame, false
+	}
+	n.frames++
+	n.lastWrite = now
+	n.owesFrame = false
+	return frame, true
 }
 
 // addInFlight assigns a slot at the node to a request.
@@ -343,16 +370,20 @@ func remaining(deadline, now int64) uint32 {
 }
 
 // receive passes responses to their requests, and ignores unknown ids.
-func (r *Router) receive(n *node, responses []*pb.Response) {
+func (r *Router) receive(n *node, frame *pb.SessionResponse) {
 	r.mu.Lock()
 	defer r.unlock()
 	n.heard, n.ignoring = r.now(), false
-	for _, response := range responses {
+	if received := frame.GetFramesReceived(); received > 0 {
+		r.noteSending(n, received)
+	}
+	for _, response := range frame.GetResponses() {
 		q := n.sent[response.GetId()]
 		if q == nil {
 			continue
 		}
 		r.free(q)
+		n.newestAnswered = max(n.newestAnswered, q.written)
 		q.measure(response, n.heard)
 		if q.done == nil {
 			r.remove(q)
@@ -369,8 +400,8 @@ func (r *Router) receive(n *node, responses []*pb.Response) {
 			if !q.anywhere {
 				q.group.noteServed(n, n.heard)
 			}
-			if q.paced {
-				q.group.estimator.observe(time.Duration(n.heard-q.enqueued), q.size, n.heard)
+			if q.measuresGroup(n.heard) {
+				q.group.estimator.observe(time.Duration(n.heard-q.enqueued), n.heard)
 			}
 		}
 		if e.kind == eventRejected {

@@ -43,8 +43,11 @@ type request struct {
 	// keys are the keys that it reads.
 	keys     []string
 	priority waitqueue.Priority // its position among held reads; see group.hold
-	deadline int64
 	retry    retryState
+	// deadline is when the request fails: at callDeadline, or if it makes no progress for the duration limit after
+	// limitFrom. See updateDeadline.
+	deadline, callDeadline int64
+	limit, limitFrom       int64
 	// queueUntil is when the request stops waiting for its turn at a hot key; see pb.Request.QueueMillis. It is impatient
 	// from then on, and is not held back.
 	queueUntil int64
@@ -70,6 +73,11 @@ type request struct {
 	node             *node
 	id               uint64
 	written, timeout int64
+	// frame is the number of the attempt's frame in its stream. assumedTransit stands in for the receipts of an older
+	// node.
+	frame          uint64
+	progress       progress
+	assumedTransit int64
 
 	// last is the latest error, and lastAt the node that it came from.
 	last     error
@@ -83,6 +91,7 @@ func newRequest(call Call, deadline int64, done Receiver) *request {
 		body: call.Request, done: done, paced: call.Paced, size: wire.RequestBytes(call.Request), endsTxn: endsTransaction(call.Request),
 		deadline: deadline, retry: retryState{resend: call.Resend}, slot: -1, anywhere: servedAnywhere(call.Request),
 		watch: call.Request.GetWatch() != nil, queueUntil: never, onHeld: call.OnHeld,
+		callDeadline: deadline, limit: cmp.Or(int64(call.Timeout), never),
 	}
 	if q.keys = call.Keys; len(q.keys) == 0 || len(q.keys) > manyKeys {
 		q.keys = appendKeys(nil, call.Request)

@@ -26,6 +26,8 @@ type Call struct {
 	Request *pb.Request
 	// Deadline ends the retries; zero means no deadline.
 	Deadline time.Time
+	// Timeout also ends them, but starts again while the request or its response is in transit. Zero means none.
+	Timeout time.Duration
 	// Resend allows a retry even if an earlier attempt may have had an effect. Without it, a request fails with
 	// ErrOutcomeUnknown if its stream breaks after it was written.
 	Resend bool
@@ -211,8 +213,10 @@ func (r *Router) submit(call Call, q *request) Sent {
 		q.group = q.group.nearest(now, r.random())
 	}
 	if call.Paced && !call.Resend && q.group != nil {
-		q.deadline = min(q.deadline, now+int64(q.group.estimator.timeout(q.size)))
+		q.limit = min(q.limit, int64(q.group.estimator.timeout(q.size)))
 	}
+	q.limitFrom = now
+	r.updateDeadline(q)
 	if q.err = r.admissionError(q, call.Group, now); q.err != nil {
 		r.respondIfRemoved(q, call.Group)
 		refused := func() { q.done.Complete(q.response, q.err) }

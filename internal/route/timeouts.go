@@ -12,11 +12,8 @@ import (
 // timeout, a slow group would receive endless retries and its responses would always arrive too late.
 const (
 	timeoutMax = 16 * time.Second
-	// timeoutPerMiB is added for the size of a request, which is encoded, sent and synced several times. It adapts to
-	// the connection's throughput, up to timeoutPerMiBMax; otherwise a large request on a slow link would be retried
-	// forever.
-	timeoutPerMiB    = 250 * time.Millisecond
-	timeoutPerMiBMax = 2 * time.Second
+	// timeoutPerMiB is added for the work of a group on a large request, which it replicates and syncs.
+	timeoutPerMiB = 250 * time.Millisecond
 	// sampleBytesMax is the size of the largest request whose response time is an RTT sample.
 	sampleBytesMax = 64 << 10
 )
@@ -27,20 +24,15 @@ type rttEstimator struct {
 	current          time.Duration // lower values count as timeouts.RequestMin
 	raised           int64         // when current was last doubled
 	heldUntil        int64         // responses do not lower current before then
-	perMiB           time.Duration // lower values count as timeoutPerMiB
 }
 
 // timeout returns the timeout for a request of this size.
 func (e *rttEstimator) timeout(bytes int) time.Duration {
-	return max(e.current, timeouts.RequestMin) + time.Duration(bytes)*max(e.perMiB, timeoutPerMiB)/(1<<20)
+	return max(e.current, timeouts.RequestMin) + time.Duration(bytes)*timeoutPerMiB/(1<<20)
 }
 
 // observe adds the time of a response that has arrived now.
-func (e *rttEstimator) observe(took time.Duration, bytes int, now int64) {
-	if bytes > sampleBytesMax {
-		e.perMiB = min(2*took*(1<<20)/time.Duration(bytes), timeoutPerMiBMax)
-		return
-	}
+func (e *rttEstimator) observe(took time.Duration, now int64) {
 	if e.smoothed == 0 {
 		e.smoothed, e.jitter = took, took/2
 	} else {
@@ -64,14 +56,11 @@ func (e *rttEstimator) hold(now int64) { e.heldUntil = now + 2*int64(e.current) 
 
 // backOff doubles the timeout after a request has timed out. Requests sent before the last doubling say nothing about
 // the new timeout.
-func (e *rttEstimator) backOff(asked, now int64, bytes int) {
+func (e *rttEstimator) backOff(asked, now int64) {
 	if e.raised != 0 && asked <= e.raised {
 		return
 	}
 	e.current, e.raised = min(2*max(e.current, timeouts.RequestMin), timeoutMax), now
-	if bytes > sampleBytesMax {
-		e.perMiB = min(2*max(e.perMiB, timeoutPerMiB), timeoutPerMiBMax)
-	}
 }
 
 // minRTTWindow is how long a sample counts at least; it counts for at most twice as long.

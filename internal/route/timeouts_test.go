@@ -14,51 +14,29 @@ func TestRTTEstimator(t *testing.T) {
 	require.Equal(t, timeouts.RequestMin, p.timeout(0))
 	require.Equal(t, timeouts.RequestMin+4*time.Second, p.timeout(16<<20), "large requests get more time")
 	for range 3 {
-		p.backOff(1, 2, 0)
+		p.backOff(1, 2)
 	}
 	require.Equal(t, 2*timeouts.RequestMin, p.timeout(0), "simultaneous timeouts double it only once")
 	for now := range int64(10) {
-		p.backOff(now+3, now+3, 0)
+		p.backOff(now+3, now+3)
 	}
 	require.Equal(t, timeoutMax, p.timeout(0))
-	p.observe(0, 1<<20, 0)
-	require.Equal(t, timeoutMax, p.timeout(0), "only responses to small requests measure the group's latency")
-	p.observe(0, 0, 0)
+	p.observe(0, 0)
 	require.Equal(t, timeouts.RequestMin, p.timeout(0))
 }
 
 func TestTimeoutAdaptsToASlowGroup(t *testing.T) {
 	p := &rttEstimator{}
 	for range 50 {
-		p.observe(3*time.Second, 0, 0)
+		p.observe(3*time.Second, 0)
 	}
 	require.InDelta(t, 3*time.Second, p.timeout(0), float64(50*time.Millisecond))
 	for range 50 {
-		p.observe(20*time.Millisecond, 0, 0)
+		p.observe(20*time.Millisecond, 0)
 	}
 	require.Equal(t, timeouts.RequestMin, p.timeout(0))
-	p.observe(time.Hour, 0, 0)
+	p.observe(time.Hour, 0)
 	require.Equal(t, timeoutMax, p.timeout(0))
-}
-
-// TestTimeoutAdaptsToASlowLink: if a connection is too slow for large requests, their timeout grows until they arrive;
-// a request that is constantly resent would never arrive. The longer timeout is reset when a request arrives sooner.
-func TestTimeoutAdaptsToASlowLink(t *testing.T) {
-	p, now := &rttEstimator{}, int64(0)
-	for tries := 0; p.timeout(16<<20) < 10*time.Second; tries++ {
-		require.Less(t, tries, 5)
-		now++
-		p.backOff(now, now, 16<<20)
-		p.observe(0, 0, 0) // the following fence is fast
-	}
-	for range 10 {
-		now++
-		p.backOff(now, now, 16<<20)
-	}
-	require.LessOrEqual(t, p.timeout(16<<20), timeoutMax+16*timeoutPerMiBMax)
-	p.observe(0, 16<<20, 0)
-	p.observe(0, 0, 0)
-	require.Equal(t, timeouts.RequestMin+16*timeoutPerMiB, p.timeout(16<<20))
 }
 
 // TestMinRTT: a sample counts for one to two minutes.

@@ -19,6 +19,7 @@ const (
 	frameCluster    protowire.Number = 2
 	frameItems      protowire.Number = 3
 	frameWatchesMax protowire.Number = 4
+	frameReceived   protowire.Number = 5
 )
 
 // The field numbers of Request and of its common bodies.
@@ -127,6 +128,7 @@ func Unmarshal(data []byte, frame any) error {
 		frame.Version, frame.Cluster = version, cluster
 		frame.Responses, err = readItems(&fields, readResponse)
 		frame.WatchesMax = fields.Number32(frameWatchesMax)
+		frame.FramesReceived = fields.Number(frameReceived)
 	}
 	if err != nil || fields.Complete() {
 		return err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/sys/transit"
 )
 
 const (
@@ -113,6 +114,7 @@ func (s *Source) DialNodes(cluster [16]byte, prefer bool) grpc.DialOption {
 
 // ClientHandshake runs the TLS handshake until ctx ends. It closes the connection on failure.
 func (c *client) ClientHandshake(ctx context.Context, address string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	raw = transit.Wrap(raw)
 	if c.options.Prefer && c.usesPlaintext(address) {
 		return raw, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, access.Identity{}, nil}, nil
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/sys/transit"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -177,7 +178,8 @@ func (n *Node) Advertise() string {
 
 // Serve serves connections until Drain or Close, and then returns nil. It must be called only once.
 func (n *Node) Serve() error {
-	if err := n.server.Serve(n.listener); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+	err := n.server.Serve(transit.Listener{Listener: n.listener})
+	if err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 		return fmt.Errorf("node: serving: %w", err)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -20,6 +21,7 @@ import (
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sys/transit"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/internal/wire"
 	"github.com/viewline/viewline/internal/wire/frame"
@@ -64,6 +66,9 @@ type clientStream struct {
 	// handshakeTimer ends the stream if no first frame arrives. writeTimer runs while a frame is being sent, and aborts the
 	// stream if that takes too long.
 	handshakeTimer, writeTimer env.Timer
+	// framesReceived counts the client's frames. receiptQueued is set while the writer has a receipt; see queueReceipt.
+	framesReceived atomic.Uint64
+	receiptQueued  atomic.Bool
 
 	mu          sync.Mutex
 	pending     map[uint64]struct{} // ids of the requests in flight; at most RequestsMax, not counting watches
@@ -152,8 +157,8 @@ func (srv *StreamServer) openStream(stream pb.SessionService_SessionServer) (*cl
 	s.writeTimer = srv.options.Env.AfterFunc(srv.options.ResponseTimeout, s.abort)
 	s.writeTimer.Stop()
 	s.writer = frame.NewWriter(frame.Options[*pb.Response]{
-		Env: srv.options.Env, ItemsMax: srv.options.responsesMax() + streamWatchesMax, BytesMax: srv.options.ResponseBytesMax,
-		FlushBytesMax: flushBytesMax, Size: responseBytes,
+		Env: srv.options.Env, ItemsMax: srv.options.responsesMax() + streamWatchesMax + 1, // and a receipt
+		BytesMax: srv.options.ResponseBytesMax, FlushBytesMax: flushBytesMax, Size: itemBytes,
 	}, s.flush)
 	// Recv returns only when the stream ends, and the stream ends only when its handler returns. Reading therefore has
 	// its own goroutine, so that the node can end both when it closes.
@@ -220,8 +225,9 @@ func (s *clientStream) signalIdle() {
 
 // receive handles the client's frames in order. It returns why the stream is over.
 func (s *clientStream) receive() error {
-	for first := true; ; first = false {
-		message, err := s.stream.Recv()
+	var meter *transit.Meter
+	for {
+		message, err := transit.Receive(meter, s.stream.Recv)
 		if errors.Is(err, io.EOF) {
 			env.Receive(s.ended, s.node.options.Env, s.idleSignal())
 			return errFinished
@@ -230,9 +236,10 @@ func (s *clientStream) receive() error {
 			return err
 		}
 		s.node.counters.frames.Add(1)
-		if first {
+		if s.framesReceived.Add(1) == 1 {
 			s.handshakeTimer.Stop()
-			if err := s.handshake(message); err != nil {
+			meter = transit.Attach(s.stream.Context(), s.node.options.Env.Now, s.queueReceipt)
+			if err := s.handshake(message, meter != nil); err != nil {
 				return err
 			}
 		}
@@ -240,9 +247,37 @@ func (s *clientStream) receive() error {
 	}
 }
 
+// queueReceipt tells the client that a frame is arriving slowly. In the writer's queue, a receipt is a nil response.
+func (s *clientStream) queueReceipt() {
+	if !s.receiptQueued.Swap(true) {
+		s.writer.Put(nil)
+	}
+}
+
+// itemBytes returns the size of a response or a receipt.
+func itemBytes(response *pb.Response) int {
+	if response == nil {
+		return 0
+	}
+	return responseBytes(response)
+}
+
+// newFrame returns the frame for some items of the writer's queue.
+func (s *clientStream) newFrame(items []*pb.Response) *pb.SessionResponse {
+	at := slices.Index(items, nil)
+	if at < 0 {
+		return &pb.SessionResponse{Responses: items}
+	}
+	s.receiptQueued.Store(false)
+	return &pb.SessionResponse{Responses: slices.Delete(items, at, at+1), FramesReceived: s.framesReceived.Load()}
+}
+
 // handshake sends the server's first frame, and rejects a client with another protocol version or cluster id.
-func (s *clientStream) handshake(first *pb.SessionRequest) error {
+func (s *clientStream) handshake(first *pb.SessionRequest, sendsReceipts bool) error {
 	greeting := &pb.SessionResponse{Version: StreamVersion, Cluster: s.node.options.Cluster[:], WatchesMax: streamWatchesMax}
+	if sendsReceipts {
+		greeting.FramesReceived = 1
+	}
 	if err := s.stream.Send(greeting); err != nil {
 		return err
 	}
@@ -416,7 +451,9 @@ func (s *clientStream) enqueueRejection(id uint64, reason *pb.Error) {
 // flush sends responses as one frame, and returns only when gRPC has released most of it, so that queuedBytes covers gRPC's
 // buffer too. To wait for that, it follows a large frame with an empty one, which gRPC accepts only when nearly all of the
 // first has been sent.
-func (s *clientStream) flush(responses []*pb.Response) error {
+func (s *clientStream) flush(items []*pb.Response) error {
+	message := s.newFrame(items)
+	responses := message.GetResponses()
 	var sent [classCount]int
 	for _, response := range responses {
 		sent[classOf(response)] += responseBytes(response)
@@ -424,7 +461,7 @@ func (s *clientStream) flush(responses []*pb.Response) error {
 	bytes := sent[readClass] + sent[controlClass]
 	s.writeTimer.Reset(s.node.options.ResponseTimeout * time.Duration(1+bytes>>20))
 	defer s.writeTimer.Stop()
-	err := s.stream.Send(&pb.SessionResponse{Responses: responses})
+	err := s.stream.Send(message)
 	if err == nil && bytes > creditBytes {
 		err = s.stream.Send(&pb.SessionResponse{})
 	}

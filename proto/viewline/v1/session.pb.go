@@ -88,9 +88,12 @@ type SessionResponse struct {
 	Responses []*Response            `protobuf:"bytes,3,rep,name=responses,proto3" json:"responses,omitempty"`
 	// In the first frame: how many watch requests may be in flight, in addition to the other requests. 0, from older servers:
 	// they count as other requests.
-	WatchesMax    uint32 `protobuf:"varint,4,opt,name=watches_max,json=watchesMax,proto3" json:"watches_max,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WatchesMax uint32 `protobuf:"varint,4,opt,name=watches_max,json=watchesMax,proto3" json:"watches_max,omitempty"`
+	// A receipt: the server has this many of the stream's frames, and the next one is arriving slowly. 0: no receipt.
+	// In the first frame, 1 means that the server sends receipts.
+	FramesReceived uint64 `protobuf:"varint,5,opt,name=frames_received,json=framesReceived,proto3" json:"frames_received,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SessionResponse) Reset() {
@@ -147,6 +150,13 @@ func (x *SessionResponse) GetResponses() []*Response {
 func (x *SessionResponse) GetWatchesMax() uint32 {
 	if x != nil {
 		return x.WatchesMax
+	}
+	return 0
+}
+
+func (x *SessionResponse) GetFramesReceived() uint64 {
+	if x != nil {
+		return x.FramesReceived
 	}
 	return 0
 }
@@ -1286,13 +1296,14 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x0eSessionRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x120\n" +
-	"\brequests\x18\x03 \x03(\v2\x14.viewline.v1.RequestR\brequests\"\x9b\x01\n" +
+	"\brequests\x18\x03 \x03(\v2\x14.viewline.v1.RequestR\brequests\"\xc4\x01\n" +
 	"\x0fSessionResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\xf4\x11\n" +
+	"watchesMax\x12'\n" +
+	"\x0fframes_received\x18\x05 \x01(\x04R\x0eframesReceived\"\xf4\x11\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +

@@ -1337,9 +1337,12 @@ func (x *CommitOnePhaseRequest) GetUnlogged() bool {
 
 // ReserveRequest acts on the reservation that earlier requests of the same session have made, if it still exists.
 type ReserveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Claim         uint64                 `protobuf:"varint,1,opt,name=claim,proto3" json:"claim,omitempty"`
-	Action        ReserveAction          `protobuf:"varint,2,opt,name=action,proto3,enum=viewline.v1.ReserveAction" json:"action,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Claim  uint64                 `protobuf:"varint,1,opt,name=claim,proto3" json:"claim,omitempty"`
+	Action ReserveAction          `protobuf:"varint,2,opt,name=action,proto3,enum=viewline.v1.ReserveAction" json:"action,omitempty"`
+	// A commit is about to get its timestamp, and may need this long to arrive. The shard keeps its threshold far enough
+	// behind, within its own limit. This needs no reservation. Older servers ignore it.
+	TransitMillis uint32 `protobuf:"varint,3,opt,name=transit_millis,json=transitMillis,proto3" json:"transit_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1386,6 +1389,13 @@ func (x *ReserveRequest) GetAction() ReserveAction {
 		return x.Action
 	}
 	return ReserveAction_RESERVE_ACTION_UNSPECIFIED
+}
+
+func (x *ReserveRequest) GetTransitMillis() uint32 {
+	if x != nil {
+		return x.TransitMillis
+	}
+	return 0
 }
 
 type ReserveResponse struct {
@@ -4084,10 +4094,11 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\n" +
 	"prefetched\x18\x03 \x01(\bR\n" +
 	"prefetched\x12\x1a\n" +
-	"\bunlogged\x18\x04 \x01(\bR\bunlogged\"Z\n" +
+	"\bunlogged\x18\x04 \x01(\bR\bunlogged\"\x81\x01\n" +
 	"\x0eReserveRequest\x12\x14\n" +
 	"\x05claim\x18\x01 \x01(\x04R\x05claim\x122\n" +
-	"\x06action\x18\x02 \x01(\x0e2\x1a.viewline.v1.ReserveActionR\x06action\"\x11\n" +
+	"\x06action\x18\x02 \x01(\x0e2\x1a.viewline.v1.ReserveActionR\x06action\x12%\n" +
+	"\x0etransit_millis\x18\x03 \x01(\rR\rtransitMillis\"\x11\n" +
 	"\x0fReserveResponse\"\xb5\x01\n" +
 	"\vLockRequest\x12\x14\n" +
 	"\x05claim\x18\x01 \x01(\x04R\x05claim\x12\x14\n" +
