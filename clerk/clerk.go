@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/access/forward"
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/logging/lograte"
@@ -63,8 +64,8 @@ func Dial(ctx context.Context, options Options) (*Clerk, error) {
 		return nil, err
 	}
 	router, err := route.Open(ctx, route.Options{
-		Coordinators: options.Coordinators, Cluster: options.Cluster, Dial: options.dial(), Logger: options.Logger,
-		RefusedTimeout: options.RefusedTimeout,
+		Coordinators: options.Coordinators, Cluster: options.Cluster, Dial: forward.Allow(options.dial()),
+		Logger: options.Logger, RefusedTimeout: options.RefusedTimeout,
 	})
 	if refusal := (*route.Error)(nil); errors.As(err, &refusal) && refusal.Code == pb.Code_CODE_DENIED {
 		return nil, deniedError(refusal)

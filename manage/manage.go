@@ -18,6 +18,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/access/forward"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
@@ -75,6 +76,7 @@ func Dial(ctx context.Context, options Options) (*Client, error) {
 		}
 		options.DialOptions = append([]grpc.DialOption{source.DialOption(certs.ClientOptions{})}, options.DialOptions...)
 	}
+	options.DialOptions = forward.Allow(options.DialOptions)
 	addresses := slices.Clone(options.Coordinators)
 	for i := range addresses {
 		addresses[i] = strings.TrimSpace(addresses[i])

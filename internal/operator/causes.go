@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,12 +55,34 @@ func connectionProblem(err error) string {
 	}
 }
 
+// isRefused reports whether a connection was refused. gRPC keeps only the text of the dialer's error.
+func isRefused(err error) bool {
+	return status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), "refused")
+}
+
+// AssessRunning is Assess for a caller that has just received the map, so that some node is running. If none responds
+// at its advertised address, even a refused connection does not show that a node is down.
+func AssessRunning(replicas []Replica) Assessment {
+	result := Assess(replicas)
+	replicas = slices.Clone(replicas)
+	for i := range replicas {
+		switch r := &replicas[i]; {
+		case r.refused:
+			r.connectionProblem = cmp.Or(r.connectionProblem, "connection refused")
+		case r.foreignCluster != "":
+			r.connectionProblem = "another cluster responds there"
+		}
+	}
+	result.Sentence = cmp.Or(describeNoContact(replicas), result.Sentence)
+	return result
+}
+
 // describeNoContact returns the whole verdict if no node could be reached, and otherwise "".
 func describeNoContact(replicas []Replica) string {
 	if len(replicas) == 0 || slices.ContainsFunc(replicas, func(r Replica) bool { return r.connectionProblem == "" }) {
 		return ""
 	}
-	return fmt.Sprintf("This machine reaches no node at the address that the cluster has for it (%s: %s), so the state "+
+	return fmt.Sprintf("This machine reaches no node at its advertised address (%s: %s), so the state "+
 		"of the groups is unknown; if the nodes are running, run the command in their network.",
 		replicas[0].Address, replicas[0].connectionProblem)
 }

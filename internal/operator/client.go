@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/access/forward"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
@@ -22,6 +23,7 @@ var ErrDenied = sentinel.New("operator: denied")
 
 // newConnection returns a connection to a node, which connects on first use.
 func newConnection(address string, dial []grpc.DialOption) (*grpc.ClientConn, error) {
+	address, dial = forward.Resolve(address, dial)
 	// The proxy in the environment is for web traffic and cannot reach the nodes.
 	options := append([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy()}, dial...)
 	connection, err := grpc.NewClient("passthrough:///"+address, options...)

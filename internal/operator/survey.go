@@ -113,6 +113,8 @@ type Replica struct {
 	foreignCluster string
 	// connectionProblem describes Error if its cause may be on this machine.
 	connectionProblem string
+	// refused is set if nothing listens at Address, as seen from this machine.
+	refused bool
 }
 
 // Survey queries all nodes in parallel, and returns one element for each member, in the order of groups. Replica.Error is set
@@ -175,6 +177,7 @@ func survey(ctx context.Context, groups []Group, states bool, dial []grpc.DialOp
 func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err error) {
 	if err != nil {
 		r.Error, r.connectionProblem = err.Error(), connectionProblem(err)
+		r.refused = isRefused(err)
 		return
 	}
 	if of := hex.EncodeToString(response.GetCluster()); cluster != "" && of != cluster {

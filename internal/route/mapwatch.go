@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/access/forward"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/text/groupname"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -85,6 +86,7 @@ func (r *Router) subscribe(w *mapWatcher, address string, alias bool) (moved boo
 	if alias {
 		dial = certs.AllowAlias(dial)
 	}
+	dialed, _ := forward.Resolve(address, dial)
 	connection, err := r.connect(address, dial)
 	if err != nil {
 		return false, err
@@ -112,6 +114,7 @@ func (r *Router) subscribe(w *mapWatcher, address string, alias bool) (moved boo
 		r.mu.Lock()
 		r.subscription = subscription{address: address, heard: r.now(), end: cancel}
 		r.mu.Unlock()
+		r.detectForwarding(dialed, update)
 		if err = r.applyUpdate(w, update); err == nil && w.heard(address, r.coordinatorPrimary(update), !update.GetNotMember(), time.Duration(r.now())) {
 			return true, nil
 		}
@@ -443,6 +446,8 @@ func (r *Router) classify(address string, err error) probeResult {
 	switch _, refusal, refused := strings.Cut(message, "Error while dialing: "); {
 	case refused:
 		return probeResult{text: address + ": " + strings.TrimSuffix(refusal, `"`), refused: true}
+	case respondsWithHTTP1(message):
+		return probeResult{text: address + " is an HTTP port, not the address of a node's --listen", other: true}
 	case certs.HasCause(err, certs.ErrPeer): // unlikely to change soon
 		_, why, _ := strings.Cut(message, "handshake failed: ")
 		return probeResult{text: strings.TrimSuffix(why, `"`), refused: true}
@@ -453,6 +458,13 @@ func (r *Router) classify(address string, err error) probeResult {
 	default:
 		return probeResult{text: address + ": " + message}
 	}
+}
+
+// respondsWithHTTP1 recognizes the errors for a server that has only HTTP/1.1, without and with TLS. gRPC keeps only
+// their text.
+func respondsWithHTTP1(message string) bool {
+	return strings.Contains(message, "looked like an HTTP/1.1 header") ||
+		strings.Contains(message, "tls: no application protocol")
 }
 
 // describeServer describes a server that lacks the coordinator's service.

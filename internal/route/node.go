@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/access/forward"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/sys/fastio"
@@ -117,10 +118,11 @@ func (r *Router) connect(address string, dial []grpc.DialOption) (Connection, er
 	if r.options.Connect != nil {
 		return r.options.Connect(address)
 	}
-	return grpc.NewClient("passthrough:///"+address, slices.Concat([]grpc.DialOption{
+	target, dial := forward.Resolve(address, dial)
+	return grpc.NewClient("passthrough:///"+target, slices.Concat([]grpc.DialOption{
 		grpc.WithTransportCredentials(transit.Plaintext()),
 		grpc.WithNoProxy(),
-		dialerFor(address),
+		dialerFor(target),
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
@@ -440,7 +442,8 @@ func (r *Router) disconnected(n *node, lived bool, err error) time.Duration {
 	}
 	n.lastFailure = event{kind: eventNoStream, address: n.address, err: err}
 	if !errors.Is(err, ErrFull) && !errors.Is(err, ErrDenied) {
-		n.lastFailure = event{kind: eventBroken, address: n.address, err: fmt.Errorf("%w: %s: %w", ErrNotConnected, n.address, err)}
+		err = fmt.Errorf("%w: %s: %w", ErrNotConnected, r.describeAddress(n.address), err)
+		n.lastFailure = event{kind: eventBroken, address: n.address, err: err}
 	}
 	for _, g := range groups {
 		for q := g.first(); q != nil && (n.lastFailure.kind == eventNoStream || g.single != nil); q = g.first() {

@@ -46,7 +46,7 @@ type Options struct {
 	// Cluster is the expected cluster id. If it is zero, all Coordinators that respond must have the same id.
 	Cluster [16]byte
 	// Dial is added to the Router's own gRPC options for every connection, and overrides them. Without credentials,
-	// connections are plaintext.
+	// connections are plaintext. With forward.Allow, a single node may be behind a forwarded port.
 	Dial []grpc.DialOption
 	// MapDial overrides Dial for the subscription to the map, which any replica of the coordinator can serve.
 	MapDial []grpc.DialOption

@@ -52,7 +52,7 @@ is not serving.`,
 				return err
 			}
 			replicas := operator.Survey(ctx, groups, a.DialOptions...)
-			assessment := operator.Assess(replicas)
+			assessment := operator.AssessRunning(replicas)
 			serving := assessment.Health != operator.Waiting && assessment.Health != operator.Down
 			var notes []string
 			if serving && a.Output != "json" {

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/access/enroll"
+	"github.com/viewline/viewline/internal/access/forward"
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/logging/logqueue"
 	"github.com/viewline/viewline/internal/server"
@@ -97,7 +98,8 @@ func (a *App) UseEmbedded(store *server.Store) {
 
 // Run builds a command tree with newRoot, adds the global flags, executes one command line, and returns its exit code.
 func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(*App) *cobra.Command) int {
-	a := &App{Streams: streams, arguments: arguments, DialOptions: server.DialThrough(streams.Network, "")}
+	a := &App{Streams: streams, arguments: arguments}
+	a.DialOptions = forward.Allow(server.DialThrough(streams.Network, ""))
 	a.Log = cmp.Or(a.Log, new(logqueue.Queue))
 	defer a.closeLog()
 	a.Notice.to = a.Progress()

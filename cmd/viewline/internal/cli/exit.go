@@ -215,7 +215,7 @@ func unavailableErrors() []errorClass {
 		{
 			[]error{clerk.ErrNoCoordinator, route.ErrNoCoordinator},
 			ExitUnavailable,
-			"pass the addresses of the coordinator, not of a shard: --coordinators HOST:PORT,...",
+			"pass the addresses of the coordinator, not of a shard or a gateway: --coordinators HOST:PORT,...",
 		},
 		{
 			[]error{ErrNoCoordinator},
