@@ -71,6 +71,9 @@ type Options struct {
 	// ClockWait is how long a new primary waits for the clocks of a majority before it serves; by default it does not.
 	// Without them it continues from the inherited time, which after a shutdown of all members is far behind.
 	ClockWait time.Duration
+	// Unissued is a result of Server.Unissued from any earlier run of this replica. If no primary has served since, the
+	// replica need not wait for the high-water mark.
+	Unissued state.Unissued
 	// TickInterval is how often the deadlines of waiting requests are checked, how often a backup with watchers checks
 	// for a new primary, and how long the primary waits before it retries a failed operation. The default is 100 ms,
 	// and the maximum one second.

@@ -47,10 +47,14 @@ func (s *Server) onEvent(event replication.Event) {
 		if leads {
 			// All inherited operations are applied, so earlier primaries issued nothing above this high-water mark.
 			mark := s.state.Mark()
-			s.oracle.Lead(mark)
-			s.common.Lead(mark)
+			last := s.oracle.Resume(mark, s.options.Unissued)
+			s.common.Lead(last)
 			s.sampleClocks()
-			s.time.Begin(mark, s.readClocks())
+			if last < mark {
+				s.time.Resume(last, s.readClocks())
+			} else {
+				s.time.Begin(mark, s.readClocks())
+			}
 			s.term = &term{view: event.View, began: s.run.Now(), memberChanges: map[uint32][]*waiter{}}
 			s.counts.terms++
 			s.options.Logger.Info("became the coordinator's primary", "view", event.View, "mark", uint64(mark))

@@ -78,6 +78,16 @@ func (s *Server) Close() error {
 	return nil
 }
 
+// Unissued returns a value for Options.Unissued. ok is false before Close, or if no timestamps are left.
+func (s *Server) Unissued() (left state.Unissued, ok bool) {
+	s.run.Step(func() {
+		if s.closed {
+			left = s.oracle.Unissued()
+		}
+	})
+	return left, left.After < left.Mark
+}
+
 // mapOrLayout returns the replicated map, the layout if there is none yet, or nil.
 func (s *Server) mapOrLayout() *state.Map {
 	if current := s.state.Map(); current != nil {

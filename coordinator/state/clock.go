@@ -59,6 +59,13 @@ func (t *Time) Begin(mark txn.Timestamp, r Reading) {
 		t.now = clock
 	}
 	t.markReachedAt = r.Steady + min(t.now-clock, headroomMillisMax*1000)
+	t.advance(0, r)
+}
+
+// Resume is Begin from a timestamp that has been issued. Continuing there expires no key early, so it needs no wait.
+func (t *Time) Resume(last txn.Timestamp, r Reading) {
+	t.Begin(last, r)
+	t.markReachedAt = r.Steady
 }
 
 // MicrosToMark returns the microseconds until the clock reaches the inherited high-water mark. Until then the primary must

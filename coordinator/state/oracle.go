@@ -60,6 +60,25 @@ func (o *Oracle) Lead(mark txn.Timestamp) {
 	o.last = max(o.last, mark) // rule: AboveInherited
 }
 
+// Unissued says that no timestamp above After has been issued, for as long as the replicated high-water mark is Mark.
+// That never becomes false, because every primary raises the mark before it issues a timestamp.
+type Unissued struct{ After, Mark txn.Timestamp }
+
+// Unissued returns what the last term has left of its high-water mark. It is valid only after StepDown.
+func (o *Oracle) Unissued() Unissued { return Unissued{After: o.last, Mark: o.mark} }
+
+// Resume is Lead for a replica that knows what some earlier term has left unissued. It returns the largest timestamp
+// that may have been issued.
+func (o *Oracle) Resume(mark txn.Timestamp, left Unissued) (last txn.Timestamp) {
+	last = min(left.After, mark)
+	if left.Mark != mark { // rule: UnissuedAtMark
+		last = mark
+	}
+	o.Lead(last)
+	o.applied = mark
+	return last
+}
+
 // StepDown ends the term.
 func (o *Oracle) StepDown() { o.leading = false }
 

@@ -47,5 +47,8 @@ const (
 	RuleRosterSeen
 	// RuleShardIDIsNew: the id of a shard is never used again.
 	RuleShardIDIsNew
+	// RuleUnissuedAtMark: the timestamps that a primary has left unissued are used only if the high-water mark has not
+	// risen since.
+	RuleUnissuedAtMark
 	ruleCount
 )

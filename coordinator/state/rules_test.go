@@ -133,6 +133,20 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
+	RuleUnissuedAtMark: func(options Options) error {
+		s := New(options)
+		first := newPrimary(options, s)
+		_, _ = first.next(1000, 1)
+		first.oracle.StepDown()
+		before, _ := newPrimary(options, s).next(5000, 1) // it crashes
+		third := &primary{state: s, oracle: NewOracle(options)}
+		third.oracle.Resume(s.Mark(), first.oracle.Unissued())
+		after, err := third.next(2000, 1)
+		if err == nil && after <= before {
+			return fmt.Errorf("%d after %d: the primary resumed an outdated term", after, before)
+		}
+		return err
+	},
 	RuleIncreasing: func(options Options) error {
 		p := newPrimary(options, New(options))
 		last := txn.Timestamp(0)

@@ -82,7 +82,10 @@ func (f Final) Unwrap() error { return f.Err }
 
 // Poll repeats a function, with backoff, until it succeeds, returns a Final, or ctx ends. In the last case it returns
 // the context's error and the last error that the context did not cause.
-func Poll(ctx context.Context, try func() error) error {
+func Poll(ctx context.Context, try func() error) error { return PollEvery(ctx, pollInterval, try) }
+
+// PollEvery is Poll with another first interval, for a function that needs no connection.
+func PollEvery(ctx context.Context, interval time.Duration, try func() error) error {
 	start := time.Now()
 	var last error
 	for {
@@ -94,7 +97,7 @@ func Poll(ctx context.Context, try func() error) error {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if !env.Pause(ctx, min(max(time.Since(start)/5, pollInterval), pollIntervalMax)) {
+		if !env.Pause(ctx, min(max(time.Since(start)/5, interval), pollIntervalMax)) {
 			return fmt.Errorf("%w: %w", ctxerr.Cause(ctx), last)
 		}
 	}

@@ -157,9 +157,10 @@ func (n *RunningNode) shareMemory() {
 	n.caches.Resize()
 }
 
-// keepMemoryShared calls shareMemory until ctx ends.
-func (n *RunningNode) keepMemoryShared(ctx context.Context) {
+// followChanges follows the node's memory and the size of its cluster, until ctx ends.
+func (n *RunningNode) followChanges(ctx context.Context) {
 	for env.Pause(ctx, memoryShareInterval) {
+		n.checkSingle()
 		n.shareMemory()
 	}
 }

@@ -138,6 +138,8 @@ type RunningNode struct {
 	latencies *metrics.Latencies
 	// store is nil for a node whose replicas are placed manually.
 	store *Store
+	// single is set while that store is a whole cluster; see checkSingle.
+	single atomic.Bool
 	// certificates is nil without TLS. dial holds the options for connections to other nodes.
 	certificates *certs.Source
 	dial         []grpc.DialOption
@@ -268,7 +270,7 @@ func (n *RunningNode) start() error {
 	n.sicknessTasks.start(n.watchSickness)
 	n.shareMemory()
 	if n.store != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Memory != 0 }) {
-		n.agentTasks.start(n.keepMemoryShared)
+		n.agentTasks.start(n.followChanges)
 	}
 	return n.openAdmin()
 }

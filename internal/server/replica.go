@@ -304,12 +304,16 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 				clocks.pollNow()
 				r.auditPrimary(view)
 			},
-			AutoShards: r.node.options.autoShards,
-			CallShard:  r.shardCaller(id), MovePartBytes: r.node.options.movePartBytes, Trace: r.probe, Backlog: &r.backlog,
+			AutoShards: r.node.options.autoShards, Unissued: r.loadUnissued(),
+			CallShard: r.shardCaller(id), MovePartBytes: r.node.options.movePartBytes, Trace: r.probe, Backlog: &r.backlog,
 		})
 		if err != nil {
 			return nil, nil, fmt.Errorf("cluster: %w", err)
 		}
+		r.onClose(func() error {
+			r.saveUnissued(serving)
+			return nil
+		})
 		serving.RegisterMapService(r.node.maps)
 		return serving, serving.StateMachine(), nil
 	}

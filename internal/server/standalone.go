@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -114,7 +115,7 @@ func (n *RunningNode) checkMembers(self uint32, members []replication.Member) er
 //
 // It skips the shards that may stay closed.
 func (s *Store) awaitServing(ctx context.Context, address string, stored []string) error {
-	return operator.Poll(ctx, func() (err error) {
+	return operator.PollEvery(ctx, time.Millisecond, func() (err error) {
 		var awaited []*localReplica
 		for i, r := range s.node.replicas {
 			if !r.mayStayClosed(stored[i] != address) {
@@ -215,4 +216,11 @@ func (n *RunningNode) isOnlyMember() bool {
 		return len(members) == 0 && r.config.Joining ||
 			slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != r.config.Replica })
 	})
+}
+
+// checkSingle finds out whether the node is a store without other nodes. Such a node saves work that only others would
+// need. No safety rule depends on the result, so it may be outdated.
+func (n *RunningNode) checkSingle() {
+	a := n.agent.Load()
+	n.single.Store(n.store != nil && (a == nil || a.alone.Load()) && n.isOnlyMember())
 }

@@ -119,6 +119,7 @@ func OpenStore(ctx context.Context, options StoreOptions) (*Store, error) {
 			return nil, s.directory.close(errors.Join(err, s.release()))
 		}
 	}
+	s.node.checkSingle()
 	return s, nil
 }
 

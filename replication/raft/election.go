@@ -88,6 +88,41 @@ func (r *Replica) wouldVote(m *pb.RaftMessage) (uint64, bool) {
 	return term, m.GetIndexTerm() > last || m.GetIndexTerm() == last && m.GetIndex() >= index
 }
 
+// hasAlwaysBeenAlone reports whether the group still has its first configuration, with no server but this one.
+func (r *Replica) hasAlwaysBeenAlone() bool {
+	servers := r.raft.GetConfiguration().Configuration().Servers
+	if len(servers) != 1 || servers[0].ID != r.options.self().server() {
+		return false
+	}
+	checked := uint64(1)                               // the first entry is the configuration
+	snapshots, _ := r.options.Storage.snapshots.List() // it never fails
+	for _, snapshot := range snapshots {
+		if snapshot.ConfigurationIndex > 1 {
+			return false
+		}
+		checked = snapshot.Index
+	}
+	for index := checked + 1; index <= r.raft.LastIndex(); index++ {
+		var entry hraft.Log
+		if r.guard.GetLog(index, &entry) != nil || entry.Type == hraft.LogConfiguration {
+			return false
+		}
+	}
+	return true
+}
+
+// electSelf starts an election at once, in a group in which no other replica can be the leader or hold a lease. The
+// library checks for a leader whenever its timeout is reduced.
+func (r *Replica) electSelf(storedTerm uint64) {
+	r.rpc.leases.release(storedTerm)
+	normal := r.raft.ReloadableConfig()
+	longer := normal
+	longer.HeartbeatTimeout++
+	longer.ElectionTimeout++
+	_ = r.raft.ReloadConfig(longer) // both are valid
+	_ = r.raft.ReloadConfig(normal)
+}
+
 // firstLeaderPoll is how often a replica that defers to FirstPrimary checks for a leader.
 const firstLeaderPoll = 10 * time.Millisecond
 

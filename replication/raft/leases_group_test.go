@@ -71,3 +71,25 @@ func TestHandoverWaitsForNoLease(t *testing.T) {
 		})
 	}
 }
+
+// A replica that once had other members may have granted one of them a lease.
+func TestOnlyAReplicaThatWasAlwaysAloneLeadsAtOnce(t *testing.T) {
+	for _, size := range []int{1, 2} {
+		testutil.RunVirtual(t, fmt.Sprint(size), func(t *testing.T) {
+			g := newChanging(t, size, nil)
+			if size > 1 {
+				g.become(0)
+				g.eventually("one voter", g.replicas[0].Settled)
+			}
+			for range 2 { // from the log, and from a snapshot
+				g.commit("a")
+				g.stop(0)
+				g.start(0)
+				time.Sleep(100 * time.Millisecond)
+				require.Equal(t, size == 1, g.replicas[0].Status().Leading)
+				g.commit("b")
+				require.NoError(t, g.replicas[0].Checkpoint(t.Context()))
+			}
+		})
+	}
+}

@@ -125,7 +125,8 @@ func (r *Replica) build() error {
 	r.rpc = newRPC(o, r.reads, &r.lostLog, telemetry.NewNotices(o.Logger), &r.counters)
 	r.rpc.election, r.rpc.onAsk, r.rpc.onAskResponse = r, r.handleMembershipRequest, r.handleMembershipResponse
 	r.rpc.readIndex, r.rpc.serveRepair = r.readIndex, r.serveRepair
-	r.rpc.leases.start(o, r.counters.lastTerm.Load())
+	storedTerm := r.counters.lastTerm.Load()
+	r.rpc.leases.start(o, storedTerm)
 	var library atomic.Pointer[hraft.Raft]
 	r.rpc.leads = func(term uint64) bool {
 		made := library.Load()
@@ -165,6 +166,8 @@ func (r *Replica) build() error {
 	r.logOpened()
 	if recovers || defers {
 		r.running.Go(r.restoreTimeouts)
+	} else if r.hasAlwaysBeenAlone() {
+		r.electSelf(storedTerm)
 	}
 	r.start()
 	return nil
