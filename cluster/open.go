@@ -18,7 +18,7 @@ import (
 var ErrInUse = datadir.ErrInUse
 
 const (
-	// closeTimeout is how long Store.Close waits for the requests of other clients.
+	// closeTimeout is how long Store.Close waits for checkpoints, and for the requests of other clients.
 	closeTimeout = 10 * time.Second
 	// listenTimeout is how long Store.Addr waits until the store serves at its new address.
 	listenTimeout = 30 * time.Second
@@ -115,7 +115,8 @@ func (s *Store) Addr() string {
 	return s.address
 }
 
-// Close closes the clerk, stops the node and unlocks the directory. Closing twice is harmless.
+// Close closes the clerk, stops the node and unlocks the directory. After many writes, it first writes a checkpoint, so
+// that the next Open is quick. Closing twice is harmless.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -81,6 +81,7 @@ func (s *fileSnapshot) WriteFiles(head io.Writer, files replication.FileWriter) 
 		if err == nil {
 			disk.checkpointed(s.state)
 			disk.log.checkpointed(s.logPosition, s.server.loop.Now())
+			disk.log.stateBytes = s.server.state.Bytes()
 			disk.space.checkpoints++
 			writer.shortage.Ease()
 		}

@@ -125,7 +125,7 @@ func (d *diskDriver) reclaim() {
 	if bytes != space.bytes || s.counters.committed != space.commits {
 		space.changedUntil, space.bytes, space.commits = until, bytes, s.counters.committed
 	}
-	if d.store == nil && space.peakBytes-bytes >= max(space.peakBytes/shrinkShare, shrinkBytesMin) {
+	if d.store == nil && hasShrunk(space.peakBytes, bytes) {
 		space.shrunkUntil, space.peakBytes = until, 0
 	}
 	space.peakBytes = max(space.peakBytes, bytes)
@@ -136,8 +136,14 @@ func (d *diskDriver) reclaim() {
 		space.movedUntil = until
 	}
 	due = due || (space.checkpoints < space.movedUntil && d.log.end-d.log.previous > space.room.SpareBytes/moveLogShare)
-	mayFit := !full || min(d.log.unwritten(), liveBytes) <= space.room.FreeBytes
-	if due && mayFit && d.isIdle() {
+	if due && d.mayFitCheckpoint(liveBytes) && d.isIdle() {
 		d.requestCheckpoint()
 	}
+}
+
+func hasShrunk(before, now int64) bool { return before-now >= max(before/shrinkShare, shrinkBytesMin) }
+
+func (d *diskDriver) mayFitCheckpoint(liveBytes int64) bool {
+	room := d.space.room
+	return room.Own < rows.DiskFull || min(d.log.unwritten(), liveBytes) <= room.FreeBytes
 }

@@ -20,6 +20,7 @@ type logMeter struct {
 	bytesMax              int64 // 0 for no limit
 	end, newest, previous int64 // the positions of the state, and of the last two checkpoints
 	checkpointedAt        time.Time
+	stateBytes            int64 // the memory of the state after the newest checkpoint
 }
 
 func (m *logMeter) add(operations [][]byte) {

@@ -30,22 +30,32 @@ func (s *Server) advance(term *term) {
 		return
 	}
 	s.sampleTimestamp(term)
-	behind := func(lag time.Duration) txn.Timestamp { return term.issuedBefore(s.loop.Now().Add(-lag)) }
-	target := history.Advance{
-		Lead: term.number, Threshold: behind(s.options.ThresholdLag), VersionHorizon: behind(s.options.VersionHorizonLag),
-		RecordHorizon: behind(s.options.RecordHorizonLag),
-	}
 	interval := s.options.AdvanceInterval
 	if s.disk.store != nil {
 		interval /= spilledAdvances
 	}
-	again := func() { s.after(interval, func() { s.advance(term) }) }
-	resets := s.continueReset(&target)
-	shortens := s.shortenHistory(term, &target) || resets
-	if !shortens && !s.shouldAdvance(term, target) {
-		again()
-		return
+	again := func(error) { s.after(interval, func() { s.advance(term) }) }
+	if target, shortens := s.nextLimits(term); shortens || s.shouldAdvance(term, target) {
+		s.proposeLimits(term, target, shortens, again)
+	} else {
+		again(nil)
 	}
+}
+
+// nextLimits returns where the threshold and the horizons belong now, and whether that shortens the history.
+func (s *Server) nextLimits(term *term) (target history.Advance, shortens bool) {
+	behind := func(lag time.Duration) txn.Timestamp { return term.issuedBefore(s.loop.Now().Add(-lag)) }
+	target = history.Advance{
+		Lead: term.number, Threshold: behind(s.options.ThresholdLag), VersionHorizon: behind(s.options.VersionHorizonLag),
+		RecordHorizon: behind(s.options.RecordHorizonLag),
+	}
+	resets := s.continueReset(&target)
+	shortens = s.shortenHistory(term, &target) || resets
+	return target, shortens
+}
+
+// proposeLimits logs a result of nextLimits, as a deferred proposal.
+func (s *Server) proposeLimits(term *term, target history.Advance, shortens bool, done func(error)) {
 	term.extraBytes = 0
 	if s.options.ExtraHistory && !shortens {
 		s.extendHistory(term, &target)
@@ -58,7 +68,7 @@ func (s *Server) advance(term *term) {
 		} else if _, due := term.advanceWarnings.Allow(s.loop.Now(), 1); due && s.term == term {
 			s.options.Logger.Warn("cannot advance the threshold and the horizons", "shard", s.options.Shard, "error", result.Err)
 		}
-		again()
+		done(result.Err)
 	})
 }
 

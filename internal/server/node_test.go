@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/testkit/blocker"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/memnet"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
@@ -27,7 +28,10 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-func TestMain(m *testing.M) { testutil.Main(m) }
+func TestMain(m *testing.M) {
+	blocker.Main()
+	testutil.Main(m)
+}
 
 const goodLayout = `
 directory = "data"

@@ -63,6 +63,7 @@ func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) 
 	n.options.Logger.Info("draining")
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), drain)
 	defer cancel()
+	n.maintain(limited)
 	return n.Drain(limited)
 }
 

@@ -120,6 +120,7 @@ func OpenStore(ctx context.Context, options StoreOptions) (*Store, error) {
 		}
 	}
 	s.node.checkSingle()
+	s.node.maintain(ctx) // the program may exit without a shutdown
 	return s, nil
 }
 

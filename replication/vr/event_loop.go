@@ -291,8 +291,12 @@ func (l *eventLoop) persist(ready *core.Ready) error {
 	if err := l.awaitWrites(); err != nil || nothing {
 		return err
 	}
+	batch := Batch(ready.Batch())
+	if batch.TruncateBelow > 0 && len(l.observed.Members) == 1 {
+		batch.Sync = true // otherwise it waits for the next write, before which a single node may rest or exit
+	}
 	began := l.env.Now()
-	if err := l.options.Storage.Write(Batch(ready.Batch())); err != nil {
+	if err := l.options.Storage.Write(batch); err != nil {
 		return fmt.Errorf("%w: %w", errWrite, err)
 	}
 	if ready.MustSync {

@@ -269,7 +269,7 @@ func (l *Log) continueAfterLoad(next *plannedState) error {
 		last.end, last.last, last.lastHash = uint64(l.scan.unconfirmed.at), l.scan.before.Last, l.scan.before.LastHash
 		next.entries = l.scan.unconfirmed.entries
 		next.list.open = false
-	case l.scan.torn:
+	case l.scan.torn, l.end > reopenedBytesMax:
 		next.list.open = false
 	default:
 		var err error

@@ -104,7 +104,10 @@ func (l *Log) Write(c *Change, record func(Metadata) error) error {
 
 func (l *Log) perform(c *Change, record func(Metadata) error) error {
 	if l.canAppend(c) {
-		return l.append(c)
+		if err := l.append(c); err != nil || !l.hasObsoleteSegment() {
+			return err
+		}
+		return l.recordEnd() // a short-lived process would never reach the timer
 	}
 	// rule: SegmentBeforeList
 	if err := l.syncTail(nil, 0); err != nil {
@@ -133,11 +136,15 @@ func (l *Log) perform(c *Change, record func(Metadata) error) error {
 }
 
 // canAppend reports whether a change can be appended to the open segment: it adds entries or a commit-number, and any
-// truncation can be deferred.
+// truncation can follow separately.
 func (l *Log) canAppend(c *Change) bool {
 	cuts := c.Truncate && c.TruncateAbove < l.bounds.Last
 	return !c.NeedsRecord && c.Restart == nil && !cuts && c.TruncateBelow <= l.bounds.Last && l.tail != nil &&
 		l.end < l.options.Bytes && len(splitFrames(c.Entries)) == 1
+}
+
+func (l *Log) hasObsoleteSegment() bool {
+	return len(l.list.segments) > 1 && l.list.segments[0].last < l.keep
 }
 
 // append writes a batch at the end, and makes it durable.

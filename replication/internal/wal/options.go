@@ -13,6 +13,8 @@ const (
 	// segmentBytesMax is the size at which a new segment is started. The head of the log is truncated in whole
 	// segments.
 	segmentBytesMax = 8 << 20
+	// reopenedBytesMax is that size at a start. Every start reads the open segment, which cannot be truncated.
+	reopenedBytesMax = 256 << 10
 	// growBytes is the step in which a segment is preallocated with zeros. An fsync takes about half as long if it does
 	// not extend the file.
 	growBytes = 256 << 10
