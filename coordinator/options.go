@@ -74,6 +74,9 @@ type Options struct {
 	// Unissued is a result of Server.Unissued from any earlier run of this replica. If no primary has served since, the
 	// replica need not wait for the high-water mark.
 	Unissued state.Unissued
+	// MayRest reports whether an idle primary may stop raising the high-water mark. By default it may not. All shards
+	// must then use this machine's clock. MayRest must not block or call the server.
+	MayRest func() bool
 	// TickInterval is how often the deadlines of waiting requests are checked, how often a backup with watchers checks
 	// for a new primary, and how long the primary waits before it retries a failed operation. The default is 100 ms,
 	// and the maximum one second.
@@ -141,6 +144,9 @@ func (o Options) withDefaults() Options {
 	o.Env = env.Or(o.Env)
 	if o.Now == nil {
 		o.Now = o.Env.Now
+	}
+	if o.MayRest == nil {
+		o.MayRest = func() bool { return false }
 	}
 	if o.Clocks == nil {
 		o.Clocks = func() []time.Time { return nil }

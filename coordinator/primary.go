@@ -27,6 +27,10 @@ type term struct {
 	forced []uint32
 	// serving is set if there is a map, and the high-water mark allows timestamps to be issued.
 	serving bool
+	// usedAt is when a request last needed the high-water mark. waking is set while the first mark after a rest is in
+	// flight; see rest.go.
+	usedAt          time.Time
+	resting, waking bool
 	// waiting are the requests for the next read barrier; round are those that share the one in flight.
 	waiting       []*waiter
 	round         []*waiter
@@ -130,7 +134,12 @@ func (s *Server) maintain() {
 		s.refreshWithin(clockCheckInterval)
 		return
 	}
-	s.raiseMark(t, now)
+	rested := t.resting
+	t.resting = s.shouldRest(t, now)
+	if !t.resting {
+		s.raiseMark(t, now)
+	}
+	t.waking = (t.waking || rested) && t.raisingMark
 	t.serving = t.serving || s.state.Map() != nil && s.oracle.Ready(now)
 	s.startMover(t)
 	s.startRound(t)
@@ -138,7 +147,9 @@ func (s *Server) maintain() {
 	if len(t.waiting)+len(t.round)+len(t.memberChanges) > 0 || s.primary.View != uint64(t.view) || s.primary.Address == "" {
 		s.refreshWithin(s.options.TickInterval) // the group's status may lag behind its event
 	}
-	if !t.raisingMark {
+	if t.resting {
+		s.refreshWithin(restRefreshInterval)
+	} else if !t.raisingMark {
 		s.refreshWithin(time.Duration(s.oracle.MillisToNextMark(now)) * time.Millisecond)
 	}
 }
@@ -153,6 +164,7 @@ func (s *Server) raiseMark(t *term, nowMillis uint64) {
 	proposed := s.run.Now()
 	s.propose(t, state.RaiseMark{Mark: mark}, func(applied bool) {
 		t.raisingMark = false
+		t.waking = false
 		// The oracle may use the mark only when the group confirms that this operation took effect. A mark that was
 		// merely applied here may be that of a later primary.
 		if applied && s.term == t {

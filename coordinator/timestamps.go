@@ -63,6 +63,9 @@ func (s *Server) enqueue(w *waiter) {
 		w.response = s.overloaded()
 		s.respond(w)
 	default:
+		if w.users == nil && w.read == nil {
+			s.useMark(t)
+		}
 		t.waiting = append(t.waiting, w)
 		s.refreshWithin(s.options.TickInterval)
 		s.startRound(t)
@@ -72,7 +75,7 @@ func (s *Server) enqueue(w *waiter) {
 // startRound starts one read barrier for all waiting requests, unless one is in flight. The barrier proves that this
 // replica was still the primary after each of them arrived, so a request that arrives later must wait for the next one.
 func (s *Server) startRound(t *term) {
-	if !t.serving || t.roundInFlight || len(t.waiting) == 0 {
+	if !t.serving || t.waking || t.roundInFlight || len(t.waiting) == 0 {
 		return
 	}
 	t.round, t.waiting, t.roundInFlight = t.waiting, nil, true

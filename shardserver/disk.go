@@ -182,6 +182,7 @@ func (d *diskDriver) createStore() {
 func (d *diskDriver) requestCheckpoint() {
 	replicator, folds := d.server.loop.Replicator(), d.folds
 	d.busy = true
+	d.server.used = true
 	d.server.loop.Call(foldTimeout, func(ctx context.Context) func() {
 		err := replicator.Checkpoint(ctx)
 		if ctx.Err() != nil { // a long fold continues

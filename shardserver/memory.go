@@ -83,18 +83,20 @@ func (s *Server) describeRetention(into map[string]uint64) {
 	into["data_bytes"] = uint64(s.state.DataBytes())
 	into["logical_bytes"] = s.logicalBytes()
 	into["history_bytes"] = uint64(s.state.HistoryBytes())
-	into["history_milliseconds"] = uint64(s.retention(s.state.VersionHorizon(), s.options.VersionHorizonLag).Milliseconds())
+	horizon := s.horizonAwake(s.state.VersionHorizon(), s.historyAgeMax())
+	into["history_milliseconds"] = uint64(s.retention(horizon, s.options.VersionHorizonLag).Milliseconds())
 	into["history_shortened"] = counterOf(s.isHistoryShortened() && (s.term == nil || !s.term.shortenedForDisk))
-	into["oldest_readable"] = uint64(s.state.OldestReadable())
+	into["oldest_readable"] = uint64(max(s.state.OldestReadable(), horizon))
 	if s.options.ExtraHistory && s.term != nil {
 		lag := s.options.VersionHorizonLag
-		extra := max(s.retention(s.state.VersionHorizon(), lag)-lag, 0)
+		extra := max(s.retention(horizon, lag)-lag, 0)
 		into["extra_history_milliseconds"] = uint64(extra.Milliseconds())
 		into["extra_history_bytes"] = uint64(s.term.extraBytes)
 	}
 	into["decision_bytes"] = uint64(s.state.DecisionBytes())
 	into["decisions_max"] = uint64(s.state.DecisionsMax())
-	into["outcomes_milliseconds"] = uint64(s.retention(s.state.RecordHorizon(), s.options.RecordHorizonLag).Milliseconds())
+	records := s.horizonAwake(s.state.RecordHorizon(), s.options.RecordHorizonLag)
+	into["outcomes_milliseconds"] = uint64(s.retention(records, s.options.RecordHorizonLag).Milliseconds())
 }
 
 // failTooOld fails a request for a timestamp below the version horizon. Clerks show the limit's name but not the

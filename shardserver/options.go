@@ -109,6 +109,9 @@ type Options struct {
 	// replica can then serve stale reads, even when it is cut off from its group. Otherwise the resolved timestamp is
 	// kept recent only on demand. Nodes enable it.
 	PeriodicMarks bool
+	// MayRest reports whether an idle primary may stop advancing its limits, despite PeriodicMarks. By default it may
+	// not. MayRest must not block or call the Server.
+	MayRest func() bool
 
 	// ScanInterval is how often the terminator checks the prepared transactions. Default: 100 ms.
 	ScanInterval time.Duration
@@ -208,6 +211,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Leads == nil {
 		o.Leads = func(replication.ViewNumber) {}
+	}
+	if o.MayRest == nil {
+		o.MayRest = func() bool { return false }
 	}
 	if o.AddressOf == nil {
 		o.AddressOf = func(replication.ReplicaID) string { return "" }

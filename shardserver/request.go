@@ -34,6 +34,7 @@ func (s *Server) HandleFrom(
 	queueLimit, limited := wire.QueueLimit(request)
 	refused := request.GetRefusedCalls()
 	s.loop.Step(func() {
+		s.used = true
 		s.counters.callsRefused += uint64(refused)
 		if limited {
 			c.queueUntil = s.loop.Now().Add(queueLimit)

@@ -35,6 +35,8 @@ type Server struct {
 	// in which it serves. Either can be nil.
 	view *view
 	term *term
+	// used is set by each request, and by whatever else needs further operations; see updateRest.
+	used bool
 	// proposed holds the proposals in flight, by the address of their first byte. The Replicator limits their number.
 	// Operations are immutable, so Apply can recognize a proposal by its memory and need not parse it. If a backend
 	// applies a copy, Apply parses that.

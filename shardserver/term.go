@@ -60,6 +60,7 @@ type term struct {
 	sampling bool
 	// recording is nil unless an operator has asked for a sample of the requests.
 	recording *recording
+	rest      restState
 }
 
 // onEvent handles a change of this replica's role in the group.

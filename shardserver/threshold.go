@@ -29,6 +29,11 @@ func (s *Server) advance(term *term) {
 	if s.term != term {
 		return
 	}
+	s.updateRest(term)
+	if term.rest.resting {
+		s.after(s.options.AdvanceInterval, func() { s.advance(term) })
+		return
+	}
 	s.sampleTimestamp(term)
 	interval := s.options.AdvanceInterval
 	if s.disk.store != nil {
@@ -188,7 +193,7 @@ func (r *resolver) tick() {
 	term, interval := s.servingTerm(), resolveIntervalIdle
 	if now.Before(r.activeUntil) {
 		interval = resolveIntervalActive
-	} else if s.watches.count() == 0 && !s.options.PeriodicMarks {
+	} else if s.watches.count() == 0 && (!s.options.PeriodicMarks || (term != nil && term.rest.resting)) {
 		return
 	}
 	if term == nil || r.inFlight || s.state.Format() < history.FormatScans {

@@ -55,6 +55,8 @@ type localReplica struct {
 	transport  atomic.Pointer[transport.Group] // likewise
 	// dataBytes is the live data in memory, as last seen by shareMemory or loadShare.
 	dataBytes atomic.Int64
+	// pinsTables is set while the last checkpoint keeps replaced tables on the disk.
+	pinsTables atomic.Bool
 	// wellPeers is the latest result of health.Group.WellPeers, or nil.
 	wellPeers atomic.Pointer[[]uint32]
 	// tableFailure receives the error of a table that cannot be used. It is nil unless an open replica can spill.
@@ -304,7 +306,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 				clocks.pollNow()
 				r.auditPrimary(view)
 			},
-			AutoShards: r.node.options.autoShards, Unissued: r.loadUnissued(),
+			AutoShards: r.node.options.autoShards, Unissued: r.loadUnissued(), MayRest: r.mayRest,
 			CallShard: r.shardCaller(id), MovePartBytes: r.node.options.movePartBytes, Trace: r.probe, Backlog: &r.backlog,
 		})
 		if err != nil {
@@ -327,7 +329,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(r.node.memoryBudget()), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 		Disk: disk, MovesEnabled: r.directory.MovesEnabled(), ObserveQueueWait: r.node.latencies.ObserveQueueWait,
-		PageBytesMax: r.options.pageBytes, Backlog: &r.backlog,
+		PageBytesMax: r.options.pageBytes, Backlog: &r.backlog, MayRest: r.mayRest,
 		ExtraHistory: r.config.History == config.HistoryAuto && tuning.VersionHorizonLag == 0,
 	})
 	if err != nil {
@@ -335,6 +337,9 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 	}
 	return serving, serving.Machine(), nil
 }
+
+// mayRest reports whether the replica may stop logging while it is idle. A further checkpoint needs a new operation.
+func (r *localReplica) mayRest() bool { return r.node.single.Load() && !r.pinsTables.Load() }
 
 // applyTimeouts copies the configured timeouts into the fields of tuning that are still zero.
 func applyTimeouts(t config.Timeouts, tuning *Tuning) {

@@ -168,9 +168,10 @@ func (w *sicknessWatch) tick() {
 	w.assess(open)
 }
 
-// probeCoordinator sends a request, because a node without heartbeats, users or primaries sends none otherwise.
+// probeCoordinator sends a request, because a node without heartbeats, users or primaries sends none otherwise. A
+// single node has primaries, and the request would end its coordinator's rest.
 func (w *sicknessWatch) probeCoordinator() {
-	if w.probing.Swap(true) {
+	if w.node.single.Load() || w.probing.Swap(true) {
 		return
 	}
 	w.node.sicknessTasks.start(func(ctx context.Context) {

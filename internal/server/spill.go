@@ -119,7 +119,8 @@ func (r *localReplica) tableUnverified(err error, stop func(error)) {
 func unpinTables(ctx context.Context, r *localReplica, engine *pebblerows.Engine) {
 	var warnings lograte.Limiter
 	for env.Pause(ctx, unpinInterval) {
-		if hosted := r.hosted.Load(); hosted != nil && engine.NeedsCheckpoint() {
+		r.pinsTables.Store(engine.NeedsCheckpoint())
+		if hosted := r.hosted.Load(); hosted != nil && r.pinsTables.Load() {
 			_ = hosted.Replicator.Checkpoint(ctx) // the backend logs a failure
 		}
 		if !engine.Starved() {

@@ -21,6 +21,9 @@ func (r *Replica) QuietTicks() int {
 	if !r.leads || len(r.deferred) > 0 || r.commit < r.log.last() || idle > heartbeat {
 		return 0
 	}
+	if len(r.others) == 0 && r.commitHint.stored >= r.commit { // it has no heartbeat to send, and nothing to store
+		return r.config.ViewChangeTicksMax
+	}
 	for i := range p.backups {
 		if len(p.backups[i].inFlight) > 0 {
 			return 0
