@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/logging/logqueue"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
@@ -35,8 +36,31 @@ type OpenOptions struct {
 	Logger *slog.Logger
 	// ConsistentReads sets clerk.Options.ConsistentReads for the store's clerk.
 	ConsistentReads bool
+	// Memory limits the keys and versions that each shard keeps in memory; the others are read from disk. It is at least
+	// 32 MiB, or MemoryAuto, the default of a new store. A low limit makes a large store open faster. The process also
+	// needs memory for the log, caches and garbage.
+	//
+	// Memory and History are stored in the directory. Zero keeps the stored setting, and an invalid value is an
+	// ErrConfig.
+	Memory Size
+	// History is how long old versions stay readable: 15 seconds to 24 hours, or HistoryAuto, the default of a new store.
+	// The time for which the store is closed counts too.
+	History time.Duration
 	// Network replaces TCP, for tests.
 	Network Network
+}
+
+// settings returns the options that are stored in the directory.
+func (o OpenOptions) settings() map[string]string {
+	all := config.Settings(&config.NodeConfig{Group: 1, Memory: o.Memory, History: o.History})
+	given := map[string]string{}
+	if o.Memory != 0 {
+		given["memory"] = all["memory"]
+	}
+	if o.History != 0 {
+		given["history"] = all["history"]
+	}
+	return given
 }
 
 // Store is a persistent single-node store inside this process. It is safe for concurrent use.
@@ -66,7 +90,7 @@ type listeningStore interface {
 func Open(ctx context.Context, directory string, options OpenOptions) (*Store, error) {
 	logger, queue := logqueue.Wrap(options.Logger)
 	node, err := server.OpenStore(ctx, server.StoreOptions{
-		Directory: directory, Listen: options.Listen, Embedded: true,
+		Directory: directory, Listen: options.Listen, Embedded: true, Settings: options.settings(),
 		Node: NodeOptions{Logger: logger, Network: options.Network},
 	})
 	if err != nil {

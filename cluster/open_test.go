@@ -405,3 +405,40 @@ func TestOpenWithConsistentReads(t *testing.T) {
 		}
 	})
 }
+
+func TestOpenStoresItsSettings(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		type options = cluster.OpenOptions
+		auto := options{Memory: cluster.MemoryAuto, History: cluster.HistoryAuto}
+		for _, step := range []struct{ given, stored options }{
+			{options{Memory: 32 << 20}, options{Memory: 32 << 20, History: cluster.HistoryAuto}},
+			{options{History: time.Hour}, options{Memory: 32 << 20, History: time.Hour}},
+			{options{}, options{Memory: 32 << 20, History: time.Hour}},
+			{auto, auto},
+		} {
+			store, err := cluster.Open(s.ctx, s.directory, step.given)
+			require.NoError(s, err)
+			require.NoError(s, store.Close())
+			stored, err := cluster.ReadNodeConfig(filepath.Join(s.directory, "shard-1-1", cluster.NodeFile))
+			require.NoError(s, err)
+			require.Equal(s, step.stored, options{Memory: stored.Memory, History: stored.History})
+		}
+		before := s.files()
+		for _, invalid := range []options{
+			{Memory: 32}, {Memory: -2}, {History: time.Second}, {History: -time.Hour}, {History: 25 * time.Hour},
+		} {
+			_, err := cluster.Open(s.ctx, s.directory, invalid)
+			require.ErrorIs(s, err, cluster.ErrConfig, "%+v", invalid)
+		}
+		require.True(s, maps.Equal(before, s.files()), "a file has changed")
+	})
+}
+
+func TestOpenExplainsAPathThatIsNoDirectory(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "bolt.db")
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	_, err := cluster.Open(t.Context(), file, cluster.OpenOptions{})
+	require.ErrorContains(t, err, file+" is a file, but a store needs a directory")
+	_, err = cluster.Open(t.Context(), filepath.Join(file, "store"), cluster.OpenOptions{})
+	require.ErrorContains(t, err, "not a directory")
+}

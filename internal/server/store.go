@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -102,6 +104,9 @@ func OpenStore(ctx context.Context, options StoreOptions) (*Store, error) {
 	options.Node.queueLog()
 	s := &Store{options: &options}
 	if options.Embedded {
+		if err := checkDirectory(options.Directory); err != nil { // it would seem to have the files of TLS
+			return nil, err
+		}
 		s.embedded = newEmbeddedNetwork(&options)
 	}
 	if err := options.validate(); err != nil {
@@ -153,6 +158,17 @@ func (o *StoreOptions) validate() error {
 			rpc.ErrOptions, o.Listen)
 	}
 	return cmp.Or(o.validateJoin(), o.validateTLS(), config.ValidateSettings(o.Settings))
+}
+
+// checkDirectory returns an error if a path is neither missing nor a directory whose entries can be examined.
+func checkDirectory(path string) error {
+	if info, err := os.Stat(path); err == nil && !info.IsDir() {
+		return fmt.Errorf("cluster: %s is a file, but a store needs a directory: choose another path", path)
+	}
+	if _, err := os.Stat(path + "/."); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("cluster: cannot use %s as the store's directory: %w", path, errors.Unwrap(err))
+	}
+	return nil
 }
 
 func isWildcard(address string) bool {
