@@ -63,7 +63,7 @@ func (l Lineage) End(resolved txn.Timestamp) Lineage {
 			ended[i].UpTo = resolved
 		}
 	}
-	return ended.With()
+	return join(ended)
 }
 
 // With adds spans, and joins those of the same term. Beyond SpansMax, the spans that ended first become Unknown.
@@ -72,16 +72,52 @@ func (l Lineage) With(spans ...Span) Lineage {
 	if len(all) <= SpansMax {
 		return all
 	}
-	slices.SortStableFunc(all, func(a, b Span) int { return cmp.Compare(a.UpTo, b.UpTo) })
-	for i := range len(all) - SpansMax + 1 {
+	for _, i := range firstEnded(all, len(all)-SpansMax+1) {
 		all[i].Term = Unknown
 	}
 	return join(all)
 }
 
-// join returns one span for each term that has resolved anything. It reorders its argument.
-func join(spans []Span) (joined Lineage) {
-	slices.SortFunc(spans, func(a, b Span) int { return cmp.Compare(a.Term, b.Term) })
+// firstEnded returns the indexes of the count spans with the lowest UpTo. Among equal ones, it prefers lower indexes.
+func firstEnded(spans []Span, count int) (indexes []int) {
+	compare := func(a, b int) int { return cmp.Or(cmp.Compare(spans[a].UpTo, spans[b].UpTo), cmp.Compare(a, b)) }
+	for i := range spans {
+		if len(indexes) == count && spans[i].UpTo >= spans[indexes[count-1]].UpTo {
+			continue
+		}
+		at, _ := slices.BinarySearchFunc(indexes, i, compare)
+		indexes = slices.Insert(indexes[:min(len(indexes), count-1)], at, i)
+	}
+	return indexes
+}
+
+// sortByTerm takes linear time if only a few spans come too late. Each run of an embedded store adds a term, so a start
+// may replay many changes of a full Lineage.
+func sortByTerm(spans []Span) {
+	var late []Span
+	sorted := 0
+	for _, span := range spans {
+		if sorted > 0 && span.Term < spans[sorted-1].Term {
+			late = append(late, span)
+		} else {
+			spans[sorted] = span
+			sorted++
+		}
+	}
+	compare := func(a, b Span) int { return cmp.Compare(a.Term, b.Term) }
+	slices.SortFunc(late, compare)
+	for i, span := range slices.Backward(late) {
+		at, _ := slices.BinarySearchFunc(spans[:sorted], span, compare)
+		copy(spans[at+i+1:], spans[at:sorted])
+		spans[at+i] = span
+		sorted = at
+	}
+}
+
+// join returns one span for each term that has resolved anything. It reuses the memory of its argument.
+func join(spans []Span) Lineage {
+	sortByTerm(spans)
+	joined := spans[:0]
 	for _, span := range spans {
 		switch last := len(joined) - 1; {
 		case span.After >= span.UpTo:
@@ -90,6 +126,9 @@ func join(spans []Span) (joined Lineage) {
 		default:
 			joined = append(joined, span)
 		}
+	}
+	if len(joined) == 0 {
+		return nil
 	}
 	return joined
 }
