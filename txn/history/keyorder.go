@@ -27,6 +27,10 @@ const (
 type keyOrder struct {
 	objects *pages[object]
 	ranges  opaque.Tree[keyRange]
+	// split is the upper range of the last split, which ascending keys fill next. Its leaf is nil after a merge. splitEnd
+	// is the start of the following range, or "" if there is none.
+	split    keyRange
+	splitEnd string
 }
 
 // keyRange extends to the start of the next one.
@@ -82,6 +86,9 @@ func newKeyOrder(objects *pages[object]) *keyOrder {
 
 // rangeOf returns the range that contains a key.
 func (o *keyOrder) rangeOf(oid string) (found keyRange) {
+	if o.split.leaf != nil && oid >= o.split.start.oid && (o.splitEnd == "" || oid < o.splitEnd) {
+		return o.split
+	}
 	opaque.Unwrap(o.ranges).Descend(keyRange{start: newPrefixedKey(oid, 0)}, func(r keyRange) bool {
 		found = r
 		return false
@@ -105,7 +112,12 @@ func (o *keyOrder) insert(oid string, number uint32) {
 		leaf.recountDeleted(o.objects)
 		upper.recountDeleted(o.objects)
 	}
-	opaque.Unwrap(o.ranges).Set(keyRange{start: newPrefixedKey(o.objects.at(upper.numbers[0]).oid, 0), leaf: upper})
+	o.split = keyRange{start: newPrefixedKey(o.objects.at(upper.numbers[0]).oid, 0), leaf: upper}
+	opaque.Unwrap(o.ranges).Set(o.split)
+	o.splitEnd = ""
+	if next, ok := neighbor(o.split, opaque.Unwrap(o.ranges).Ascend); ok {
+		o.splitEnd = next.start.oid
+	}
 }
 
 // delete removes a key that is in the index.
@@ -156,6 +168,7 @@ func (o *keyOrder) merge(lower, upper keyRange) bool {
 	into.count += uint16(copy(into.numbers[into.count:], from.numbers[:from.count]))
 	into.addDeleted(from.deleted, from.lastDelete)
 	opaque.Unwrap(o.ranges).Delete(upper)
+	o.split = keyRange{}
 	return true
 }
 

@@ -176,7 +176,12 @@ func (r *restoration) find(id replication.FileID) (File, error) {
 
 func (r *restoration) open(file File) *fileReader {
 	v := r.checkpoint.store.newVerifier(file)
-	reader := &fileReader{restoration: r, verifier: v, buffer: bufio.NewReaderSize(v, int(min(file.Size, bufferBytes)))}
+	reader := &fileReader{restoration: r, verifier: v}
+	if file.Size >= largeFileBytes {
+		reader.buffer = newReadAhead(v)
+	} else {
+		reader.buffer = bufio.NewReaderSize(v, int(min(file.Size, bufferBytes)))
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.readers = append(r.readers, reader)
@@ -196,7 +201,7 @@ func (r *restoration) close() {
 type fileReader struct {
 	restoration *restoration
 	verifier    *verifier
-	buffer      *bufio.Reader // nil once closed
+	buffer      io.Reader // nil once closed
 }
 
 // Read implements io.Reader.
@@ -223,6 +228,9 @@ func (f *fileReader) Read(data []byte) (n int, err error) {
 
 // Close implements io.Closer.
 func (f *fileReader) Close() error {
+	if ahead, ok := f.buffer.(*readAhead); ok {
+		ahead.reading.Wait()
+	}
 	f.buffer = nil
 	f.verifier.close()
 	return nil

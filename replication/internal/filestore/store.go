@@ -73,10 +73,8 @@ func (s *Store) Load(manifest Manifest) (*Checkpoint, error) {
 	}
 	files := manifest.all()
 	s.hold(files...)
-	for _, file := range files {
-		if err := s.verifyAtStart(file); err != nil {
-			return nil, errors.Join(err, s.release(files, false))
-		}
+	if err := s.verifyAllAtStart(files); err != nil {
+		return nil, errors.Join(err, s.release(files, false))
 	}
 	return &Checkpoint{store: s, manifest: manifest}, nil
 }
