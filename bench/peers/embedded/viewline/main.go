@@ -1,0 +1,35 @@
+// Command viewline runs package program on an embedded viewline store. It also compiles with earlier releases.
+package main
+
+import (
+	"context"
+	"reflect"
+
+	"github.com/viewline/viewline/bench/peers/embedded/program"
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+)
+
+type store struct{ *cluster.Store }
+
+func main() {
+	program.Main(func(directory string, memory int64) (program.Store, error) {
+		var options cluster.OpenOptions
+		if memory > 0 {
+			reflect.ValueOf(&options).Elem().FieldByName("Memory").SetInt(memory) // release 1.2.0 lacks the field
+		}
+		opened, err := cluster.Open(context.Background(), directory, options)
+		return store{opened}, err
+	})
+}
+
+func (s store) Put(keys []string, values [][]byte) error {
+	return s.Clerk().Update(context.Background(), func(tx *clerk.Txn) (err error) {
+		for i := 0; i < len(keys) && err == nil; i++ {
+			err = tx.Put(keys[i], values[i])
+		}
+		return err
+	})
+}
+
+func (s store) Get(key string) ([]byte, error) { return s.Clerk().Get(context.Background(), key) }
