@@ -14,9 +14,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"golang.org/x/net/netutil"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/sys/httplimit"
 )
 
 // Limits of the admin port.
@@ -122,17 +122,17 @@ func Open(options Options) (*Admin, error) {
 	if options.Limit != nil {
 		listener = options.Limit(listener)
 	}
-	listener = netutil.LimitListener(listener, connectionsMax)
 	if options.TLS != nil {
 		listener = tls.NewListener(listener, options.TLS)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	a := &Admin{listener: listener, logger: options.Logger, cancel: cancel, slots: make(chan struct{}, requestsMax)}
+	a := &Admin{logger: options.Logger, cancel: cancel, slots: make(chan struct{}, requestsMax)}
 	a.server = &http.Server{
 		Handler: a.limitConcurrency(handler(options)), BaseContext: func(net.Listener) context.Context { return ctx },
 		ReadHeaderTimeout: readHeaderTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: headerBytesMax, ConnState: a.trackConnection, ErrorLog: slog.NewLogLogger(options.Logger.Handler(), slog.LevelDebug),
 	}
+	a.listener = httplimit.Listener(a.server, listener, connectionsMax)
 	a.serving.Go(a.serve)
 	a.logger.Info("admin port", "address", a.Addr())
 	return a, nil

@@ -17,10 +17,9 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/net/netutil"
-
 	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/sys/httplimit"
 )
 
 const (
@@ -84,7 +83,7 @@ func (s *Server) Serve(ctx context.Context, source Source) error {
 		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: slog.NewLogLogger(slog.Default().Handler(), slog.LevelWarn),
 	}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	if err := server.Serve(netutil.LimitListener(s.listener, connectionsMax)); !errors.Is(err, http.ErrServerClosed) {
+	if err := server.Serve(httplimit.Listener(server, s.listener, connectionsMax)); !errors.Is(err, http.ErrServerClosed) {
 		return errors.Join(fmt.Errorf("console: %w", err), server.Close())
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/net/netutil"
+	"github.com/viewline/viewline/internal/sys/httplimit"
 )
 
 const (
@@ -31,10 +31,10 @@ func (g *Gateway) Serve(ctx context.Context, listener net.Listener, config *tls.
 		Handler: g, MaxHeaderBytes: headerBytesMax, ReadHeaderTimeout: headerTimeout, ReadTimeout: transferTimeout, IdleTimeout: idleTimeout,
 		WriteTimeout: transferTimeout, ErrorLog: slog.NewLogLogger(g.options.Logger.Handler(), slog.LevelWarn),
 	}
-	listener = netutil.LimitListener(listener, connectionsMax)
 	if config != nil {
 		listener = tls.NewListener(listener, config)
 	}
+	listener = httplimit.Listener(server, listener, connectionsMax)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 	select {
