@@ -124,8 +124,14 @@ func (c *Clerk) PutFor(ctx context.Context, oid string, value []byte, ttl time.D
 
 // mergeWrites returns one write that is equivalent to two consecutive writes of a key, or the second if there is none.
 // A write always merges with a preceding put or delete, unless it cannot be applied; then the error is from unfitError.
+// The result takes over the spare capacity of the first value, so that a series of appends takes linear time.
 func mergeWrites(first, second txn.WriteEntry) (both txn.WriteEntry, joined bool, err error) {
+	second.Value = slices.Clip(second.Value)
+	extends := second.Kind == txn.Append && (first.Kind == txn.Put || first.Kind == txn.Append)
 	switch {
+	case extends && len(first.Value)+len(second.Value) <= txn.ValueBytesMax:
+		first.Value = append(first.Value, second.Value...)
+		return first, true, nil
 	case second.Kind == txn.Put || second.Kind == txn.Delete:
 		return second, true, nil
 	case first.Kind == txn.Put || first.Kind == txn.Delete:
@@ -176,6 +182,7 @@ func applyWrites(below Value, first txn.WriteEntry, more []txn.WriteEntry) (txn.
 
 // mergeAll returns the put or delete that is equivalent to a put or delete and the writes that follow it.
 func mergeAll(start, first txn.WriteEntry, more []txn.WriteEntry) (txn.WriteEntry, error) {
+	start.Value = slices.Clip(start.Value)
 	result, _, err := mergeWrites(start, first)
 	for i := 0; i < len(more) && err == nil; i++ {
 		result, _, err = mergeWrites(result, more[i])
