@@ -54,6 +54,7 @@ func TestUsageErrors(t *testing.T) {
 		{"chaos --replicas 2", "need 3 or more"},
 		{"sim vr --seeds -1", `invalid argument "-1" for "--seeds" flag: must be a non-negative integer`},
 		{"sim vr --seed 99999999999999999999", "the number is out of range"},
+		{"put a b --ttl 60", `"--for" or "--ttl" flag: time: missing unit`},
 		{"sim vr --reduce x", `"--reduce" flag: must be an integer` + "\n"},
 		{"sim vr --trace=x", "must be true or false"},
 		{"bench --theta x", "must be a number"},

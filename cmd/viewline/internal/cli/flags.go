@@ -45,9 +45,13 @@ func (a *App) WarnOfIgnoredVariables(flags *pflag.FlagSet) {
 	})
 }
 
+// aliasOf is the annotation with the other name of a flag.
+const aliasOf = "alias"
+
 // Alias gives a flag another name.
 func Alias(flags *pflag.FlagSet, name, alias string) {
 	flags.Lookup(name).Usage += " (alias: --" + alias + ")"
+	_ = flags.SetAnnotation(name, aliasOf, []string{alias}) // the flag exists
 	normalize := flags.GetNormalizeFunc()
 	flags.SetNormalizeFunc(func(flags *pflag.FlagSet, given string) pflag.NormalizedName {
 		if given == alias {
@@ -74,11 +78,18 @@ func setFromEnvironment(flags *pflag.FlagSet, lookup func(string) (string, bool)
 }
 
 // ExplainFlagError replaces the strconv error in a flag error, which names a Go function, with the kind of value that
-// the flag requires.
+// the flag requires. It names the flag's alias too, because the parser does not say which name was given.
 func ExplainFlagError(err error) error {
 	var invalid *pflag.InvalidValueError
+	if !errors.As(err, &invalid) {
+		return err
+	}
+	if flag := invalid.GetFlag(); len(flag.Annotations[aliasOf]) > 0 {
+		err = fmt.Errorf(`invalid argument %q for "--%s" or "--%s" flag: %w`,
+			invalid.GetValue(), flag.Name, flag.Annotations[aliasOf][0], invalid.Unwrap())
+	}
 	var number *strconv.NumError
-	if !errors.As(err, &invalid) || !errors.As(err, &number) {
+	if !errors.As(err, &number) {
 		return err
 	}
 	need := "must be an integer"
