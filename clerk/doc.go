@@ -87,9 +87,11 @@
 //
 // A Clerk is safe for concurrent use. A Txn or a Snapshot must be used by one goroutine.
 //
-// The package depends only on gRPC and protobuf. gRPC registers handlers on http.DefaultServeMux (/debug/requests and
-// /debug/events), so a program that registers "GET /" there panics; give such a program a mux of its own, or build it
-// with -tags grpcnotrace.
+// The package links only gRPC and protobuf. Its module also contains the server, so importing it can raise a program's
+// version of Go, and that of any other module that both require.
+//
+// gRPC registers handlers on http.DefaultServeMux (/debug/requests and /debug/events), so a program that registers
+// "GET /" there panics; give such a program a mux of its own, or build it with -tags grpcnotrace.
 //
 // # Implementation
 //
