@@ -581,7 +581,7 @@ func (c *call) parseReserve(request *pb.ReserveRequest) (*reserveCall, error) {
 }
 
 func (r *reserveCall) begin() {
-	if s := r.server; r.transit > 0 {
+	if s := r.server; r.transit > 0 && !r.caller.ReadOnly { // a reader must not delay the watches of others
 		if err := s.checkServing(); err != nil {
 			r.fail(err)
 			return

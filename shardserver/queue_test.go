@@ -404,6 +404,17 @@ func TestReadOnlyUserReservesNothing(t *testing.T) {
 	})
 }
 
+func TestOnlyAWriterMayAnnounceASlowCommit(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		server := c.shards[1].primary()
+		announce := &pb.ReserveRequest{Claim: 1, Action: pb.ReserveAction_RESERVE_ACTION_RENEW, TransitMillis: 5000}
+		for periods, caller := range []service.Caller{{User: "reader", ReadOnly: true}, {User: "writer"}} {
+			(&run{c: c, caller: caller}).send(&pb.Request{Body: &pb.Request_Reserve{Reserve: announce}}).await(t)
+			require.Equal(t, periods, inStep(server, func() int { return len(server.resolver.lag.announced) }))
+		}
+	})
+}
+
 // A user at the limit reserves no more keys, and does not affect the reservations of other users.
 func TestLimitOfReservationsPerUser(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
