@@ -327,6 +327,11 @@ func (r *Router) fill(n *node, frame []*pb.Request) ([]*pb.Request, bool) {
 	return frame, true
 }
 
+// sentInOrder returns the requests in flight in a fixed order, so that a seed replays.
+func (n *node) sentInOrder() []*request {
+	return slices.SortedFunc(maps.Values(n.sent), func(a, b *request) int { return cmp.Compare(a.id, b.id) })
+}
+
 // addInFlight assigns a slot at the node to a request.
 func (n *node) addInFlight(q *request) {
 	n.sent[q.id] = q
@@ -432,7 +437,7 @@ func (r *Router) disconnected(n *node, lived bool, err error) time.Duration {
 	n.failures++
 	n.backingOff = true
 	groups := slices.Clone(n.groups)
-	for _, q := range slices.SortedFunc(maps.Values(n.sent), func(a, b *request) int { return cmp.Compare(a.id, b.id) }) {
+	for _, q := range n.sentInOrder() {
 		r.free(q)
 		if q.done == nil {
 			r.remove(q)

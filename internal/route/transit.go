@@ -56,7 +56,7 @@ func (r *Router) assumeTransit(n *node, q *request) {
 
 // eachWaiting visits the requests that callers wait for, and that are in flight at the node or queued for it.
 func (n *node) eachWaiting(visit func(*request)) {
-	for _, q := range n.sent {
+	for _, q := range n.sentInOrder() {
 		if q.done != nil {
 			visit(q)
 		}
