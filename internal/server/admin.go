@@ -120,7 +120,7 @@ func (n *RunningNode) counters() map[string]uint64 {
 	counted["dropped_lines.log"] = n.options.logQueue.Dropped()
 	counted["backup_max_age_milliseconds"] = uint64(n.options.backupMaxAge.Milliseconds())
 	if n.audit != nil {
-		counted["dropped_lines.audit"] = n.audit.queue.Dropped()
+		counted["dropped_lines.audit"] = n.audit.Queue().Dropped()
 	}
 	if n.certificates != nil {
 		identity := n.certificates.Identity()

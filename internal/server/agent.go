@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/formats"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/reconcile"
 	"github.com/viewline/viewline/internal/sys/fsutil"
@@ -354,8 +355,8 @@ func (a *agent) Replica(group uint32) *reconcile.Replica {
 		CheckMembers: func(members []replication.Member) error { return config.CheckMembers(r.config, members) },
 	}
 	replica.Damaged = needsRebuild(replica.Replicator)
-	if formats, can := replica.Formats.(*formatUpgrader); can {
-		replica.UpgradeLearners = formats.upgradeLearners
+	if upgrader, can := replica.Formats.(*formats.Upgrader); can {
+		replica.UpgradeLearners = upgrader.UpgradeLearners
 	}
 	return replica
 }

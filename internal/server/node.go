@@ -22,6 +22,7 @@ import (
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
+	"github.com/viewline/viewline/internal/server/audit"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -127,7 +128,7 @@ type RunningNode struct {
 	caches   rowCaches
 	disks    diskBudget
 	backups  backupTracker
-	audit    *auditFile // nil if none is configured
+	audit    *audit.File // nil if none is configured
 	// files is the budget of open files, and descriptors are the share of the tables.
 	files       *openfiles.Budget
 	descriptors *pebblerows.Descriptors
@@ -316,13 +317,11 @@ func (n *RunningNode) openRPC() (err error) {
 		options.RequestObserver = n.latencies.RequestObserver
 	}
 	if n.process.Audit != "" {
-		if n.audit, err = openAudit(n.process.Audit, auditBytesMax, n.options.Logger); err != nil {
+		if n.audit, err = audit.Open(n.process.Audit, n.storePin(), n.options.Logger); err != nil {
 			return err
 		}
-		if pin := n.storePin(); pin.Retain() {
-			n.audit.pin = pin
-		}
-		options.Audit, options.AuditQueue = n.audit.queue.Logger(slog.NewJSONHandler(n.audit, nil)), &n.audit.queue
+		options.Audit = n.audit.Logger()
+		options.AuditQueue = n.audit.Queue()
 	}
 	switch {
 	case options.Listener != nil:

@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/formats"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/sys/dirpin"
@@ -184,7 +185,7 @@ func (r *localReplica) open() (_ *rpc.Replica, err error) {
 	if err != nil {
 		return nil, err
 	}
-	formats := r.newFormatUpgrader(serving)
+	unwrapped := serving
 	transactions, _ := serving.(rpc.Transactions) // only a shard has them
 	streams, _ := serving.(rpc.StreamHandler)     // only a shard has one
 	history, _ := serving.(rpc.History)           // a witness has none
@@ -216,14 +217,19 @@ func (r *localReplica) open() (_ *rpc.Replica, err error) {
 		Handler: &promptHandler{Handler: serving, disk: r.node.diskState}, Condition: func() health.Condition { return r.node.conditionOf(r.config.Group) },
 		Shared: r.groupSettings(), StreamHandler: streams, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
 		Disk: r.unwatchedDisk(), Settled: replica.Settled, WellPeers: r.currentWellPeers,
-		Transferred: new(atomic.Pointer[replication.Status]),
-	}
-	if formats != nil {
-		formats.replica = replica
-		hosted.Formats = formats
+		Transferred: new(atomic.Pointer[replication.Status]), Formats: r.newUpgrader(unwrapped, replica),
 	}
 	r.hosted.Store(hosted)
 	return hosted, nil
+}
+
+func (r *localReplica) newUpgrader(serving replicaServer, replica backend.Replica) *formats.Upgrader {
+	overrides := addressesOf(r.config.Peers)
+	return formats.New(formats.Options{
+		Directory: r.directory, Replica: replica, Server: serving,
+		Dial: r.node.dial, DialLearner: r.node.directDialOptions(),
+		AddressOf: func(id replication.ReplicaID) string { return r.addresses.dialAddress(uint32(id), overrides) },
+	})
 }
 
 // openTransport registers the replica with the node's transport.

@@ -1,4 +1,11 @@
-package server
+// Package formats upgrades the format of a group's log, and keeps out members that cannot read it.
+//
+// A log entry in a new format must never reach a member that cannot read it. So the primary first confirms the format itself,
+// and from then on rejects new members with an older directory. It then makes all other members confirm, and only then upgrades
+// the log, in the same view. Any member of that epoch that later becomes primary has confirmed too, and applies the same rule.
+//
+// A shard's moves are enabled in the same way, as an upgrade to FormatMoves, which later formats do not include.
+package formats
 
 import (
 	"cmp"
@@ -25,18 +32,17 @@ import (
 	"github.com/viewline/viewline/shardserver"
 )
 
-// newFormatUpgrader returns the replica's formatUpgrader. The caller must set its replica.
-func (r *localReplica) newFormatUpgrader(serving replicaServer) *formatUpgrader {
-	overrides := addressesOf(r.config.Peers)
-	f := &formatUpgrader{
-		directory: r.directory, describe: serving.Describe, dial: r.node.dial, dialLearner: r.node.directDialOptions(),
-		addressOf: func(id replication.ReplicaID) string { return r.addresses.dialAddress(uint32(id), overrides) },
-	}
-	if can, has := serving.(upgradableServer); has {
-		f.upgrade = can.Upgrade
-	}
-	f.shard, _ = serving.(*shardserver.Server)
-	return f
+// Options are the arguments of New.
+type Options struct {
+	Directory *datadir.Directory
+	Replica   backend.Replica
+	// Server is the shard server, the coordinator or a witness, without a wrapper.
+	Server rpc.Handler
+	// AddressOf returns the address at which this node reaches a member, with the options Dial.
+	AddressOf func(replication.ReplicaID) string
+	Dial      []grpc.DialOption
+	// DialLearner follows no moves, because a learner may have the address that the group still stores for a member.
+	DialLearner []grpc.DialOption
 }
 
 // upgradableServer is implemented by the shard server and the coordinator, but not by a witness.
@@ -44,35 +50,9 @@ type upgradableServer interface {
 	Upgrade(view replication.ViewNumber, format uint32, done func(error))
 }
 
-// checkSupported returns an error if the group cannot be upgraded to a format. The coordinator's formats begin at
-// FormatUsers.
-func (f *formatUpgrader) checkSupported(format uint32) error {
-	if f.directory.Identity().Group == config.CoordinatorGroup && (format < datadir.FormatUsers || format > datadir.FormatMovesCoordinator) {
-		return fmt.Errorf("%w: the coordinator can be upgraded to formats %d to %d, not %d",
-			rpc.ErrFormat, datadir.FormatUsers, datadir.FormatMovesCoordinator, format)
-	}
-	return nil
-}
-
-// formatUpgrader implements rpc.Formats.
-//
-// A log entry in a new format must never reach a member that cannot read it. So the primary first confirms the format itself,
-// and from then on rejects new members with an older directory. It then makes all other members confirm, and only then upgrades
-// the log, in the same view. Any member of that epoch that later becomes primary has confirmed too, and applies the same rule.
-//
-// A shard's moves are enabled in the same way, as an upgrade to FormatMoves, which later formats do not include.
-type formatUpgrader struct {
-	directory *datadir.Directory
-	replica   backend.Replica
-	// describe is the server's Describe. upgrade is its Upgrade, nil for a witness.
-	describe func(*pb.ReplicaStatus, bool)
-	upgrade  func(view replication.ViewNumber, format uint32, done func(error))
-	shard    *shardserver.Server // nil for the coordinator or a witness
-	// addressOf returns the address at which this node reaches a member.
-	addressOf func(replication.ReplicaID) string
-	dial      []grpc.DialOption // for connections to the members
-	// dialLearner follows no moves, because a learner may have the address that the group still stores for a member.
-	dialLearner []grpc.DialOption
+// Upgrader implements rpc.Formats for one open replica. It is safe for concurrent use.
+type Upgrader struct {
+	options Options
 
 	// changeMu is held exclusively by Raise and Confirm, and shared by calls of Reconfigure.
 	changeMu sync.RWMutex
@@ -87,17 +67,31 @@ type unresolvedChange struct {
 	view  replication.ViewNumber
 }
 
+// New returns the Upgrader of an open replica.
+func New(options Options) *Upgrader { return &Upgrader{options: options} }
+
+// checkSupported returns an error if the group cannot be upgraded to a format. The coordinator's formats begin at
+// FormatUsers.
+func (f *Upgrader) checkSupported(format uint32) error {
+	isCoordinator := f.options.Directory.Identity().Group == config.CoordinatorGroup
+	if isCoordinator && (format < datadir.FormatUsers || format > datadir.FormatMovesCoordinator) {
+		return fmt.Errorf("%w: the coordinator can be upgraded to formats %d to %d, not %d",
+			rpc.ErrFormat, datadir.FormatUsers, datadir.FormatMovesCoordinator, format)
+	}
+	return nil
+}
+
 // Directory implements rpc.Formats.
-func (f *formatUpgrader) Directory() uint32 {
-	return max(f.directory.Identity().Format, datadir.FormatFirst)
+func (f *Upgrader) Directory() uint32 {
+	return max(f.options.Directory.Identity().Format, datadir.FormatFirst)
 }
 
 // MovesEnabled implements rpc.Formats.
-func (f *formatUpgrader) MovesEnabled() bool { return f.directory.MovesEnabled() }
+func (f *Upgrader) MovesEnabled() bool { return f.options.Directory.MovesEnabled() }
 
 // Confirm implements rpc.Formats. It fails while this replica runs a membership change, whose new members were checked against
 // the old format.
-func (f *formatUpgrader) Confirm(format uint32) error {
+func (f *Upgrader) Confirm(format uint32) error {
 	if !f.changeMu.TryLock() {
 		return fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, replication.ErrReconfiguring)
 	}
@@ -105,23 +99,23 @@ func (f *formatUpgrader) Confirm(format uint32) error {
 	return f.confirm(format)
 }
 
-func (f *formatUpgrader) confirm(format uint32) error {
+func (f *Upgrader) confirm(format uint32) error {
 	if err := f.checkSupported(format); err != nil {
 		return err
 	}
-	if err := f.directory.RaiseFormat(format); errors.Is(err, datadir.ErrIdentity) {
+	if err := f.options.Directory.RaiseFormat(format); errors.Is(err, datadir.ErrIdentity) {
 		return fmt.Errorf("%w: %w", rpc.ErrFormat, err)
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, err)
 	}
-	if f.shard != nil && f.MovesEnabled() {
-		f.shard.RequireShares()
+	if shard, is := f.options.Server.(*shardserver.Server); is && f.MovesEnabled() {
+		shard.RequireShares()
 	}
 	return nil
 }
 
 // Raise implements rpc.Formats.
-func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
+func (f *Upgrader) Raise(ctx context.Context, format uint32) error {
 	if err := f.checkSupported(format); err != nil {
 		return err
 	}
@@ -129,7 +123,11 @@ func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
 		return replication.ErrReconfiguring
 	}
 	defer f.changeMu.Unlock()
-	at := f.replica.Status()
+	at := f.options.Replica.Status()
+	server, upgradable := f.options.Server.(upgradableServer)
+	if !upgradable {
+		return &replication.NotPrimaryError{View: at.View, Primary: at.Primary}
+	}
 	has, err := f.logHasFormat(&at, format)
 	if err != nil || has {
 		return err
@@ -138,7 +136,7 @@ func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
 		return fmt.Errorf("%w: its outcome is still unknown", replication.ErrReconfiguring)
 	}
 	// A former member of a Raft group that still votes also receives the log, but would not be asked to confirm.
-	if !f.replica.Settled() {
+	if !f.options.Replica.Settled() {
 		return fmt.Errorf("%w: former members still vote", replication.ErrReconfiguring)
 	}
 	if err := f.confirm(format); err != nil {
@@ -147,11 +145,11 @@ func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
 	if err := f.confirmOthers(ctx, &at, format); err != nil {
 		return err
 	}
-	if now := f.replica.Status(); now.Epoch != at.Epoch || now.View != at.View || !now.Leading {
+	if now := f.options.Replica.Status(); now.Epoch != at.Epoch || now.View != at.View || !now.Leading {
 		return fmt.Errorf("%w: the primary or the membership changed during the upgrade", replication.ErrNotPrimary)
 	}
 	done := make(chan error, 1)
-	f.upgrade(at.View, format, func(err error) { done <- err })
+	server.Upgrade(at.View, format, func(err error) { done <- err })
 	select {
 	case err := <-done:
 		return upgradeError(err)
@@ -175,10 +173,10 @@ func upgradeError(err error) error {
 // logHasFormat reports whether the group's log has a format. It fails if this replica is not the serving primary. A group must
 // have served before it is upgraded: otherwise its first primary would start the log in the format of its own directory, which
 // the other members have not confirmed.
-func (f *formatUpgrader) logHasFormat(status *replication.Status, format uint32) (bool, error) {
+func (f *Upgrader) logHasFormat(status *replication.Status, format uint32) (bool, error) {
 	described := &pb.ReplicaStatus{Counters: map[string]uint64{}}
-	f.describe(described, false)
-	if f.upgrade == nil || !status.Leading || !described.GetServing() {
+	f.options.Server.Describe(described, false)
+	if !status.Leading || !described.GetServing() {
 		return false, &replication.NotPrimaryError{View: status.View, Primary: status.Primary}
 	}
 	current, movesEnabled := wire.ParseFormat(described.GetFormat(), described.GetActualFormat())
@@ -186,12 +184,12 @@ func (f *formatUpgrader) logHasFormat(status *replication.Status, format uint32)
 }
 
 // confirmOthers makes the other members of an epoch confirm a format, in parallel.
-func (f *formatUpgrader) confirmOthers(ctx context.Context, at *replication.Status, format uint32) error {
-	membership := f.replica.Membership()
+func (f *Upgrader) confirmOthers(ctx context.Context, at *replication.Status, format uint32) error {
+	membership := f.options.Replica.Membership()
 	if membership.Epoch != at.Epoch {
 		return replication.ErrReconfiguring
 	}
-	self := f.directory.Identity()
+	self := f.options.Directory.Identity()
 	errs := make([]error, len(membership.Members))
 	var wg sync.WaitGroup
 	for i, member := range membership.Members {
@@ -199,8 +197,8 @@ func (f *formatUpgrader) confirmOthers(ctx context.Context, at *replication.Stat
 			continue
 		}
 		wg.Go(func() {
-			err := operator.RetryTimeouts(ctx, f.dial, func(dial []grpc.DialOption) error {
-				return f.confirmAt(ctx, f.addressOf(member.ID), member, format, dial)
+			err := operator.RetryTimeouts(ctx, f.options.Dial, func(dial []grpc.DialOption) error {
+				return f.confirmAt(ctx, f.options.AddressOf(member.ID), member, format, dial)
 			})
 			if err != nil {
 				errs[i] = fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, err)
@@ -212,7 +210,7 @@ func (f *formatUpgrader) confirmOthers(ctx context.Context, at *replication.Stat
 }
 
 // Reconfigure implements rpc.Formats.
-func (f *formatUpgrader) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
+func (f *Upgrader) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
 	if !f.changeMu.TryRLock() {
 		return replication.Report{}, fmt.Errorf("%w: the group's format is being upgraded", replication.ErrReconfiguring)
 	}
@@ -220,17 +218,17 @@ func (f *formatUpgrader) Reconfigure(ctx context.Context, change replication.Cha
 	if err := f.checkNewMembers(ctx, change.Members); err != nil {
 		return replication.Report{}, err
 	}
-	epoch := max(change.Epoch, f.replica.Status().Epoch+1)
-	report, err := f.replica.Reconfigure(ctx, change)
+	epoch := max(change.Epoch, f.options.Replica.Status().Epoch+1)
+	report, err := f.options.Replica.Reconfigure(ctx, change)
 	if errors.Is(err, replication.ErrOutcomeUnknown) {
-		f.unresolved.Store(&unresolvedChange{epoch: epoch, view: f.replica.Status().View})
+		f.unresolved.Store(&unresolvedChange{epoch: epoch, view: f.options.Replica.Status().View})
 	}
 	return report, err
 }
 
 // newMembers returns those of members that are not members now.
-func (f *formatUpgrader) newMembers(members []replication.Member) []replication.Member {
-	now := f.replica.Membership().Members
+func (f *Upgrader) newMembers(members []replication.Member) []replication.Member {
+	now := f.options.Replica.Membership().Members
 	return slices.DeleteFunc(slices.Clone(members), func(member replication.Member) bool {
 		return slices.ContainsFunc(now, func(m replication.Member) bool {
 			return m.ID == member.ID && m.Incarnation == member.Incarnation
@@ -238,9 +236,9 @@ func (f *formatUpgrader) newMembers(members []replication.Member) []replication.
 	})
 }
 
-// upgradeLearners makes new members confirm the format of this directory. A learner has an older one if the group was
+// UpgradeLearners makes new members confirm the format of this directory. A learner has an older one if the group was
 // upgraded after it was created.
-func (f *formatUpgrader) upgradeLearners(ctx context.Context, members []replication.Member) error {
+func (f *Upgrader) UpgradeLearners(ctx context.Context, members []replication.Member) error {
 	return f.forLearners(ctx, members, func(member replication.Member, dial []grpc.DialOption) error {
 		err := f.confirmAt(ctx, member.Address, member, f.Directory(), dial)
 		if err == nil && f.MovesEnabled() {
@@ -252,7 +250,7 @@ func (f *formatUpgrader) upgradeLearners(ctx context.Context, members []replicat
 
 // forLearners calls ask for all new members, and returns the first error. The calls run in parallel, so that the times
 // for connecting do not add up.
-func (f *formatUpgrader) forLearners(ctx context.Context, members []replication.Member,
+func (f *Upgrader) forLearners(ctx context.Context, members []replication.Member,
 	ask func(replication.Member, []grpc.DialOption) error,
 ) error {
 	learners := f.newMembers(members)
@@ -260,17 +258,17 @@ func (f *formatUpgrader) forLearners(ctx context.Context, members []replication.
 	var wg sync.WaitGroup
 	for i, member := range learners {
 		try := func(dial []grpc.DialOption) error { return ask(member, dial) }
-		wg.Go(func() { errs[i] = operator.RetryTimeouts(ctx, f.dialLearner, try) })
+		wg.Go(func() { errs[i] = operator.RetryTimeouts(ctx, f.options.DialLearner, try) })
 	}
 	wg.Wait()
 	return cmp.Or(errs...)
 }
 
 // confirmAt makes the replica at an address confirm a format.
-func (f *formatUpgrader) confirmAt(ctx context.Context, address string, member replication.Member, format uint32,
+func (f *Upgrader) confirmAt(ctx context.Context, address string, member replication.Member, format uint32,
 	dial []grpc.DialOption,
 ) error {
-	self := f.directory.Identity()
+	self := f.options.Directory.Identity()
 	err := operator.ConfirmFormat(ctx, address, &pb.ConfirmFormatRequest{
 		Cluster: self.Cluster[:], Group: self.Group, Replica: uint32(member.ID),
 		Incarnation: member.Incarnation + 1, Format: format,
@@ -284,8 +282,8 @@ func (f *formatUpgrader) confirmAt(ctx context.Context, address string, member r
 
 // checkNewMembers rejects new members whose directories have an older format than this one. It queries their nodes itself,
 // because the client that requests the change may be an older release.
-func (f *formatUpgrader) checkNewMembers(ctx context.Context, members []replication.Member) error {
-	format, self := f.Directory(), f.directory.Identity()
+func (f *Upgrader) checkNewMembers(ctx context.Context, members []replication.Member) error {
+	format, self := f.Directory(), f.options.Directory.Identity()
 	if format == datadir.FormatFirst {
 		return nil
 	}

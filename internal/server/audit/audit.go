@@ -1,4 +1,5 @@
-package server
+// Package audit writes the audit log of a node to a file.
+package audit
 
 import (
 	"errors"
@@ -12,11 +13,11 @@ import (
 	"github.com/viewline/viewline/internal/sys/dirpin"
 )
 
-// auditBytesMax is the size at which the audit file is rotated. One older file is kept, with the suffix .1.
-const auditBytesMax = 64 << 20
+// bytesMax is the size at which the audit file is rotated. One older file is kept, with the suffix .1.
+const bytesMax = 64 << 20
 
-// auditFile is a file of JSON lines with size-based rotation. Only the goroutine of its queue may call Write.
-type auditFile struct {
+// File is a file of JSON lines with size-based rotation. Only the goroutine of its queue may call Write.
+type File struct {
 	path     string
 	maxBytes int64
 	logger   *slog.Logger // receives write errors
@@ -30,15 +31,31 @@ type auditFile struct {
 	identity fs.FileInfo
 }
 
-func openAudit(path string, limit int64, logger *slog.Logger) (*auditFile, error) {
-	a := &auditFile{path: dirpin.Abs(path), maxBytes: limit, logger: logger}
+// Open opens a file for appending. pin is the directory on which the path may depend, or nil. Write errors go to
+// logger. The error is a config.ErrConfig.
+func Open(path string, pin *dirpin.Dir, logger *slog.Logger) (*File, error) {
+	a, err := openFile(path, bytesMax, logger)
+	if err == nil && pin.Retain() {
+		a.pin = pin
+	}
+	return a, err
+}
+
+// Logger returns a logger whose records reach the file through Queue. It never waits for the disk.
+func (a *File) Logger() *slog.Logger { return a.queue.Logger(slog.NewJSONHandler(a, nil)) }
+
+// Queue returns the queue of records that are not written yet.
+func (a *File) Queue() *logqueue.Queue { return &a.queue }
+
+func openFile(path string, limit int64, logger *slog.Logger) (*File, error) {
+	a := &File{path: dirpin.Abs(path), maxBytes: limit, logger: logger}
 	if err := a.open(); err != nil {
 		return nil, err
 	}
 	return a, nil
 }
 
-func (a *auditFile) open() error {
+func (a *File) open() error {
 	file, err := os.OpenFile(a.path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("%w: audit: %w", config.ErrConfig, err)
@@ -52,7 +69,7 @@ func (a *auditFile) open() error {
 }
 
 // followPath reopens the path if the open file is no longer there. If that fails, the open file remains in use.
-func (a *auditFile) followPath() error {
+func (a *File) followPath() error {
 	if info, err := os.Stat(a.path); err == nil && os.SameFile(info, a.identity) {
 		a.size = info.Size() // it may have been truncated
 		return nil
@@ -65,7 +82,7 @@ func (a *auditFile) followPath() error {
 }
 
 // Write appends a record. If that fails, the node's log still has the record, and also gets the error.
-func (a *auditFile) Write(record []byte) (n int, err error) {
+func (a *File) Write(record []byte) (n int, err error) {
 	if a.file != nil {
 		err = a.followPath()
 	}
@@ -89,7 +106,7 @@ func (a *auditFile) Write(record []byte) (n int, err error) {
 }
 
 // Close closes the file after the queued records. If they take too long, it leaves that to the queue.
-func (a *auditFile) Close() error {
+func (a *File) Close() error {
 	closed := make(chan error, 1)
 	a.queue.Then(func() { closed <- a.closeFile() })
 	if !a.queue.Wait() {
@@ -99,7 +116,7 @@ func (a *auditFile) Close() error {
 	return <-closed
 }
 
-func (a *auditFile) closeFile() error {
+func (a *File) closeFile() error {
 	if a.pin != nil {
 		defer a.pin.Release()
 	}

@@ -1,4 +1,4 @@
-package server
+package formats
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -59,11 +60,12 @@ func (r *fakeReplica) Reconfigure(context.Context, replication.Change) (replicat
 	return replication.Report{}, r.change()
 }
 
-// upgradeGroup is a group with real directories and nodes, whose first replica is the primary.
+// upgradeGroup is a group with real directories and nodes, whose first replica is the primary. It is also the
+// server of every replica.
 type upgradeGroup struct {
 	t       *testing.T
 	agreed  *fakeReplica
-	hosted  map[replication.ReplicaID]*formatUpgrader
+	hosted  map[replication.ReplicaID]*Upgrader
 	nodes   map[replication.ReplicaID]*rpc.Node
 	serving bool
 	format  uint32 // of the group's log
@@ -74,13 +76,26 @@ type upgradeGroup struct {
 
 func newUpgradeGroup(t *testing.T, members int) *upgradeGroup {
 	g := &upgradeGroup{
-		t: t, agreed: &fakeReplica{}, hosted: map[replication.ReplicaID]*formatUpgrader{}, nodes: map[replication.ReplicaID]*rpc.Node{}, serving: true, format: 1,
+		t: t, agreed: &fakeReplica{}, hosted: map[replication.ReplicaID]*Upgrader{}, nodes: map[replication.ReplicaID]*rpc.Node{}, serving: true, format: 1,
 	}
 	for id := 1; id <= members; id++ {
 		g.agreed.members.Members = append(g.agreed.members.Members, g.host(replication.ReplicaID(id), 1))
 	}
 	g.agreed.set(0, 7, true)
 	return g
+}
+
+func (g *upgradeGroup) Handle(*pb.Request, time.Time, func(*pb.Response)) { g.t.Error("a request") }
+
+func (g *upgradeGroup) Describe(s *pb.ReplicaStatus, _ bool) {
+	s.Serving = g.serving
+	s.Format = g.format
+}
+
+func (g *upgradeGroup) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
+	g.raised = append(g.raised, view)
+	g.format = format
+	done(nil)
 }
 
 // host starts the node of a replica whose directory has a format, and describes it as a member.
@@ -92,22 +107,17 @@ func (g *upgradeGroup) host(id replication.ReplicaID, format uint32) replication
 	require.NoError(g.t, err)
 	n, err := rpc.Open(rpc.Options{Listen: "127.0.0.1:0", Cluster: oneCluster})
 	require.NoError(g.t, err)
-	f := &formatUpgrader{
-		directory: directory, replica: g.agreed,
-		describe: func(s *pb.ReplicaStatus, _ bool) { s.Serving, s.Format = g.serving, g.format },
-		upgrade: func(view replication.ViewNumber, format uint32, done func(error)) {
-			g.raised, g.format = append(g.raised, view), format
-			done(nil)
-		},
-		addressOf: func(id replication.ReplicaID) string {
+	f := New(Options{
+		Directory: directory, Replica: g.agreed, Server: g,
+		AddressOf: func(id replication.ReplicaID) string {
 			if g.asked != nil {
 				g.asked()
 			}
 			return g.nodes[id].Addr()
 		},
-	}
+	})
 	g.hosted[id], g.nodes[id] = f, n
-	require.NoError(g.t, n.AddReplica(rpc.Replica{Group: 1, Replica: uint32(id), Incarnation: 1, Handler: &witness{}, Replicator: g.agreed, Formats: f}))
+	require.NoError(g.t, n.AddReplica(rpc.Replica{Group: 1, Replica: uint32(id), Incarnation: 1, Handler: g, Replicator: g.agreed, Formats: f}))
 	served := make(chan error, 1)
 	go func() { served <- n.Serve() }()
 	g.t.Cleanup(func() {
@@ -121,7 +131,7 @@ func (g *upgradeGroup) host(id replication.ReplicaID, format uint32) replication
 // directories returns the formats of all directories.
 func (g *upgradeGroup) directories() (formats []uint32) {
 	for id := 1; id <= len(g.hosted); id++ {
-		identity, err := datadir.ReadIdentity(g.hosted[replication.ReplicaID(id)].directory.Path())
+		identity, err := datadir.ReadIdentity(g.hosted[replication.ReplicaID(id)].options.Directory.Path())
 		require.NoError(g.t, err)
 		formats = append(formats, identity.Format)
 	}
@@ -146,7 +156,7 @@ func TestRaiseFormatNeedsEveryMember(t *testing.T) {
 		"another life of it answers": func(g *upgradeGroup) { g.agreed.members.Members[2].Incarnation = 5 },
 		"another replica answers":    func(g *upgradeGroup) { g.nodes[3] = g.nodes[2] },
 		"its disk is full": func(g *upgradeGroup) {
-			require.NoError(t, os.Mkdir(filepath.Join(g.hosted[3].directory.Path(), "IDENTITY.new"), 0o700))
+			require.NoError(t, os.Mkdir(filepath.Join(g.hosted[3].options.Directory.Path(), "IDENTITY.new"), 0o700))
 		},
 		"it is changing members itself": func(g *upgradeGroup) { g.hosted[3].changeMu.RLock() },
 	} {
@@ -220,7 +230,7 @@ func TestNewMembersMustHaveMovesEnabled(t *testing.T) {
 	require.NoError(t, primary.Confirm(datadir.FormatMoves))
 	_, err := primary.Reconfigure(t.Context(), change)
 	require.ErrorContains(t, err, "replica 2 was created before moves were enabled")
-	require.NoError(t, primary.upgradeLearners(t.Context(), change.Members))
+	require.NoError(t, primary.UpgradeLearners(t.Context(), change.Members))
 	_, err = primary.Reconfigure(t.Context(), change)
 	require.NoError(t, err)
 }
