@@ -92,7 +92,7 @@ func (n *RunningNode) openAdmin() (err error) {
 	}
 	options := metrics.Options{
 		Listen: n.process.Admin, Insecure: n.options.Insecure, Logger: n.options.Logger, Node: n.counters, Replicas: n.metricsReplicas,
-		Restoring: n.rpc.Restoring, Joining: n.joining, Latencies: n.latencies,
+		Restoring: n.rpc.Restoring, Joining: n.owner.joining, Latencies: n.latencies,
 		Limit: func(listener net.Listener) net.Listener { return rpc.ShareBudget(listener, n.files, openfiles.Nodes) },
 	}
 	if n.certificates != nil {
@@ -104,9 +104,7 @@ func (n *RunningNode) openAdmin() (err error) {
 	if n.options.Network != nil {
 		options.ListenFunc = n.options.Network.Listen
 	}
-	if n.store != nil {
-		n.store.closeWaitingAdmin()
-	}
+	n.owner.closeWaitingAdmin()
 	n.admin, err = metrics.Open(options)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrAdminPort, err)

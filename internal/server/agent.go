@@ -73,28 +73,28 @@ type agent struct {
 }
 
 // startAgent starts the agent of a node whose recorded replicas are open, unless their directories are lost.
-func (n *RunningNode) startAgent(record *provision.Record) *agent {
-	a := &agent{node: n, store: n.store, id: record.ID(), registered: make(chan struct{}), locations: locations{}}
-	a.dialer, a.chores = n.store.newProbeDialer(), make(chan chores, 1)
-	a.movesOnDemand = provision.HasMovesOnDemand(n.store.options.Directory)
+func (s *Store) startAgent(record *provision.Record) *agent {
+	a := &agent{node: s.node, store: s, id: record.ID(), registered: make(chan struct{}), locations: locations{}}
+	a.dialer, a.chores = s.newProbeDialer(), make(chan chores, 1)
+	a.movesOnDemand = provision.HasMovesOnDemand(s.options.Directory)
 	a.measureDisk()
 	a.record.Store(record)
-	a.reconciler = reconcile.New(a, env.Machine(), n.options.Logger, wire.Each(record.Replicas, n.initialState))
-	a.applyLocations(n.ownMoves())
-	n.agent.Store(a)
-	n.agentTasks.start(a.run)
-	n.agentTasks.start(a.doChores)
-	n.agentTasks.start(a.watchWhileAlone)
-	n.agentTasks.start(a.watchOwnAddress)
-	n.agentTasks.start(a.watchFormerAddress)
+	a.reconciler = reconcile.New(a, env.Machine(), s.node.options.Logger, wire.Each(record.Replicas, s.initialState))
+	a.applyLocations(s.node.ownMoves())
+	s.agent.Store(a)
+	s.node.tasks.start(a.run)
+	s.node.tasks.start(a.doChores)
+	s.node.tasks.start(a.watchWhileAlone)
+	s.node.tasks.start(a.watchOwnAddress)
+	s.node.tasks.start(a.watchFormerAddress)
 	return a
 }
 
 // initialState describes a recorded replica at the start. A directory that was not opened counts as a failed replica,
 // so the reconciler tries to open it, or deletes it if it is retired.
-func (n *RunningNode) initialState(r provision.RecordedReplica) plan.Replica {
-	open := n.localOf(r.Group) != nil
-	failed := !open && !r.Deleted && datadir.Exists(r.Directory(n.store.options.Directory), ".")
+func (s *Store) initialState(r provision.RecordedReplica) plan.Replica {
+	open := s.node.localOf(r.Group) != nil
+	failed := !open && !r.Deleted && datadir.Exists(r.Directory(s.options.Directory), ".")
 	return plan.Replica{
 		Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: open || failed, Failed: failed,
 	}
@@ -163,7 +163,7 @@ func (a *agent) report(ctx context.Context) *plan.Report {
 	a.sequence++
 	report := &plan.Report{
 		Node: a.id, Process: a.node.processID, Sequence: a.sequence, Address: a.store.Address, Zone: a.store.zone(),
-		MemoryBytes: uint64(a.node.memoryBudget()),
+		MemoryBytes: uint64(a.node.memory.Budget()),
 		ShardFormat: datadir.FormatNewest, CoordinatorFormat: datadir.FormatMovesCoordinator, InitialPolicy: a.initialPolicy(),
 		MeasuresShards: true, ReadsSlowly: a.node.diskState().ReadDelay >= health.SlowLatency,
 	}
@@ -228,11 +228,11 @@ func (a *agent) apply(response *pb.HeartbeatResponse) {
 
 // joining returns why a node whose replicas the coordinator assigns is not ready yet, or "". Otherwise an empty node
 // would be ready at once, and a rolling restart would stop the next one while groups lack a member.
-func (n *RunningNode) joining() string {
-	if n.store == nil || !n.store.isManaged() {
+func (s *Store) joining() string {
+	if !s.isManaged() {
 		return ""
 	}
-	switch a := n.agent.Load(); {
+	switch a := s.agent.Load(); {
 	case a == nil || a.unready.Load() == nil:
 		return "the coordinator has not registered this node yet"
 	case a.mode.Load() != 0 && !a.currentRecord().Formed:
@@ -362,4 +362,4 @@ func (a *agent) Replica(group uint32) *reconcile.Replica {
 }
 
 // Go implements reconcile.Host.
-func (a *agent) Go(job func(context.Context)) { a.node.agentTasks.start(job) }
+func (a *agent) Go(job func(context.Context)) { a.node.tasks.start(job) }

@@ -68,7 +68,7 @@ func TestStoresThatListEachOtherAreNotReady(t *testing.T) {
 				f.network.Heal()
 				time.Sleep(4 * time.Second)
 				for _, n := range f.nodes {
-					require.Contains(f, n.node.joining(), "stores cannot be merged")
+					require.Contains(f, n.joining(), "stores cannot be merged")
 				}
 				require.Contains(f, log.String(), "stores cannot be merged")
 			})
@@ -83,13 +83,13 @@ func TestAStoreWithExpectIsReadyOnceEmptyNodesHaveJoined(t *testing.T) {
 		require.NoError(f, f.launchAsOneOfThree(1, 3)())
 		require.ErrorContains(f, f.launchAsOneOfThree(2, 3)(), "belongs to cluster")
 		time.Sleep(3 * time.Second)
-		require.Contains(f, f.nodes[1].node.joining(), "no other node has joined")
+		require.Contains(f, f.nodes[1].joining(), "no other node has joined")
 
 		require.NoError(f, os.RemoveAll(f.directory(2)))
 		require.NoError(f, f.launchAsOneOfThree(2, 3)())
 		require.NoError(f, f.launchAsOneOfThree(3, 3)())
 		f.settle(f.manager(1))
-		require.Empty(f, f.nodes[1].node.joining())
+		require.Empty(f, f.nodes[1].joining())
 		f.requireKept(2, 3)
 
 		f.wipe(3)
@@ -97,7 +97,7 @@ func TestAStoreWithExpectIsReadyOnceEmptyNodesHaveJoined(t *testing.T) {
 		require.NoError(f, f.stop(1))
 		require.NoError(f, f.launchAsOneOfThree(1, 3)())
 		time.Sleep(6 * time.Second)
-		require.Empty(f, f.nodes[1].node.joining())
-		require.Empty(f, f.nodes[2].node.joining())
+		require.Empty(f, f.nodes[1].joining())
+		require.Empty(f, f.nodes[2].joining())
 	})
 }

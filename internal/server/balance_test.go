@@ -136,7 +136,7 @@ func fourRanges() provision.StoreLayout {
 func TestASpilledTableIsSplitWithoutAKey(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
 	onBothBackends(t, fourRanges(), func(f *fleet) {
-		f.history, f.adjust = 5*time.Second, func(o *NodeOptions) { o.memoryBudget = 2 << 20 }
+		f.history, f.adjust = 5*time.Second, func(o *NodeOptions) { o.test.memoryBudget = 2 << 20 }
 		s := f.weighed(6000, func(i int) string { // more than a page
 			key, err := keys.Pack("table", "orders", "row", i)
 			require.NoError(f, err)
@@ -244,7 +244,7 @@ func (s *site) setShardMode(mode manage.ShardMode) {
 func TestAutoShardsFollowTheNodesAndYieldToTheOperator(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onBothBackends(t, provision.StoreLayout{Shards: 2, Placement: "range", Splits: []string{"z"}}, func(f *fleet) {
-		f.adjust = func(o *NodeOptions) { o.autoShards = quickAutoShards() }
+		f.adjust = func(o *NodeOptions) { o.test.autoShards = quickAutoShards() }
 		s, none := newSite(f), manage.ChangeOptions{}
 		s.form()
 		store := f.weighed(1000, numberedKey)

@@ -75,27 +75,27 @@ func (d *storeDirectory) besideLink(data string) string {
 
 // storePin returns the pin of the node's store, or nil.
 func (n *RunningNode) storePin() *dirpin.Dir {
-	if n.store == nil {
+	if n.home == nil {
 		return nil
 	}
-	return n.store.directory.pin
+	return n.home.directory.pin
 }
 
 // place sets the replica's configuration and data directory. Afterwards, config.Data is only for messages.
 func (r *localReplica) place(cfg *config.NodeConfig) {
 	r.config = cfg
 	r.data = datadir.NewPlace(cfg.Data, cfg.Data)
-	if r.node.store == nil {
+	if r.node.home == nil {
 		return
 	}
-	if absolute, inside := r.node.store.directory.unpinned(cfg.Data); inside {
+	if absolute, inside := r.node.home.directory.unpinned(cfg.Data); inside {
 		shown := *cfg
 		shown.Data = r.node.storePin().Display(cfg.Data)
 		r.config = &shown
 		r.data = datadir.NewPlace(shown.Data, cfg.Data, absolute)
 		r.pathInStore = absolute
 	} else {
-		path := r.node.store.directory.besideLink(cfg.Data)
+		path := r.node.home.directory.besideLink(cfg.Data)
 		r.data = datadir.NewPlace(path, path)
 	}
 }
@@ -103,10 +103,10 @@ func (r *localReplica) place(cfg *config.NodeConfig) {
 // followRemount pins and locks the store's directory again if its volume was detached, and is back at its path. The
 // old handle no longer works then. The lock file of a replica tells the volume from another store, or a copy.
 func (n *RunningNode) followRemount() error {
-	if n.store == nil {
+	if n.home == nil {
 		return nil
 	}
-	d := &n.store.directory
+	d := n.home.directory
 	isBack := func(r *localReplica) bool { return r.pathInStore != "" && r.data.IsAt(r.pathInStore) }
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -47,7 +47,7 @@ func (v *smallVolume) Measure(string) (free, total uint64, known bool) {
 func onSmallVolume(t *testing.T, scenario func(*fleet, *clerk.Clerk)) {
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		volume := &smallVolume{root: f.root}
-		f.adjust = func(o *NodeOptions) { o.diskSpace = volume }
+		f.adjust = func(o *NodeOptions) { o.test.diskSpace = volume }
 		f.start(1)
 		scenario(f, f.clerk(clerk.Hooks{}, 1))
 		require.False(f, volume.overfull.Load())
@@ -102,7 +102,7 @@ func TestGrowthNeedsRoomOnAMajority(t *testing.T) {
 		var volumes [4]sharedVolume
 		all := []int{1, 2, 3}
 		for _, i := range all {
-			f.launchFounder(i, func(o *StoreOptions) { o.Node.diskSpace = &volumes[i] })
+			f.launchFounder(i, func(o *StoreOptions) { o.Node.test.diskSpace = &volumes[i] })
 		}
 		time.Sleep(10 * time.Second)
 		c, keys := f.clerk(clerk.Hooks{}, all...), 0
@@ -141,7 +141,7 @@ func TestGrowthNeedsRoomOnAMajority(t *testing.T) {
 func TestDataReturnToMemoryOnlyIfTheirCheckpointFits(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onSpilledFleets(t, 1, func(s *spilledFleet) {
-		s.adjust = func(o *NodeOptions) { o.memoryBudget, o.diskSpace = 1<<30, s }
+		s.adjust = func(o *NodeOptions) { o.test.memoryBudget, o.test.diskSpace = 1<<30, s }
 		for _, free := range []uint64{69 << 20, 0} {
 			require.NoError(s, s.stop(1))
 			s.free.Store(free)
@@ -172,7 +172,7 @@ func TestAFullMemberPinsNoCheckpointOfTheOthers(t *testing.T) {
 		checkpoint()
 		full, options := &fakeDisk{}, f.options(3, all...)
 		full.full.Store(true)
-		options.Node.diskSpace = full
+		options.Node.test.diskSpace = full
 		require.NoError(f, f.launch(3, options)())
 		time.Sleep(3 * time.Second)
 		require.NoError(f, c.Delete(f.ctx, "large"))
@@ -194,7 +194,7 @@ func TestAMoveStopsAtANearlyFullDisk(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
 		var volume sharedVolume
-		f.adjust = func(o *NodeOptions) { o.diskSpace = &volume }
+		f.adjust = func(o *NodeOptions) { o.test.diskSpace = &volume }
 		m := startPartedMove(f, 0)
 		volume.low.Store(true)
 		_, err := m.client.WaitForMoves(f.ctx, nil)

@@ -21,7 +21,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// fakeDisk is a NodeOptions.diskSpace of 512 MiB. It is empty, or has only a part of its reserve left.
+// fakeDisk is a testSwitches.diskSpace of 512 MiB. It is empty, or has only a part of its reserve left.
 type fakeDisk struct {
 	full atomic.Bool
 	// free, if set, is the free space of a disk of 100 GiB instead.
@@ -47,7 +47,7 @@ func TestReplicasSurviveFullDisks(t *testing.T) {
 	withRaftInFull(t, provision.StoreLayout{}, func(f *fleet) {
 		var disks [4]fakeDisk
 		for i := 1; i <= 3; i++ {
-			f.launchFounder(i, func(o *StoreOptions) { o.Node.diskSpace = &disks[i] })
+			f.launchFounder(i, func(o *StoreOptions) { o.Node.test.diskSpace = &disks[i] })
 		}
 		time.Sleep(10 * time.Second)
 		f.put(1, 2, 3)

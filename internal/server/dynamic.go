@@ -60,13 +60,20 @@ func (n *RunningNode) localOf(group uint32) *localReplica {
 	return nil
 }
 
+// insertReplica adds a replica that is not open yet.
+func (n *RunningNode) insertReplica(cfg *config.NodeConfig) *localReplica {
+	r := newLocalReplica(n, cfg)
+	r.memory = n.memory.Open(cfg)
+	n.replicasMu.Lock()
+	defer n.replicasMu.Unlock()
+	n.replicas = append(slices.Clone(n.replicas), r)
+	return r
+}
+
 // addReplica opens a replica in a running node. Calls of addReplica and removeReplica for one group must not overlap with each
 // other, or with Close.
 func (n *RunningNode) addReplica(cfg *config.NodeConfig) error {
-	r := newLocalReplica(n, cfg)
-	n.replicasMu.Lock()
-	n.replicas = append(slices.Clone(n.replicas), r)
-	n.replicasMu.Unlock()
+	r := n.insertReplica(cfg)
 	n.warnOfFileLimit()
 	if err := r.openAgain(); r.repairOf(err) != nil {
 		r.replaceWithStandIn(err)
@@ -84,6 +91,7 @@ func (n *RunningNode) removeReplica(r *localReplica) error {
 	n.replicasMu.Lock()
 	n.replicas = slices.DeleteFunc(slices.Clone(n.replicas), func(other *localReplica) bool { return other == r })
 	n.replicasMu.Unlock()
+	r.memory.Close()
 	n.tap.Remove(r.probe)
 	return r.close()
 }
@@ -109,10 +117,10 @@ func (n *RunningNode) end(cause error) {
 	}
 }
 
-// stopTasks stops the agent, after which the set of replicas is fixed, and then the tasks of each replica.
+// stopTasks stops the node's tasks, after which the set of replicas is fixed, and then those of each replica.
 func (n *RunningNode) stopTasks() {
 	n.stopOpening()
-	n.agentTasks.stop()
+	n.tasks.stop()
 	for _, r := range n.local() {
 		r.tasks.stop()
 	}
@@ -120,8 +128,8 @@ func (n *RunningNode) stopTasks() {
 
 // clusterID returns the id of the node's cluster.
 func (n *RunningNode) clusterID() ([16]byte, error) {
-	if n.store != nil { // it may have no replica
-		return (&config.NodeConfig{Cluster: n.store.Cluster}).ClusterID()
+	if n.home != nil { // it may have no replica
+		return (&config.NodeConfig{Cluster: n.home.cluster}).ClusterID()
 	}
 	return n.replicas[0].config.ClusterID()
 }

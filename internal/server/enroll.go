@@ -106,23 +106,23 @@ func (s *Store) founderOptions() ([]grpc.ServerOption, error) {
 }
 
 // enrollFunc returns rpc.Options.Enroll.
-func (n *RunningNode) enrollFunc() func(*tls.Conn) {
-	if !n.usesTokens() {
+func (s *Store) enrollFunc() func(*tls.Conn) {
+	if !s.tls.tokens {
 		return nil
 	}
 	server := &enroll.Server{
-		Lookup: n.lookupToken, Respond: n.respondToJoiner,
-		Refused: func(from net.Addr, id uint64, reason error) { n.rpc.AuditJoin(from, id, "", reason.Error()) },
+		Lookup: s.lookupToken, Respond: s.respondToJoiner,
+		Refused: func(from net.Addr, id uint64, reason error) { s.node.rpc.AuditJoin(from, id, "", reason.Error()) },
 	}
 	return func(conn *tls.Conn) { server.Serve(context.Background(), conn) }
 }
 
 // lookupToken asks the coordinator every time, so that a revocation takes effect at once.
-func (n *RunningNode) lookupToken(ctx context.Context, id uint64) (enroll.Entry, enroll.Verdict) {
-	if n.store.tls.ca.Load() == nil {
+func (s *Store) lookupToken(ctx context.Context, id uint64) (enroll.Entry, enroll.Verdict) {
+	if s.tls.ca.Load() == nil {
 		return enroll.Entry{}, enroll.Unavailable
 	}
-	response, err := n.callTokens(ctx, joinKeyRequest(id))
+	response, err := s.callTokens(ctx, joinKeyRequest(id))
 	switch {
 	case err != nil || !response.GetFounded():
 		return enroll.Entry{}, enroll.Unavailable
@@ -137,10 +137,10 @@ func joinKeyRequest(id uint64) *pb.Request {
 	return &pb.Request{Body: &pb.Request_JoinKey{JoinKey: &pb.JoinKeyRequest{Id: id}}}
 }
 
-func (n *RunningNode) callTokens(ctx context.Context, request *pb.Request) (*pb.JoinTokensResponse, error) {
+func (s *Store) callTokens(ctx context.Context, request *pb.Request) (*pb.JoinTokensResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	router, err := n.router.await(ctx)
+	router, err := s.node.router.await(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -150,25 +150,25 @@ func (n *RunningNode) callTokens(ctx context.Context, request *pb.Request) (*pb.
 
 // respondToJoiner answers the probe of a client with a valid token. It gets the CA's certificate, and a joiner that is
 // admitted also gets the key.
-func (n *RunningNode) respondToJoiner(from net.Addr, id uint64, message []byte) ([]byte, error) {
+func (s *Store) respondToJoiner(from net.Addr, id uint64, message []byte) ([]byte, error) {
 	request := &pb.ProbeRequest{}
 	if err := proto.Unmarshal(message, request); err != nil || len(request.GetJoiner()) > roster.AddressBytesMax {
 		return nil, errors.New("cluster: malformed probe")
 	}
-	if rejection := n.rpc.CheckAudit(); rejection != nil && request.GetJoiner() != "" {
+	if rejection := s.node.rpc.CheckAudit(); rejection != nil && request.GetJoiner() != "" {
 		return nil, errors.New(rejection.GetMessage())
 	}
-	response, err := nodeService{node: n}.Probe(context.Background(), request)
+	response, err := storeService{store: s}.Probe(context.Background(), request)
 	if err != nil {
 		return nil, err
 	}
-	certificate, key, err := n.store.tls.ca.Load().PEM()
+	certificate, key, err := s.tls.ca.Load().PEM()
 	if err != nil {
 		return nil, err
 	}
 	response.CaCertificate = certificate
 	if joiner := request.GetJoiner(); joiner != "" {
-		n.rpc.AuditJoin(from, id, joiner, response.GetRefusal())
+		s.node.rpc.AuditJoin(from, id, joiner, response.GetRefusal())
 		if response.GetRefusal() == "" {
 			response.CaKey = key
 		}
@@ -180,19 +180,19 @@ func (n *RunningNode) respondToJoiner(from net.Addr, id uint64, message []byte) 
 // closed once that is done and the node is registered.
 func (s *Store) startTokenTasks(a *agent) (ready <-chan struct{}) {
 	if s.tls.tokens {
-		s.node.agentTasks.start(s.keepCertified)
+		s.node.tasks.start(s.keepCertified)
 	}
 	if s.options.Token == nil || !provision.IsFounder(s.options.Directory) {
 		return a.registered
 	}
 	done := make(chan struct{})
-	s.node.agentTasks.start(func(ctx context.Context) {
+	s.node.tasks.start(func(ctx context.Context) {
 		select {
 		case <-a.registered:
 		case <-ctx.Done():
 		}
 		for ; ctx.Err() == nil; env.Pause(ctx, joinRetryInterval) {
-			if s.node.addFoundingToken(ctx, *s.options.Token) == nil {
+			if s.addFoundingToken(ctx, *s.options.Token) == nil {
 				close(done)
 				return
 			}
@@ -201,11 +201,11 @@ func (s *Store) startTokenTasks(a *agent) (ready <-chan struct{}) {
 	return done
 }
 
-func (n *RunningNode) addFoundingToken(ctx context.Context, key enroll.Key) error {
+func (s *Store) addFoundingToken(ctx context.Context, key enroll.Key) error {
 	// The coordinator would ignore a second founding token, but the audit log would show it.
-	if response, err := n.callTokens(ctx, joinKeyRequest(key.ID())); err != nil || response.GetFounded() {
+	if response, err := s.callTokens(ctx, joinKeyRequest(key.ID())); err != nil || response.GetFounded() {
 		return err
 	}
-	_, err := n.callTokens(ctx, &pb.Request{Body: &pb.Request_JoinTokens{JoinTokens: &pb.JoinTokensRequest{Add: &pb.JoinToken{Id: key.ID(), Key: key[:]}}}})
+	_, err := s.callTokens(ctx, &pb.Request{Body: &pb.Request_JoinTokens{JoinTokens: &pb.JoinTokensRequest{Add: &pb.JoinToken{Id: key.ID(), Key: key[:]}}}})
 	return err
 }

@@ -5,15 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/internal/health"
-	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
@@ -25,15 +20,16 @@ import (
 // files: a wrong setting, owner or release must not cause a replacement. A standalone store needs its coordinator
 // and a shard.
 func (r *localReplica) tolerates(err error) bool {
-	s := r.node.store
+	home := r.node.home
+	managed := r.node.owner.isManaged()
 	switch {
 	case r.repairOf(err) != nil:
 		return true
-	case s == nil, s.record == nil && r.config.Group == config.CoordinatorGroup, s.record != nil && !s.record.Formed:
+	case home == nil, !managed && r.config.Group == config.CoordinatorGroup, home.forming:
 		return false
-	case isDamaged(err) && s.record == nil && len(r.node.local()) <= 2: // it has only the coordinator besides
+	case isDamaged(err) && !managed && len(r.node.local()) <= 2: // it has only the coordinator besides
 		return false
-	case isDamaged(err), s.record != nil && errors.Is(err, datadir.ErrNotInitialized):
+	case isDamaged(err), managed && errors.Is(err, datadir.ErrNotInitialized):
 		return !r.options.RefuseDamage
 	}
 	return config.IsDiskError(err)
@@ -191,37 +187,3 @@ func (f *failedReplica) Handle(_ *pb.Request, _ time.Time, respond func(*pb.Resp
 
 // Describe implements rpc.Handler.
 func (*failedReplica) Describe(*pb.ReplicaStatus, bool) {}
-
-// deleteSuperseded deletes the directory of a damaged replica once the node's later replica of that group is healthy,
-// or has been replaced in turn.
-func (a *agent) deleteSuperseded(replicas []plan.Replica) {
-	replaced := map[string]uint32{} // the later replica, by the name of its directory without the id
-	for _, r := range replicas {
-		if r.Present && !r.Failed && r.Problem == "" {
-			replaced[directoryPrefix(config.NodeName(r.Group, r.Replica))] = r.Replica
-		}
-	}
-	for _, r := range a.currentRecord().Replicas {
-		if r.Deleted {
-			replaced[directoryPrefix(config.NodeName(r.Group, r.Replica))] = r.Replica
-		}
-	}
-	entries, _ := os.ReadDir(a.store.options.Directory) // the next heartbeat tries again
-	for _, entry := range entries {
-		prefix, path := directoryPrefix(entry.Name()), filepath.Join(a.store.options.Directory, entry.Name())
-		id, err := strconv.ParseUint(entry.Name()[len(prefix):], 10, 32)
-		if err != nil || uint32(id) >= replaced[prefix] || !a.deleting.CompareAndSwap(false, true) {
-			continue
-		}
-		a.Go(func(context.Context) {
-			defer a.deleting.Store(false)
-			err := os.RemoveAll(path)
-			a.reconciler.Fail(a.node.storePin().Explain(err))
-			if err == nil {
-				a.node.options.Logger.Info("deleted a replica that has been rebuilt", "directory", path)
-			}
-		})
-	}
-}
-
-func directoryPrefix(name string) string { return name[:strings.LastIndexByte(name, '-')+1] }

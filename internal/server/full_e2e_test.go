@@ -92,7 +92,7 @@ func testFullDiskRestartsOnlyItsReplica(t *testing.T, group uint32, logKind stri
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		ended <- RunReplicas(ctx, readAll(t, set.Nodes...), NodeOptions{
-			Network: network, Logger: slog.New(slog.NewTextHandler(log, nil)), diskSpace: &fakeDisk{},
+			Network: network, Logger: slog.New(slog.NewTextHandler(log, nil)), test: testSwitches{diskSpace: &fakeDisk{}},
 		}, time.Second)
 	}()
 	t.Cleanup(func() {

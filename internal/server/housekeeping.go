@@ -2,9 +2,14 @@ package server
 
 import (
 	"context"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/plan"
+	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/wire"
@@ -28,8 +33,8 @@ type diskSize struct{ total, free uint64 }
 
 func (a *agent) measureDisk() {
 	size := &diskSize{}
-	if free, total, known := diskspace.Of(a.store.options.Directory, a.node.options.diskSpace); known {
-		size.total, size.free = total, a.node.disks.unclaimed(free, total)
+	if free, total, known := diskspace.Of(a.store.options.Directory, a.node.options.test.diskSpace); known {
+		size.total, size.free = total, a.node.disks.Unclaimed(free, total)
 	}
 	a.disk.Store(size)
 }
@@ -79,3 +84,37 @@ func (a *agent) endFormation() error {
 	}
 	return err
 }
+
+// deleteSuperseded deletes the directory of a damaged replica once the node's later replica of that group is healthy,
+// or has been replaced in turn.
+func (a *agent) deleteSuperseded(replicas []plan.Replica) {
+	replaced := map[string]uint32{} // the later replica, by the name of its directory without the id
+	for _, r := range replicas {
+		if r.Present && !r.Failed && r.Problem == "" {
+			replaced[directoryPrefix(config.NodeName(r.Group, r.Replica))] = r.Replica
+		}
+	}
+	for _, r := range a.currentRecord().Replicas {
+		if r.Deleted {
+			replaced[directoryPrefix(config.NodeName(r.Group, r.Replica))] = r.Replica
+		}
+	}
+	entries, _ := os.ReadDir(a.store.options.Directory) // the next heartbeat tries again
+	for _, entry := range entries {
+		prefix, path := directoryPrefix(entry.Name()), filepath.Join(a.store.options.Directory, entry.Name())
+		id, err := strconv.ParseUint(entry.Name()[len(prefix):], 10, 32)
+		if err != nil || uint32(id) >= replaced[prefix] || !a.deleting.CompareAndSwap(false, true) {
+			continue
+		}
+		a.Go(func(context.Context) {
+			defer a.deleting.Store(false)
+			err := os.RemoveAll(path)
+			a.reconciler.Fail(a.node.storePin().Explain(err))
+			if err == nil {
+				a.node.options.Logger.Info("deleted a replica that has been rebuilt", "directory", path)
+			}
+		})
+	}
+}
+
+func directoryPrefix(name string) string { return name[:strings.LastIndexByte(name, '-')+1] }

@@ -32,7 +32,7 @@ func TestHeartbeatsDoNotWaitForTheDisk(t *testing.T) {
 		require.NoError(f, f.stop(1))
 		f.start(1, 1)
 		options := f.options(2, 1) // it gets no replica, so only its agent measures the disk
-		options.Node.diskSpace = meter
+		options.Node.test.diskSpace = meter
 		require.NoError(f, f.launch(2, options)())
 		meter.hung.Store(true)
 		time.Sleep(10 * time.Second)

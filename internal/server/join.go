@@ -303,13 +303,13 @@ func (s *Store) openManaged(ctx context.Context, record *provision.Record) (err 
 		return err
 	}
 	s.record, s.Cluster, s.Node, s.Forming, o.Node.Listener = record, record.Cluster, record.Node, !record.Formed, s.listener
-	if s.node, err = startReplicas(ctx, configs, o.Node, s); err != nil {
+	if err := s.startNode(ctx, configs); err != nil {
 		return err
 	}
 	if err := s.commitTLS(ctx, record); err != nil {
 		return err
 	}
-	a := s.node.startAgent(record)
+	a := s.startAgent(record)
 	ready := s.startTokenTasks(a)
 	if len(configs) > 0 && !(first && a.isFounder()) && s.tls.created == nil { // the coordinator may need nodes that are started later
 		return nil
@@ -382,8 +382,11 @@ func (s *Store) recordedConfigs(record *provision.Record) (configs []*config.Nod
 	return configs, nil
 }
 
-// processSettings returns the settings of a managed node. Its files keep the addresses with which the replicas were created.
+// processSettings implements owner. The files of a managed node keep the addresses with which they were created.
 func (s *Store) processSettings(names []string, configs []*config.NodeConfig) (*config.ProcessSettings, error) {
+	if !s.isManaged() {
+		return config.MergeProcessSettings(names, configs)
+	}
 	if len(configs) == 0 {
 		return s.withTLS(&config.ProcessSettings{Address: s.Address, Listen: s.Address, Admin: s.options.Admin}, nil), nil
 	}

@@ -355,7 +355,7 @@ func addAndRemoveReplicas(f *fleet, rounds int) {
 	require.NoError(f, f.stop(1))
 	f.start(1, 1)
 	f.put(1) // a new shard takes its settings from the primary of shard 1
-	a := f.nodes[1].node.agent.Load()
+	a := f.nodes[1].agent.Load()
 	round := func(id uint32) {
 		task := roster.Assignment{Group: 1 + id, Replica: 1, Incarnation: 1}
 		require.NoError(f, a.Create(f.ctx, task))

@@ -16,7 +16,7 @@ func (s *Store) Layout(ctx context.Context) (*storelayout.Layout, error) {
 	}
 	dial := s.node.dial
 	if !s.isManaged() { // it may be unable to reach its advertised address
-		dial = append(slices.Clone(dial), s.node.dialSelf())
+		dial = append(slices.Clone(dial), s.dialSelf())
 	}
 	return storelayout.Fetch(ctx, router, dial...)
 }

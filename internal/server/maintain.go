@@ -15,8 +15,8 @@ const coordinatorReplayOpsMax = 64
 // maintain finishes the background work of an embedded store, for which a short-lived program may leave no time; see
 // shardserver.Server.Maintain. The store works without it, so it only logs errors, and leaves the caller half of the
 // time until the deadline of ctx.
-func (n *RunningNode) maintain(ctx context.Context) {
-	if !n.single.Load() || n.store.embedded == nil {
+func (s *Store) maintain(ctx context.Context) {
+	if !s.isSingle() || s.embedded == nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -24,11 +24,14 @@ func (n *RunningNode) maintain(ctx context.Context) {
 	if deadline, limited := ctx.Deadline(); limited {
 		defer time.AfterFunc(time.Until(deadline)/2, cancel).Stop()
 	}
-	if err := n.forAll(func(r *localReplica) error { return r.maintain(ctx) }); err != nil {
-		n.options.Logger.Warn("the store has not finished its checkpoints, so its next start may be slow",
+	if err := s.node.forAll(func(r *localReplica) error { return r.maintain(ctx) }); err != nil {
+		s.node.options.Logger.Warn("the store has not finished its checkpoints, so its next start may be slow",
 			"error", err)
 	}
 }
+
+// beforeDrain implements owner.
+func (s *Store) beforeDrain(ctx context.Context) { s.maintain(ctx) }
 
 func (r *localReplica) maintain(ctx context.Context) error {
 	hosted := r.hosted.Load()

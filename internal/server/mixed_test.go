@@ -185,9 +185,9 @@ func (m *mixedSite) start(t *testing.T) {
 	m.random = rand.New(rand.NewPCG(m.settings.model.Seed, 1))
 	m.history, m.records = m.settings.history, 10*time.Minute // outcomes are resolved at the end
 	m.adjust = func(o *NodeOptions) {
-		o.pageBytes, o.autoShards = m.settings.pageBytes, quickAutoShards()
+		o.test.pageBytes, o.test.autoShards = m.settings.pageBytes, quickAutoShards()
 		if m.settings.spills {
-			o.memoryBudget = 384 << 10
+			o.test.memoryBudget = 384 << 10
 		}
 	}
 	m.form()

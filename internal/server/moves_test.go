@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/server/budget"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
@@ -171,8 +172,8 @@ type partedMove struct {
 
 func startPartedMove(f *fleet, memoryBudget int64) *partedMove {
 	m := &partedMove{fleet: f, options: f.options(1)}
-	m.options.Node.memoryBudget, m.options.Node.movePartBytes = memoryBudget, partBytes
-	m.options.Node.withoutSpilling = memoryBudget > 0
+	m.options.Node.test.memoryBudget, m.options.Node.test.movePartBytes = memoryBudget, partBytes
+	m.options.Node.test.withoutSpilling = memoryBudget > 0
 	require.NoError(f, f.launch(1, m.options)())
 	require.NoError(f, f.clerk(clerk.Hooks{}, 1).Update(f.ctx, func(tx *clerk.Txn) (err error) {
 		for i := 0; i < partedKeys && err == nil; i++ {
@@ -182,7 +183,7 @@ func startPartedMove(f *fleet, memoryBudget int64) *partedMove {
 	}))
 	m.client = f.manager(1)
 	require.NoError(f, m.client.EnableMoves(f.ctx, manage.ChangeOptions{}))
-	time.Sleep(2 * memoryShareInterval)
+	time.Sleep(2 * budget.MemoryInterval)
 	m.source, m.data = m.counter(1, "data_bytes"), m.dataBytes()
 	f.network.SetLatency(5 * time.Millisecond) // so that runUntil sees every step
 	slots := make([]int, txn.SlotCount)

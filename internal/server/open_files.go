@@ -12,7 +12,7 @@ import (
 
 // divideOpenFiles creates the node's budget of open files.
 func (n *RunningNode) divideOpenFiles() (err error) {
-	limit := n.options.openFilesMax
+	limit := n.options.test.openFilesMax
 	if limit == 0 {
 		if limit, err = platform.OpenFilesMax(); err != nil {
 			return fmt.Errorf("cluster: reading the limit of open files: %w", err)

@@ -38,7 +38,7 @@ const (
 func runLimitedNode(t *testing.T, fields []string) {
 	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: openFilesLimit, Max: openFilesLimit}))
 	node := WithMemoryBudget(NodeOptions{
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)), tableBytes: 2 << 10,
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)), test: testSwitches{tableBytes: 2 << 10},
 		Tuning: Tuning{ThresholdLag: time.Second, VersionHorizonLag: 2 * time.Second},
 	}, 4<<20)
 	store, err := OpenStore(t.Context(), StoreOptions{

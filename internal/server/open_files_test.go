@@ -38,7 +38,7 @@ func dialUntilRefused(t *testing.T, options clerk.Options, timeout time.Duration
 
 func TestClientsLeaveConnectionsForOtherNodes(t *testing.T) {
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
-		f.adjust = func(o *NodeOptions) { o.openFilesMax = 128 }
+		f.adjust = func(o *NodeOptions) { o.test.openFilesMax = 128 }
 		f.start(1)
 		require.NoError(f, f.stop(1))
 		f.start(1, 1)
@@ -60,7 +60,7 @@ func TestLowLimitOfOpenFilesIsReportedAtTheStart(t *testing.T) {
 		logOf := func(limit uint64) string {
 			var log bytes.Buffer
 			f.logger = slog.New(slog.NewTextHandler(&log, nil))
-			f.adjust = func(o *NodeOptions) { o.openFilesMax = limit }
+			f.adjust = func(o *NodeOptions) { o.test.openFilesMax = limit }
 			f.start(1)
 			require.NoError(f, f.stop(1))
 			return log.String()

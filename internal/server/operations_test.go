@@ -166,7 +166,7 @@ func (s *site) span(low, high time.Duration) time.Duration {
 func (s *site) nodeOptions(i int, join ...int) StoreOptions {
 	m, options := &s.machine[i], s.options(i, join...)
 	options.Admin, options.Advertise = s.adminAddress(i), m.advertise
-	options.Node.diskSpace, options.Node.diskFaults = &m.disk, &m.faults
+	options.Node.test.diskSpace, options.Node.test.diskFaults = &m.disk, &m.faults
 	options.Node.Pass = func(group, _, _ uint32) bool {
 		return !m.mute.Load() && (group != config.CoordinatorGroup || !m.mutedCoordinator.Load())
 	}

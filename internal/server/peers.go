@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/server/budget"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
@@ -46,7 +47,7 @@ type pollResult struct {
 type memberReport struct {
 	health.Peer
 	status *pb.ReplicaStatus
-	disk   memberDisk
+	disk   budget.MemberDisk
 	// spareBytes is the space by which its data may grow, as it has reported that.
 	spareBytes uint64
 }
@@ -152,16 +153,16 @@ func (r *watchedReplica) parseReport(
 		Contact: health.Millis(vitals.CoordinatorContactMillis), WellPeers: s.GetWellPeers(),
 	}}
 	// A member that lacks committed operations overstates its space, by at most their size or that of the whole shard.
-	_, lacking := r.node.disks.stateOf(r.config.Group)
+	_, lacking := r.node.disks.StateOf(r.config.Group)
 	missed := min(uint64(own.Commit)-min(uint64(own.Commit), s.GetOp()), math.MaxInt32)
 	lacking = min(lacking, missed*txn.MessageBytesMax)
 	spare := shard.DiskSpareBytes - min(shard.DiskSpareBytes, lacking)
 	if !report.Witness && s.GetReason() == "" && s.GetFailure() == "" && (missed == 0 || spare > 0) {
 		writable := int64(min(shard.DiskWritableBytes-min(shard.DiskWritableBytes, lacking), math.MaxInt64))
-		report.disk = memberDisk{state: diskStateOf(spare > 0, writable), writableBytes: writable}
+		report.disk = budget.MemberDisk{State: budget.DiskStateOf(spare > 0, writable), WritableBytes: writable}
 	}
-	report.HasRoom = report.disk.state == rows.DiskAvailable && !shard.LacksMemory
-	if report.disk.state != rows.DiskAvailable && !report.Witness {
+	report.HasRoom = report.disk.State == rows.DiskAvailable && !shard.LacksMemory
+	if report.disk.State != rows.DiskAvailable && !report.Witness {
 		return report, sicknessTick
 	}
 	return report, max(time.Duration(min(spare/(fillRate/1000), math.MaxInt32))*time.Millisecond, pollIntervalMin)

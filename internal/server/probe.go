@@ -103,26 +103,28 @@ func (s *Store) probeAll(
 	return results
 }
 
-// nodeService is the NodeService of a running node.
-type nodeService struct {
+// storeService is the NodeService of a running Store.
+type storeService struct {
 	pb.UnimplementedNodeServiceServer
-	node *RunningNode
+	store *Store
 }
 
+// nodeService implements owner.
+func (s *Store) nodeService(*RunningNode) pb.NodeServiceServer { return storeService{store: s} }
+
 // Probe describes the node. The first joiner makes a single-node store start its agent.
-func (s nodeService) Probe(_ context.Context, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
-	n := s.node
-	cluster, err := n.clusterID()
+func (s storeService) Probe(_ context.Context, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+	n := s.store.node
+	response, err := n.identify()
 	if err != nil {
-		return nil, status.Error(codes.Internal, err.Error())
+		return nil, err
 	}
-	response := &pb.ProbeResponse{Cluster: cluster[:], Moves: n.ownMoves(), Process: n.processID}
-	if record := n.currentRecord(); record != nil {
+	if record := s.store.currentRecord(); record != nil {
 		response.Node, response.Locations, response.Forming = uint64(record.ID()), n.ownLocations(), !record.Formed
 		response.Addresses = n.pastAddresses(record)
 	}
 	if request.GetJoiner() != "" {
-		if response.Refusal, err = n.admit(request.GetJoiner()); err != nil {
+		if response.Refusal, err = s.store.admit(request.GetJoiner()); err != nil {
 			return nil, status.Error(codes.Unavailable, n.storePin().Display(err.Error()))
 		}
 	}
@@ -130,24 +132,18 @@ func (s nodeService) Probe(_ context.Context, request *pb.ProbeRequest) (*pb.Pro
 }
 
 // currentRecord returns the record of a managed node, and otherwise nil.
-func (n *RunningNode) currentRecord() *provision.Record {
-	if a := n.agent.Load(); a != nil {
+func (s *Store) currentRecord() *provision.Record {
+	if a := s.agent.Load(); a != nil {
 		return a.currentRecord()
 	}
-	if n.store == nil {
-		return nil
-	}
-	n.store.mu.Lock()
-	defer n.store.mu.Unlock()
-	return n.store.record
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.record
 }
 
 // admit returns why a node cannot join through this one, or "". An error is transient.
-func (n *RunningNode) admit(joiner string) (refusal string, err error) {
-	s := n.store
+func (s *Store) admit(joiner string) (refusal string, err error) {
 	switch {
-	case s == nil:
-		return "it runs with viewline node; restart the cluster's nodes with viewline start --join, or add replicas with viewline init --join", nil
 	case isLoopback(joiner) && !isLoopback(s.Address):
 		return fmt.Sprintf("other machines cannot reach %s: pass --listen with an address of this machine", joiner), nil
 	case !isLoopback(joiner) && isLoopback(s.Address):
@@ -162,18 +158,18 @@ func (n *RunningNode) admit(joiner string) (refusal string, err error) {
 		return "it is a store inside another program: stop that, and run its directory with viewline start", nil
 	case !s.loopback:
 		return "it runs without --join, and would create a new cluster if its directory were lost: restart it with --join " + s.Address, nil
-	case n.rpc.Restoring():
+	case s.node.rpc.Restoring():
 		return "it is being restored", nil
 	case !s.opened:
 		return "", fmt.Errorf("%s is starting", s.Address)
 	}
-	record := provision.NewRecord(s.Cluster, wire.Each(n.local(), func(r *localReplica) *config.NodeConfig { return r.config }))
+	record := provision.NewRecord(s.Cluster, wire.Each(s.node.local(), func(r *localReplica) *config.NodeConfig { return r.config }))
 	record.Formed = true
 	if err := record.Write(s.options.Directory); err != nil {
 		return "", err
 	}
 	s.record = record
-	n.startAgent(record)
+	s.startAgent(record)
 	return "", nil
 }
 
@@ -183,13 +179,13 @@ func isLoopback(address string) bool {
 }
 
 // StopNode starts a graceful shutdown.
-func (s nodeService) StopNode(_ context.Context, request *pb.StopNodeRequest) (*pb.StopNodeResponse, error) {
-	if a := s.node.agent.Load(); a == nil || uint64(a.id) != request.GetNode() {
-		return nil, status.Error(codes.FailedPrecondition, "another node has this address")
+func (s storeService) StopNode(_ context.Context, request *pb.StopNodeRequest) (*pb.StopNodeResponse, error) {
+	if a := s.store.agent.Load(); a == nil || uint64(a.id) != request.GetNode() {
+		return nil, otherNodeError()
 	}
-	s.node.options.Logger.Warn("stopping, as viewline nodes stop has requested")
-	s.node.end(nil)
-	return &pb.StopNodeResponse{Process: s.node.processID}, nil
+	s.store.node.options.Logger.Warn("stopping, as viewline nodes stop has requested")
+	s.store.node.end(nil)
+	return &pb.StopNodeResponse{Process: s.store.node.processID}, nil
 }
 
 // founderService answers probes while a node waits for the other founders.

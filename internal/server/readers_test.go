@@ -159,7 +159,7 @@ func TestForceEndsReadersOfASpilledShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, spilledLayout())
 		f.layout.Durability = "async"
-		f.adjust = func(o *NodeOptions) { o.memoryBudget = 256 << 10 }
+		f.adjust = func(o *NodeOptions) { o.test.memoryBudget = 256 << 10 }
 		s := newReaderSite(f)
 		for n := range spilledKeys {
 			require.NoError(t, s.reader.Put(s.ctx, spilledKey(n), spilledValue(n)))

@@ -33,8 +33,8 @@ func (r *localReplica) mayRepair() bool {
 
 // mayHavePeers reports whether the node is set up for groups of several replicas.
 func (r *localReplica) mayHavePeers() bool {
-	if s := r.node.store; s != nil {
-		return s.isManaged()
+	if r.node.home != nil {
+		return r.node.owner.isManaged()
 	}
 	return len(r.config.Members) > 1 || r.config.Joining
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/internal/server/budget"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/formats"
@@ -54,8 +55,7 @@ type localReplica struct {
 	probe      *trace.Probe
 	hosted     atomic.Pointer[rpc.Replica]     // nil until it is open
 	transport  atomic.Pointer[transport.Group] // likewise
-	// dataBytes is the live data in memory, as last seen by shareMemory or loadShare.
-	dataBytes atomic.Int64
+	memory     *budget.MemoryAccount
 	// pinsTables is set while the last checkpoint keeps replaced tables on the disk.
 	pinsTables atomic.Bool
 	// wellPeers is the latest result of health.Group.WellPeers, or nil.
@@ -95,8 +95,8 @@ func newLocalReplica(node *RunningNode, cfg *config.NodeConfig) *localReplica {
 	r.options.Logger = node.options.Logger.With("node", config.NodeName(cfg.Group, cfg.Replica))
 	r.options.Logger = dirpin.Logger(r.options.Logger, r.data.Pin)
 	r.addresses.configured = addressesOf(cfg.Members)
-	r.disk = &diskwatch.Monitor{Timings: &node.diskTimings, Meter: r.diskMeter(), Faults: r.options.diskFaults}
-	if r.options.withoutDiskTimings {
+	r.disk = &diskwatch.Monitor{Timings: &node.diskTimings, Meter: r.diskMeter(), Faults: r.options.test.diskFaults}
+	if r.options.test.withoutDiskTimings {
 		r.disk.Timings = &diskwatch.Timings{}
 	}
 	return r
@@ -250,7 +250,7 @@ func (r *localReplica) openTransport(incarnation uint64) (*transport.Group, erro
 		group.Close()
 		return nil
 	})
-	if s := r.node.store; s != nil && s.isManaged() {
+	if r.node.owner.isManaged() {
 		group.Locate(nil)
 	}
 	r.transport.Store(group)
@@ -312,8 +312,8 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 				clocks.pollNow()
 				r.auditPrimary(view)
 			},
-			AutoShards: r.node.options.autoShards, Unissued: r.loadUnissued(), MayRest: r.mayRest,
-			CallShard: r.shardCaller(id), MovePartBytes: r.node.options.movePartBytes, Trace: r.probe, Backlog: &r.backlog,
+			AutoShards: r.node.options.test.autoShards, Unissued: r.loadUnissued(), MayRest: r.mayRest,
+			CallShard: r.shardCaller(id), MovePartBytes: r.node.options.test.movePartBytes, Trace: r.probe, Backlog: &r.backlog,
 		})
 		if err != nil {
 			return nil, nil, fmt.Errorf("cluster: %w", err)
@@ -332,10 +332,10 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 	tuning := &r.options.Tuning
 	serving, err := shardserver.New(shardserver.Options{
 		Shard: txn.ShardID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), AddressOf: r.addresses.lookup, Router: r.node.router, Logger: r.options.Logger,
-		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(r.node.memoryBudget()), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
+		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(r.node.memory.Budget()), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 		Disk: disk, MovesEnabled: r.directory.MovesEnabled(), ObserveQueueWait: r.node.latencies.ObserveQueueWait,
-		PageBytesMax: r.options.pageBytes, Backlog: &r.backlog, MayRest: r.mayRest,
+		PageBytesMax: r.options.test.pageBytes, Backlog: &r.backlog, MayRest: r.mayRest,
 		ExtraHistory: r.config.History == config.HistoryAuto && tuning.VersionHorizonLag == 0,
 	})
 	if err != nil {
@@ -345,7 +345,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 }
 
 // mayRest reports whether the replica may stop logging while it is idle. A further checkpoint needs a new operation.
-func (r *localReplica) mayRest() bool { return r.node.single.Load() && !r.pinsTables.Load() }
+func (r *localReplica) mayRest() bool { return r.node.owner.isSingle() && !r.pinsTables.Load() }
 
 // applyTimeouts copies the configured timeouts into the fields of tuning that are still zero.
 func applyTimeouts(t config.Timeouts, tuning *Tuning) {
@@ -361,10 +361,10 @@ func applyTimeouts(t config.Timeouts, tuning *Tuning) {
 // groupSettings returns the configuration that a joining replica copies from this one.
 func (r *localReplica) groupSettings() rpc.GroupSettings {
 	check := func(members []replication.Member) error {
-		if err := config.CheckMembers(r.config, members); err != nil || r.node.store == nil {
+		if err := config.CheckMembers(r.config, members); err != nil {
 			return err
 		}
-		return r.node.checkMembers(r.config.Replica, members)
+		return r.node.owner.checkMembers(r.config.Replica, members)
 	}
 	return rpc.GroupSettings{Placement: r.config.Placement, Leases: config.UsesLeases(r.config), Settings: r.settings(), CheckMembers: check}
 }
@@ -419,9 +419,9 @@ func awaitLeases(ctx context.Context, data string, next time.Duration, logger *s
 // reads need timestamps, and it logs their high-water mark.
 func (r *localReplica) diskMeter() replication.DiskMeter {
 	if r.config.Group == config.CoordinatorGroup {
-		return diskspace.SmallReserve{Meter: r.options.diskSpace}
+		return diskspace.SmallReserve{Meter: r.options.test.diskSpace}
 	}
-	return r.options.diskSpace
+	return r.options.test.diskSpace
 }
 
 // unwatchedDisk returns the replica's rpc.Replica.Disk. The coordinator continues in the reserve. Durability memory
@@ -430,5 +430,5 @@ func (r *localReplica) unwatchedDisk() *diskspace.Gauge {
 	if r.config.Group != config.CoordinatorGroup && r.config.Durability != "memory" {
 		return nil
 	}
-	return &diskspace.Gauge{Directory: r.data.Probable(), Pin: r.data.Pin(), Meter: r.options.diskSpace}
+	return &diskspace.Gauge{Directory: r.data.Probable(), Pin: r.data.Pin(), Meter: r.options.test.diskSpace}
 }

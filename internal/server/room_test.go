@@ -24,8 +24,8 @@ func (f *fleet) startOnSmallVolumes(nodes ...int) {
 			options.Join = f.addresses(nodes...)
 			options.Expect = len(nodes)
 		}
-		options.Node.diskSpace = &smallVolume{root: f.directory(i)}
-		options.Node.autoShards = quickAutoShards()
+		options.Node.test.diskSpace = &smallVolume{root: f.directory(i)}
+		options.Node.test.autoShards = quickAutoShards()
 		waits = append(waits, f.launch(i, options))
 	}
 	for _, wait := range waits {
@@ -35,7 +35,7 @@ func (f *fleet) startOnSmallVolumes(nodes ...int) {
 
 // startAloneOnSmallVolume starts a cluster of one node, which has a planner.
 func (f *fleet) startAloneOnSmallVolume() {
-	f.adjust = func(o *NodeOptions) { o.diskSpace = &smallVolume{root: f.root} }
+	f.adjust = func(o *NodeOptions) { o.test.diskSpace = &smallVolume{root: f.root} }
 	f.start(1)
 	require.NoError(f, f.stop(1))
 	f.start(1, 1)
@@ -149,7 +149,7 @@ func TestACopyStopsAtTheMarginOfABackup(t *testing.T) {
 		var disks [4]fakeDisk
 		for i := 1; i <= 3; i++ {
 			disks[i].free.Store(400 << 20)
-			f.launchFounder(i, func(o *StoreOptions) { o.Node.diskSpace = &disks[i] })
+			f.launchFounder(i, func(o *StoreOptions) { o.Node.test.diskSpace = &disks[i] })
 		}
 		time.Sleep(10 * time.Second)
 		manager := f.manager(1, 2, 3)
@@ -180,7 +180,7 @@ func TestWithoutAPlannerTheTargetAbandonsAMoveAtTheMargin(t *testing.T) {
 	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
 		var disk fakeDisk
 		disk.free.Store(300 << 20)
-		f.adjust = func(o *NodeOptions) { o.diskSpace = &disk }
+		f.adjust = func(o *NodeOptions) { o.test.diskSpace = &disk }
 		m := startPartedMove(f, 0)
 		_, err := m.client.WaitForMoves(f.ctx, nil)
 		require.ErrorContains(f, err, "the disk of shard 2 is nearly full")

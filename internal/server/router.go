@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,10 +59,10 @@ func (n *RunningNode) openRouter() error {
 		}
 	}
 	var own *coordinatorCache // of a node whose replicas come and go
-	if s := n.store; s != nil {
-		own = loadCoordinatorCache(datadir.NewPlace(n.storePin().Name(), s.options.Directory), nil, n.options.Logger)
-		own.configured = append(slices.Clone(s.options.Join), s.Address)
-		if s.record != nil {
+	if pin := n.storePin(); pin != nil {
+		own = loadCoordinatorCache(datadir.NewPlace(pin.Name(), pin.Path()), nil, n.options.Logger)
+		own.configured = n.home.seeds
+		if n.owner.isManaged() {
 			caches = append(caches, own)
 		}
 	}
@@ -82,19 +81,11 @@ func (n *RunningNode) openRouter() error {
 	if len(caches) > 0 {
 		epoch, addresses = latestCoordinators(caches)
 	}
-	dial := append([]grpc.DialOption{grpc.WithUserAgent(rpc.NodeUserAgent)}, n.dial...)
-	if n.store != nil && n.store.record == nil {
-		dial = append(dial, n.dialSelf())
-	}
-	var mapDial []grpc.DialOption
-	if n.usesTokens() {
-		mapDial = append(mapDial, dialAnyNode(n.certificates))
-	}
-	n.router = openLazyRouter(route.Options{
+	options := route.Options{
 		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger,
-		Dial: dial, MapDial: mapDial, Local: n.rpc,
+		Dial: append([]grpc.DialOption{grpc.WithUserAgent(rpc.NodeUserAgent)}, n.dial...), Local: n.rpc,
 		KeepCoordinators: func(epoch uint64, addresses []string) {
-			if own != nil && n.store.isManaged() {
+			if own != nil && n.owner.isManaged() {
 				own.save(epoch, addresses)
 				return
 			}
@@ -102,7 +93,9 @@ func (n *RunningNode) openRouter() error {
 				memory.save(epoch, addresses)
 			}
 		},
-	}, guard)
+	}
+	n.owner.extendRouter(&options)
+	n.router = openLazyRouter(options, guard)
 	return nil
 }
 

@@ -35,7 +35,7 @@ func Run(ctx context.Context, cfg *config.NodeConfig, options NodeOptions, drain
 
 // RunReplicas is Run for several replicas in one process; see StartReplicas. Reopening one replica does not affect the others.
 func RunReplicas(ctx context.Context, configs []*config.NodeConfig, options NodeOptions, drain time.Duration) error {
-	node, err := startReplicas(ctx, configs, options, nil)
+	node, err := startReplicas(ctx, configs, options)
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) 
 	n.options.Logger.Info("draining")
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), drain)
 	defer cancel()
-	n.maintain(limited)
+	n.owner.beforeDrain(limited)
 	return n.Drain(limited)
 }
 

@@ -59,8 +59,8 @@ func (s delayedStore) Ingest(batch rows.Batch) error {
 func fillMemory(f *fleet, delay engineDelay, nodes ...int) (longest time.Duration, moved bool) {
 	s := newUserSiteWith(f, func(o *NodeOptions) {
 		shared := new(atomic.Pointer[engineDelay])
-		o.memoryBudget = 256 << 10
-		o.wrapEngine = func(engine rowfiles.Engine) rowfiles.Engine { return delayedEngine{engine, shared} }
+		o.test.memoryBudget = 256 << 10
+		o.test.wrapEngine = func(engine rowfiles.Engine) rowfiles.Engine { return delayedEngine{engine, shared} }
 	})
 	s.placePrimary(1, 1)
 	c, view := s.clerk(clerk.Hooks{}, 1, 2, 3), s.views()[1]
@@ -68,7 +68,7 @@ func fillMemory(f *fleet, delay engineDelay, nodes ...int) (longest time.Duratio
 	delay.ended, end = context.WithTimeout(s.ctx, 12*time.Second)
 	defer end()
 	for _, i := range nodes {
-		s.nodes[i].node.options.wrapEngine(nil).(delayedEngine).delay.Store(&delay)
+		s.nodes[i].node.options.test.wrapEngine(nil).(delayedEngine).delay.Store(&delay)
 	}
 	for n := 0; n < 40 && delay.ended.Err() == nil; n++ {
 		began := time.Now()

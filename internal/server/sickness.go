@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/server/budget"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/replication"
 )
@@ -171,7 +172,7 @@ func (w *sicknessWatch) tick() {
 // probeCoordinator sends a request, because a node without heartbeats, users or primaries sends none otherwise. A
 // single node has primaries, and the request would end its coordinator's rest.
 func (w *sicknessWatch) probeCoordinator() {
-	if w.node.single.Load() || w.probing.Swap(true) {
+	if w.node.owner.isSingle() || w.probing.Swap(true) {
 		return
 	}
 	w.node.sicknessTasks.start(func(ctx context.Context) {
@@ -196,7 +197,7 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 	}
 	for _, r := range replicas {
 		own := w.vitals
-		room, _ := w.node.disks.stateOf(r.config.Group)
+		room, _ := w.node.disks.StateOf(r.config.Group)
 		own.Waited = r.waited
 		own.Full = room >= rows.DiskFull || isLogFull(r.status.Load()) || r.shortage >= own.StallAfter
 		r.suspicious = own.Suspicious()
@@ -205,7 +206,7 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 		}
 		group, disks := r.describeGroup()
 		r.wellPeers.Store(new(group.WellPeers()))
-		w.node.disks.inform(r.config.Group, diskOfQuorum(disks, group.Members/2), r.leastSpare())
+		w.node.disks.Inform(r.config.Group, budget.DiskOfQuorum(disks, group.Members/2), r.leastSpare())
 		condition := r.assessor.Assess(w.now(), own, group)
 		if condition.Successor != 0 {
 			r.handOver(r.handover, condition.Successor, durationOf(2*own.StallAfter))
@@ -241,7 +242,7 @@ func (r *watchedReplica) refreshStatus() {
 }
 
 // describeGroup combines the reports of the current members. It also returns those of their disks that count.
-func (r *watchedReplica) describeGroup() (group health.Group, disks []memberDisk) {
+func (r *watchedReplica) describeGroup() (group health.Group, disks []budget.MemberDisk) {
 	own, members, overrides := r.status.Load(), r.addresses.membership().Members, addressesOf(r.config.Peers)
 	if r.handover.view != own.View {
 		r.handover = &handoverAttempt{view: own.View}
@@ -259,7 +260,7 @@ func (r *watchedReplica) describeGroup() (group health.Group, disks []memberDisk
 		}
 		current[address], group.Peers = report, append(group.Peers, report.Peer)
 		group.HasOtherPrimary = group.HasOtherPrimary || report.followsOtherPrimary(own)
-		if report.disk.state != rows.NoDisk {
+		if report.disk.State != rows.NoDisk {
 			disks = append(disks, report.disk)
 		}
 	}

@@ -41,7 +41,7 @@ const (
 	healingMax  = 30 * time.Second // until all is healthy after the fault
 )
 
-// faultyDisk is a NodeOptions.diskFaults.
+// faultyDisk is a testSwitches.diskFaults.
 type faultyDisk struct{ fault atomic.Pointer[diskFault] }
 
 // diskFault delays every write, at most until it ends. If err is set, writes and reads fail with it.
@@ -520,7 +520,7 @@ func TestAStallIsNoticedWhicheverCallBlocks(t *testing.T) {
 	for name, isolated := range map[string]bool{"connected": false, "reached only by clients": true} {
 		t.Run(name, func(t *testing.T) {
 			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
-				s := newUserSiteWith(f, func(o *NodeOptions) { o.withoutDiskTimings = true })
+				s := newUserSiteWith(f, func(o *NodeOptions) { o.test.withoutDiskTimings = true })
 				s.placePrimary(1, 1)
 				s.placePrimary(0, 1)
 				p := s.startPulse()
@@ -611,7 +611,7 @@ func TestThePrimaryAvoidsBothASlowAndAFullDisk(t *testing.T) {
 					disks   [4]faultyDisk
 				)
 				for i := 1; i <= 3; i++ {
-					f.launchFounder(i, func(o *StoreOptions) { o.Node.diskSpace, o.Node.diskFaults = &volumes[i], &disks[i] })
+					f.launchFounder(i, func(o *StoreOptions) { o.Node.test.diskSpace, o.Node.test.diskFaults = &volumes[i], &disks[i] })
 				}
 				time.Sleep(10 * time.Second)
 				slow := 1 + slices.IndexFunc([]int{1, 2, 3}, func(i int) bool { return f.shardStatus(i).Leading })

@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication"
 )
@@ -30,24 +31,9 @@ const (
 // every package that mentions a node would compile Pebble's generic types again.
 type rowCaches interface{ Resize() }
 
-// cacheMemory returns the sum of the shards' memory limits, from which the caches of spilled shards are sized.
-func (n *RunningNode) cacheMemory() int64 {
-	var fixed, shared int64
-	for _, r := range n.local() {
-		switch {
-		case r.config.Group == config.CoordinatorGroup || config.IsWitness(r.config):
-		case r.config.Memory > 0:
-			fixed += int64(r.config.Memory)
-		default:
-			shared = n.memoryBudget()
-		}
-	}
-	return minLimit(fixed+shared, n.memoryBudget())
-}
-
 // openDisk returns what a shard needs to spill, or nil if the replica is not durable.
 func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
-	if r.config.Durability == "memory" || r.options.withoutSpilling {
+	if r.config.Durability == "memory" || r.options.test.withoutSpilling {
 		return nil, nil
 	}
 	failure := make(chan error, 1) // a late report must not stop the replica's next run
@@ -66,7 +52,7 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 			r.options.Logger.Warn("the file system has no hard links, so the data on disk are stored twice, "+
 				"and each start copies them", "error", err)
 		},
-	}.WithTableBytes(r.options.tableBytes))
+	}.WithTableBytes(r.options.test.tableBytes))
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
@@ -74,19 +60,23 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 	r.tableFailure = failure
 	var unpinner tasks
 	unpinner.start(func(ctx context.Context) { unpinTables(ctx, r, engine) })
+	measure := func() (free, total uint64, known bool) { return diskspace.Of(r.data.Probable(), r.disk) }
+	account := r.node.disks.Open(r.config.Group, measure)
 	r.onClose(func() error {
+		account.Close()
 		unpinner.stop()
 		return nil
 	})
-	disk := &rowfiles.Disk{Engine: engine, Claim: r.openDiskAccount().claim, Failed: report}
-	if wrap := r.options.wrapEngine; wrap != nil {
+	disk := &rowfiles.Disk{Engine: engine, Claim: account.Claim, Failed: report}
+	if wrap := r.options.test.wrapEngine; wrap != nil {
 		disk.Engine = wrap(engine)
 	}
 	if r.config.Memory == config.MemoryAuto {
-		disk.MemoryShare, disk.LoadShare = r.node.equalMemoryShare, r.loadShare
+		disk.MemoryShare = r.node.memory.EqualShare
+		disk.LoadShare = r.memory.LoadShare
 	}
 	if r.config.Memory != 0 && r.options.Tuning.CheckpointEvery == 0 {
-		disk.LogBytesMax = r.node.logBytesMax
+		disk.LogBytesMax = r.node.memory.LogBytesMax
 	}
 	return disk, nil
 }

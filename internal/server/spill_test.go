@@ -70,8 +70,8 @@ func withSpilledShard(nodes int, scenario func(*spilledFleet)) func(*fleet) {
 		s := &spilledFleet{fleet: f, all: []int{1}}
 		f.history = 4 * time.Second
 		f.adjust = func(o *NodeOptions) {
-			o.memoryBudget, o.diskSpace, o.diskFaults = 256<<10, s, s
-			o.tableBytes = 256 << 10 // too small for merges, which would replace the tables that a test damages
+			o.test.memoryBudget, o.test.diskSpace, o.test.diskFaults = 256<<10, s, s
+			o.test.tableBytes = 256 << 10 // too small for merges, which would replace the tables that a test damages
 		}
 		if nodes == 1 {
 			f.start(1)
@@ -265,10 +265,10 @@ func TestASmallerNodeGetsAShardOnceItsDataCanSpill(t *testing.T) {
 			require.NoError(f, s.client.Put(f.ctx, spilledKey(n), spilledValue(n)))
 		}
 		time.Sleep(f.history) // until a heartbeat has reported them
-		f.adjust = func(o *NodeOptions) { o.memoryBudget = 256 << 10 }
+		f.adjust = func(o *NodeOptions) { o.test.memoryBudget = 256 << 10 }
 		f.start(3, 1)
 		time.Sleep(f.history)
-		require.Zero(f, f.nodes[3].node.shardCount(), "the data are too recent")
+		require.Zero(f, f.nodes[3].node.memory.Shards(), "the data are too recent")
 		f.await(f.manager(1), "the small node has spilled the shard", func(*manage.Status) bool {
 			r := f.nodes[3].node.localOf(1)
 			return r != nil && r.describe().GetCounters()["spilled"] == 1

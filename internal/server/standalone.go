@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/server/config"
@@ -51,7 +52,7 @@ func (s *Store) openAlone(ctx context.Context, o *StoreOptions) (err error) {
 		defer moved.Store(true)
 		o.Node.Logger = slog.New(moveLogHandler{o.Node.Logger.Handler(), moved})
 	}
-	if s.node, err = startReplicas(ctx, configs, o.Node, s); err != nil {
+	if err := s.startNode(ctx, configs); err != nil {
 		return err
 	}
 	s.Restoring = s.node.rpc.Restoring()
@@ -96,12 +97,12 @@ func (s *Store) checkJoined(stored []string) error {
 
 // checkMembers rejects a membership with other members, unless the node listens on loopback or is managed. It rejects
 // any change that the planner could undo.
-func (n *RunningNode) checkMembers(self uint32, members []replication.Member) error {
-	if a := n.agent.Load(); a != nil && a.mode.Load() > uint32(roster.Off) {
+func (s *Store) checkMembers(self uint32, members []replication.Member) error {
+	if a := s.agent.Load(); a != nil && a.mode.Load() > uint32(roster.Off) {
 		return errors.New("the planner places the replicas of this cluster: " +
 			"use viewline nodes, or first run viewline plan off")
 	}
-	if n.store.loopback || n.store.isManaged() ||
+	if s.loopback || s.isManaged() ||
 		!slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != self }) {
 		return nil
 	}
@@ -193,12 +194,12 @@ func (l moveLogHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
 
 // dialSelf makes the router dial the node itself while it is the only member. Until an address change is complete, the
 // shard map has the old address, where another program may be listening by now.
-func (n *RunningNode) dialSelf() grpc.DialOption {
+func (s *Store) dialSelf() grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-		if n.agent.Load() == nil && n.isOnlyMember() {
-			address = n.Addr()
+		if s.agent.Load() == nil && s.node.isOnlyMember() {
+			address = s.node.Addr()
 		}
-		return n.dialMoved(ctx, address)
+		return s.node.dialMoved(ctx, address)
 	})
 }
 
@@ -218,9 +219,19 @@ func (n *RunningNode) isOnlyMember() bool {
 	})
 }
 
-// checkSingle finds out whether the node is a store without other nodes. Such a node saves work that only others would
-// need. No safety rule depends on the result, so it may be outdated.
-func (n *RunningNode) checkSingle() {
-	a := n.agent.Load()
-	n.single.Store(n.store != nil && (a == nil || a.alone.Load()) && n.isOnlyMember())
+// isSingle implements owner.
+func (s *Store) isSingle() bool { return s.single.Load() }
+
+// followSingle sets Store.single, and keeps it current until the node's tasks end.
+func (s *Store) followSingle() {
+	check := func() {
+		a := s.agent.Load()
+		s.single.Store((a == nil || a.alone.Load()) && s.node.isOnlyMember())
+	}
+	check()
+	s.node.tasks.start(func(ctx context.Context) {
+		for env.Pause(ctx, heartbeatInterval) {
+			check()
+		}
+	})
 }

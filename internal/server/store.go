@@ -10,10 +10,12 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/metrics"
@@ -94,7 +96,10 @@ type Store struct {
 	listener  net.Listener
 	loopback  bool
 	embedded  *embeddedNetwork // nil unless StoreOptions.Embedded is set
-	node      *RunningNode
+	node      *RunningNode     // set before it starts
+	// agent is nil unless the coordinator assigns the node's replicas.
+	agent  atomic.Pointer[agent]
+	single atomic.Bool // see owner.isSingle
 }
 
 // OpenStore creates or reopens the store in a directory, and returns when it is serving. ctx limits only this call; the
@@ -124,18 +129,20 @@ func OpenStore(ctx context.Context, options StoreOptions) (*Store, error) {
 			return nil, s.directory.close(errors.Join(err, s.release()))
 		}
 	}
-	s.node.checkSingle()
-	s.node.maintain(ctx) // the program may exit without a shutdown
+	s.followSingle()
+	s.maintain(ctx) // the program may exit without a shutdown
 	return s, nil
 }
 
-// release closes the node or the listener of a failed OpenStore.
+// release closes the node and the listener of a failed OpenStore.
 func (s *Store) release() (err error) {
 	if s.node != nil {
 		err = s.node.Close()
-	} else if s.listener != nil {
-		_ = s.listener.Close() // a node that failed to start may have closed it already
-		s.options.Node.logQueue.Wait()
+	} else {
+		defer s.options.Node.logQueue.Wait()
+	}
+	if s.listener != nil {
+		_ = s.listener.Close() // the node may have closed it already
 	}
 	return err
 }
@@ -205,6 +212,37 @@ func (s *Store) open(ctx context.Context, o *StoreOptions) (err error) {
 	return err
 }
 
+// startNode starts the store's node. After an error, release closes it.
+func (s *Store) startNode(ctx context.Context, configs []*config.NodeConfig) (err error) {
+	newShard := &config.NodeConfig{Group: 1, Memory: config.MemoryAuto}
+	_ = config.ApplySettings(newShard, s.options.Settings) // they have been validated
+	s.node, err = newNode(configs, s.options.Node, s, &home{
+		cluster: s.Cluster, directory: &s.directory, seeds: append(slices.Clone(s.options.Join), s.Address),
+		forming: s.Forming, limitsNewShards: newShard.Memory != 0,
+	})
+	if err != nil {
+		return err
+	}
+	return s.node.start(ctx)
+}
+
+// extendRPC implements owner.
+func (s *Store) extendRPC(options *rpc.Options) {
+	options.Enroll = s.enrollFunc()
+	options.Managed = func() bool { return s.agent.Load() != nil }
+}
+
+// extendRouter implements owner.
+func (s *Store) extendRouter(options *route.Options) {
+	if !s.isManaged() {
+		options.Dial = append(options.Dial, s.dialSelf())
+	}
+	if s.tls.tokens {
+		options.MapDial = append(options.MapDial, dialAnyNode(s.node.certificates))
+	}
+}
+
+// isManaged implements owner.
 func (s *Store) isManaged() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -224,7 +262,7 @@ func (s *Store) listen(o *StoreOptions) (err error) {
 }
 
 // Memory returns the memory to which the node keeps, or 0.
-func (s *Store) Memory() int64 { return s.node.limitedMemory() }
+func (s *Store) Memory() int64 { return s.node.memory.Limit() }
 
 // Run serves until ctx ends, as RunReplicas does, and then unlocks the directory. It must be called once.
 func (s *Store) Run(ctx context.Context, drain time.Duration) error {

@@ -228,8 +228,6 @@ func (s *Store) keepCertified(ctx context.Context) {
 	}
 }
 
-func (n *RunningNode) usesTokens() bool { return n.store != nil && n.store.tls.tokens }
-
 // dialAnyNode lets a --join address be an alias that is in no certificate. It is only for finding the cluster: an
 // outdated name may lead to another node, and a stream of requests would stay there after the name is corrected.
 func dialAnyNode(source *certs.Source) grpc.DialOption {

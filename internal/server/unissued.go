@@ -41,7 +41,7 @@ func (r *localReplica) loadUnissued() state.Unissued {
 // saveUnissued must be called after the server has closed, while the directory is still locked.
 func (r *localReplica) saveUnissued(closed *coordinator.Server) {
 	left, ok := closed.Unissued()
-	if !ok || !r.node.single.Load() {
+	if !ok || !r.node.owner.isSingle() {
 		return
 	}
 	if err := datadir.WriteFile(r.unissuedPath(), []byte(encodeUnissued(r.config.Cluster, left))); err != nil {

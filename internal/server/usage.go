@@ -5,11 +5,11 @@ import "github.com/viewline/viewline/internal/sys/diskspace"
 // diskSpace measures the file system of the node's data. Manually placed replicas may use several; it then reports the
 // one with the least free space.
 func (n *RunningNode) diskSpace() (free, total uint64, known bool) {
-	if n.store != nil {
-		return diskspace.Of(n.store.options.Directory, n.options.diskSpace)
+	if n.home != nil {
+		return diskspace.Of(n.storePin().Path(), n.options.test.diskSpace)
 	}
 	for _, r := range n.local() {
-		if left, size, ok := diskspace.Of(r.data.Probable(), r.options.diskSpace); ok && (!known || left < free) {
+		if left, size, ok := diskspace.Of(r.data.Probable(), r.options.test.diskSpace); ok && (!known || left < free) {
 			free, total, known = left, size, true
 		}
 	}

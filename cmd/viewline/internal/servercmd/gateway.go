@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/gateway"
 	"github.com/viewline/viewline/cmd/viewline/internal/threads"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/budget"
 )
 
 // idempotencyPrefixMax leaves room in a key for the user and the idempotency key.
@@ -129,7 +129,7 @@ func (a *app) gateway(ctx context.Context, f *gatewayFlags) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(ctx)
-	go server.PaceCollector(ctx)
+	go budget.PaceCollector(ctx)
 	if url := scheme + listener.Addr().String(); a.Output == "json" {
 		err = a.WriteJSON(map[string]string{"http": url})
 	} else {
@@ -141,7 +141,7 @@ func (a *app) gateway(ctx context.Context, f *gatewayFlags) error {
 	options := f.http.options
 	options.Clerk, options.Logger = a.ClerkOptions(), logger
 	options.Clerk.Logger = logger
-	memory := server.FollowMemory(ctx)
+	memory := budget.FollowMemory(ctx)
 	options.BufferedBytesMax = func() int64 { return memory() / gatewayShare }
 	return errors.Join(err, gateway.New(options).Serve(ctx, listener, config, f.process.drain))
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/threads"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/budget"
 	"github.com/viewline/viewline/internal/server/config"
 )
 
@@ -163,7 +164,7 @@ func (a *app) runNode(ctx context.Context, f *nodeFlags, files []string, configs
 	adapting, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(adapting) // a process-wide setting, so it belongs to the command and not to the server
-	go server.PaceCollector(adapting)
+	go budget.PaceCollector(adapting)
 	err = server.RunReplicas(ctx, configs, f.nodeOptions(a, logger), f.drain)
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return err

@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/budget"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
@@ -112,7 +113,7 @@ func (a *app) start(ctx context.Context, f *startFlags, logger *slog.Logger) (er
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(ctx)
-	go server.PaceCollector(ctx)
+	go budget.PaceCollector(ctx)
 	store, err := a.openStore(ctx, f, server.StoreOptions{
 		Directory: f.directory, Listen: f.listen, Advertise: f.advertise, Admin: f.admin, ForRestore: f.forRestore,
 		Node: f.nodeOptions(a, logger),

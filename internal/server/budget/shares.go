@@ -1,4 +1,4 @@
-package server
+package budget
 
 import (
 	"github.com/viewline/viewline/internal/health/counters"
