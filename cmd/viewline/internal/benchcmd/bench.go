@@ -102,6 +102,7 @@ func (a *app) benchCommand() *cobra.Command {
 	command.AddCommand(a.benchBackendsCommand(), a.benchReplicationCommand())
 	command.AddCommand(a.benchSweepCommand(), a.benchReportCommand())
 	command.AddCommand(a.benchLoadCommand(), a.benchClientCommand(), a.benchMergeCommand(), a.benchUnloadCommand())
+	groupFlagsInHelp(command)
 	return command
 }
 
