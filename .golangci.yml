@@ -49,8 +49,6 @@ linters:
     rules:
       - path: _test\.go
         linters: [errcheck]
-      - path: examples/visits/ # README.md shows this program
-        linters: [errcheck]
       - text: clerk\.Over is deprecated # only for other modules
         linters: [staticcheck]
 formatters:

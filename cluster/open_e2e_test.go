@@ -22,21 +22,23 @@ func TestOpenInAnotherModule(t *testing.T) {
 		return string(content)
 	}
 	const module = "github.com/viewline/viewline"
-	directory, program := t.TempDir(), read("examples/visits/main.go")
-	require.Contains(t, program, "defer store.Close()")
+	directory, program := t.TempDir(), read("examples/transfer/main.go")
+	require.Contains(t, program, "store.Close()")
 	for name, content := range map[string]string{
-		"main.go": strings.Replace(program, "defer store.Close()", "self, _ := os.FindProcess(os.Getpid()); defer self.Kill()", 1),
-		"go.sum":  read("go.sum"),
-		"go.mod": strings.Replace(read("go.mod"), "module "+module, "module example.com/visits", 1) +
+		"main.go": strings.Replace(program, "store.Close()", "kill()", 1),
+		"kill.go": `package main; import "os"
+			func kill() error { self, _ := os.FindProcess(os.Getpid()); return self.Kill() }`,
+		"go.sum": read("go.sum"),
+		"go.mod": strings.Replace(read("go.mod"), "module "+module, "module example.com/transfer", 1) +
 			"\nrequire " + module + " v0.0.0\nreplace " + module + " => " + checkout + "\n",
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(directory, name), []byte(content), 0o600))
 	}
 	t.Chdir(directory)
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", "visits", ".").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", "transfer", ".").CombinedOutput()
 	require.NoError(t, err, string(out))
-	for _, want := range []string{"1 <nil>\n", "2 <nil>\n", "3 <nil>\n"} {
-		out, err := exec.CommandContext(t.Context(), "./visits").CombinedOutput()
+	for _, want := range []string{"alice 70 bob 130\n", "alice 40 bob 160\n", "alice 10 bob 190\n"} {
+		out, err := exec.CommandContext(t.Context(), "./transfer").CombinedOutput()
 		require.Equal(t, want, string(out))
 		require.ErrorContains(t, err, "killed")
 	}

@@ -1,12 +1,12 @@
-// Command visits counts its own runs in an embedded store. It is the program in README.md.
+// Command transfer moves money between two keys of an embedded store. It is the program in README.md.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log"
-	"os"
 	"strconv"
 	"time"
 
@@ -15,22 +15,48 @@ import (
 )
 
 func main() {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	store, err := cluster.Open(ctx, "visits-data", cluster.OpenOptions{}) // creates the directory, or reopens it
-	if err != nil {
+	if err := run(); err != nil {
 		log.Fatal(err)
 	}
-	defer store.Close()
-	var visits int
-	err = store.Clerk().Update(ctx, func(tx *clerk.Txn) error { // retried after a conflict
-		value, err := tx.Get(ctx, "visits")
-		if err != nil && !errors.Is(err, clerk.ErrNotFound) {
+}
+
+func run() (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	store, err := cluster.Open(ctx, "bank-data", cluster.OpenOptions{}) // creates the directory, or reopens it
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+
+	var balances [2]int
+	err = store.Clerk().Update(ctx, func(tx *clerk.Txn) error { // runs again after a conflict
+		values, err := tx.GetMulti(ctx, "alice", "bob")
+		if err != nil {
 			return err
 		}
-		visits, _ = strconv.Atoi(string(value)) // 0 at first
-		visits++
-		return errors.Join(tx.Put("visits", []byte(strconv.Itoa(visits))), tx.Put("visitor", []byte(os.Getenv("USER"))))
+		for i, value := range values {
+			balances[i], err = strconv.Atoi(cmp.Or(string(value.Bytes), "100")) // a new account has 100
+			if err != nil {
+				return err
+			}
+		}
+		if balances[0] < 30 {
+			return errors.New("insufficient funds")
+		}
+		balances[0] -= 30
+		balances[1] += 30
+		return errors.Join(
+			tx.Put("alice", []byte(strconv.Itoa(balances[0]))),
+			tx.Put("bob", []byte(strconv.Itoa(balances[1]))),
+		)
 	})
-	fmt.Println(visits, err)
+	if errors.Is(err, clerk.ErrOutcomeUnknown) {
+		return fmt.Errorf("the transfer may have committed: %w", err)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Println("alice", balances[0], "bob", balances[1])
+	return err
 }

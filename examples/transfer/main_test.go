@@ -10,15 +10,19 @@ import (
 	"github.com/viewline/viewline/cluster"
 )
 
-// TestItCounts runs the program twice in one directory.
-func TestItCounts(t *testing.T) {
+func TestTransfersUntilFundsRunOut(t *testing.T) {
 	t.Chdir(t.TempDir())
-	main()
-	main()
-	store, err := cluster.Open(t.Context(), "visits-data", cluster.OpenOptions{})
+	for range 3 {
+		require.NoError(t, run())
+	}
+	require.EqualError(t, run(), "insufficient funds")
+
+	store, err := cluster.Open(t.Context(), "bank-data", cluster.OpenOptions{})
 	require.NoError(t, err)
 	defer store.Close()
-	visits, err := store.Clerk().Get(t.Context(), "visits")
-	require.NoError(t, err)
-	require.Equal(t, "2", string(visits))
+	for account, want := range map[string]string{"alice": "10", "bob": "190"} {
+		balance, err := store.Clerk().Get(t.Context(), account)
+		require.NoError(t, err)
+		require.Equal(t, want, string(balance), account)
+	}
 }

@@ -13,9 +13,10 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
-// These precede the commit and the machine in the comments of a result file.
+// These precede the commit, its version and the machine in the comments of a result file.
 const (
 	buildNote   = "# Build: commit "
+	releaseNote = "# Release: "
 	machineNote = "# Machine: "
 )
 

@@ -17,6 +17,8 @@ func generateDocs(root string) (map[string]string, error) {
 	r := &resultSet{root: root}
 	etcd, postgres, contention := r.read("etcd"), r.read("postgres"), r.read("contention")
 	shards, long := r.read("shards"), r.read(sustained)
+	metadataEtcd := r.read("metadata-etcd")
+	metadataPostgres := r.read("metadata-postgres")
 	files := map[string]string{
 		"docs/plots/shards.svg":           shardsPlot(shards),
 		"docs/plots/sustained-rate.svg":   sustainedPlot(long, "puts per second", figureRate),
@@ -30,7 +32,7 @@ func generateDocs(root string) (map[string]string, error) {
 		"workloads":  workloadsTable(r),
 		"overload":   overloadTable(r.read("hot-overload"), r.read("overload")),
 		"bounded":    boundedTable(r.read("bounded")),
-		"metadata":   metadataTable(r),
+		"metadata":   metadataTable(metadataEtcd, metadataPostgres),
 		"shards":     shardsTable(shards),
 		"sustained":  sustainedTable(long),
 		"backends":   backendsTable(r.read("backends"), r.read("failure")),
@@ -45,7 +47,8 @@ func generateDocs(root string) (map[string]string, error) {
 		maps.Copy(blocks, g.blocks(r.read(g.name)))
 	}
 	blocks["machine"] = machines(r.files)
-	speed := speedTable(etcd, postgres) + sustainedSummary(long) + buildsOf(etcd, postgres, contention, long)
+	speed := speedTable(etcd, postgres, metadataEtcd, metadataPostgres) + sustainedSummary(long) +
+		readmeCaption(etcd, postgres, metadataEtcd, metadataPostgres, contention, long)
 	var readmeErr, pageErr error
 	files["README.md"], readmeErr = runner.WithBlocks(
 		filepath.Join(root, "README.md"), map[string]string{"speed": speed})
@@ -99,15 +102,23 @@ func peerRows() []peerRow {
 	}
 }
 
+// metadataRow has its own result files, metadata-PEER.
+func metadataRow() peerRow {
+	return peerRow{"metadata", "64", "file system metadata (mostly reads), four shards", "etcd postgres", true}
+}
+
+// peer returns the system with which a file compares viewline.
+func (f resultFile) peer() string { return strings.TrimPrefix(f.name, "metadata-") }
+
 func (r peerRow) runsOn(peer string) bool { return strings.Contains(r.peers, peer) }
 func (r peerRow) of(system string) string { return r.name + "," + r.callers + "," + system }
 
 // ratio returns viewline's rate divided by that of the file's peer.
 func (r peerRow) ratio(f resultFile) string {
-	if !r.runsOn(f.name) {
+	if !r.runsOn(f.peer()) {
 		return "-"
 	}
-	return f.ratio(r.of(runner.Versus("viewline", f.name)), "operations/s")
+	return f.ratio(r.of(runner.Versus("viewline", f.peer())), "operations/s")
 }
 
 // peerFlags selects the rows of a peer.
@@ -121,28 +132,34 @@ func peerFlags(peer string) string {
 	return "--clients 4 --rows " + strings.Join(names, ",")
 }
 
-func speedTable(etcd, postgres resultFile) string {
+func speedTable(etcd, postgres, metadataEtcd, metadataPostgres resultFile) string {
 	var rows [][]string
 	for _, r := range peerRows() {
 		if r.headline {
 			rows = append(rows, []string{r.what, r.callers, r.ratio(etcd), r.ratio(postgres)})
 		}
 	}
+	r := metadataRow()
+	rows = append(rows, []string{r.what, r.callers, r.ratio(metadataEtcd), r.ratio(metadataPostgres)})
 	return runner.MarkdownTable([]string{"workload", "callers", "viewline : etcd", "viewline : PostgreSQL"}, rows)
 }
 
-// buildsOf names the builds of the README's figures, and says so if they differ or include busy or short runs.
-func buildsOf(files ...resultFile) string {
-	var builds []string
-	text := "The figures and the plot are from commit " + files[0].commit() + ".\n"
+// readmeCaption names the releases of the README's figures, and says so if they include busy or short runs.
+func readmeCaption(files ...resultFile) string {
+	names := map[string][]string{} // by release
 	for _, f := range files {
-		builds = append(builds, fmt.Sprintf("%s (%s)", f.commit(), f.name))
+		names[f.release()] = append(names[f.release()], f.name)
 	}
-	if slices.ContainsFunc(files, func(f resultFile) bool { return f.commit() != files[0].commit() }) {
-		text = "The figures and the plot mix builds: " + strings.Join(builds, ", ") + ".\n"
+	text := "The figures and the plot are from release " + files[0].release() + ".\n"
+	if len(names) > 1 {
+		var parts []string
+		for _, release := range slices.Sorted(maps.Keys(names)) {
+			parts = append(parts, fmt.Sprintf("%s (%s)", release, strings.Join(names[release], ", ")))
+		}
+		text = "The figures and the plot are from releases " + strings.Join(parts, " and ") + ".\n"
 	}
 	if slices.ContainsFunc(files, resultFile.hasBusyRuns) {
-		text += "They include runs on a busy host.\n"
+		text += "They include [busy runs](docs/measure/MEASURING.md#a-busy-host).\n"
 	}
 	for _, f := range files {
 		if short := f.find(`(\d+ of \d+) runs may be too short`); short != "" {
@@ -169,21 +186,16 @@ func peerVersion(f resultFile, label string) string {
 	return label + " " + f.find(label+`(?: Version:|\)) ([\d.]+)`)
 }
 
-func metadataTable(r *resultSet) string {
-	if note := unpublishedNote(r.root, "metadata-etcd", "metadata-postgres"); note != "" {
-		return note
-	}
-	row := func(f resultFile, peer, label string) []string {
+func metadataTable(etcd, postgres resultFile) string {
+	row := func(f resultFile, label string) []string {
 		const rate = "operations/s"
-		load := peerRow{name: "metadata", callers: "64"}
+		load := metadataRow()
 		return []string{
-			peerVersion(f, label), f.median(load.of("viewline"), rate), f.median(load.of(peer), rate),
-			f.ratio(load.of(runner.Versus("viewline", peer)), rate),
+			peerVersion(f, label), f.median(load.of("viewline"), rate), f.median(load.of(f.peer()), rate),
+			load.ratio(f),
 		}
 	}
-	etcd := r.read("metadata-etcd")
-	postgres := r.read("metadata-postgres")
-	rows := [][]string{row(etcd, "etcd", "etcd"), row(postgres, "postgres", "PostgreSQL")}
+	rows := [][]string{row(etcd, "etcd"), row(postgres, "PostgreSQL")}
 	return runner.MarkdownTable([]string{"peer", "viewline/s", "peer/s", "ratio"}, rows) + sources(etcd, postgres)
 }
 

@@ -31,7 +31,8 @@ type goBenchmark struct {
 	rows         []metricRow
 }
 
-// metricRow selects a metric by its sub-benchmark, without the backend, and its unit.
+// metricRow selects a metric by its sub-benchmark, without the backend, and its unit. A row without a unit only has
+// its sub-benchmark measured for the result file.
 type metricRow struct{ part, unit, label string }
 
 func goBenchmarkNamed(name string) goBenchmark {
@@ -68,11 +69,12 @@ func (g goBenchmark) cases() (names []string) {
 
 // blocks returns the generated text of the document, by the name of its block.
 func (g goBenchmark) blocks(f resultFile) map[string]string {
-	if !g.tablePerPart {
-		return map[string]string{g.name: g.table(f, g.rows) + sources(f)}
+	shown := slices.DeleteFunc(slices.Clone(g.rows), func(row metricRow) bool { return row.unit == "" })
+	if !g.tablePerPart && len(shown) > 0 {
+		return map[string]string{g.name: g.table(f, shown) + sources(f)}
 	}
 	parts := map[string][]metricRow{}
-	for _, row := range g.rows {
+	for _, row := range shown {
 		parts[row.part] = append(parts[row.part], row)
 	}
 	blocks := map[string]string{g.name: strings.TrimPrefix(sources(f), "\n")}

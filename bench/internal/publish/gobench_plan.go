@@ -24,10 +24,7 @@ func goBenchmarks() []goBenchmark {
 		},
 		{
 			name: "slow-disk", directory: "shardserver", function: "BenchmarkHotKeysOnASlowDisk", backendless: true,
-			flags: once, trialFlags: once, duration: 30 * time.Second, rows: []metricRow{
-				{"", "p99-µs-alone", "p99 alone, µs"},
-				{"", "p99-µs-with-cold-reads", "p99 beside 32 callers who wait for the disk, µs"},
-			},
+			flags: once, trialFlags: once, duration: 30 * time.Second, rows: []metricRow{{part: ""}},
 		},
 		{
 			name: "disk", directory: "cmd/viewline", function: "BenchmarkDisk", rows: diskRows(), tablePerPart: true,
@@ -53,25 +50,13 @@ func scaleOutRows() (rows []metricRow) {
 			metricRow{part, "±ratio", "its standard error"})
 		for _, nodes := range []string{"3", "6"} {
 			suffix := "-" + nodes + "-nodes"
-			rows = append(rows, metricRow{part, "commits/s" + suffix, nodes + " nodes: commits/s"},
-				metricRow{part, "shards" + suffix, "shards"},
-				metricRow{part, "%-throttled" + suffix, "throttled periods of the busiest node, %"},
-				metricRow{part, "%-of-quotas" + suffix, "use of all quotas, %"})
+			rows = append(rows, metricRow{part, "commits/s" + suffix, nodes + " nodes: commits/s"})
 		}
 	}
 	return rows
 }
 
-func agedRows() []metricRow {
-	rows := []metricRow{{"2m", "minutes", "age, minutes"}}
-	for _, history := range []string{"2m", "15s"} {
-		rows = append(rows, metricRow{history, "puts/s", "`--history " + history + "`: puts/s while aging"},
-			metricRow{history, "RSS-MiB", "peak RSS of a node, MiB"},
-			metricRow{history, "ratio", "throughput, aged : fresh"},
-			metricRow{history, "±ratio", "its standard error"})
-	}
-	return rows
-}
+func agedRows() []metricRow { return []metricRow{{part: "2m"}, {part: "15s"}} }
 
 func movesRows() []metricRow {
 	return []metricRow{
@@ -82,8 +67,6 @@ func movesRows() []metricRow {
 		{"load", "wait-ms-loaded-no-moves", "longest wait under load without moves, ms"},
 		{"size", "s-for-a-tenth", "moving 64 MiB, s"},
 		{"size", "s", "moving 640 MiB, s"},
-		{"size", "data-MiB", "data, MiB"},
-		{"size", "extra-data-MiB", "extra data, MiB"},
 		{"size", "RSS-MiB", "RSS, MiB"},
 		{"size", "extra-RSS-MiB", "extra RSS, MiB"},
 	}
@@ -92,22 +75,16 @@ func movesRows() []metricRow {
 func diskRows() []metricRow {
 	return []metricRow{
 		{"node", "keys/s-loading", "loading in key order, keys/s"},
-		{"node", "x-CPU-of-a-tenth", "CPU time of loading, as a multiple of that for 2 million keys"},
-		{"node", "RSS-MiB-loading", "peak RSS while loading, MiB"},
 		{"node", "RSS-MiB", "peak RSS after 15 minutes of uniform transactions, MiB"},
 		{"node", "commits/s", "commits/s during those transactions"},
 		{"node", "disk-MiB", "data files, MiB"},
 		{"node", "s-after-kill", "first commit after `kill -9`, slowest of three, s"},
 		{"node", "%-small-page-cache", "throughput with a tenth of the data in the page cache, %"},
-		{"queue", "items/s-first", "items/s in the first cycle"},
-		{"queue", "items/s-last", "items/s in the last cycle, after ten minutes"},
-		{"queue", "CPU-µs-first", "CPU time per item in the first cycle, µs"},
-		{"queue", "CPU-µs-last", "CPU time per item in the last cycle, µs"},
+		{part: "queue"},
 		{"cluster", "commits/s-uniform", "commits/s, uniform"},
 		{"cluster", "%-uniform", "uniform throughput, % of that with 100,000 keys in memory"},
 		{"cluster", "%-zipf", "throughput at Zipf 0.99, % of that in memory"},
 		{"cluster", "s-catching-up", "catching up after an outage of two minutes at 5,000 puts/s, s"},
-		{"cluster", "checkpoints-fetched", "checkpoints fetched while catching up"},
 		{"cluster", "s-replacing", "replacing a node under load, s"},
 		{"cluster", "%-replacing", "throughput during the replacement, % of that before and after"},
 		{"cluster", "RSS-MiB", "peak RSS, MiB"},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/sys/proc"
 )
@@ -151,6 +152,7 @@ func (p *pipeline) notes(m measurement, figures string) (notes string) {
 				machineNote, machine.CPU, machine.Cores, float64(machine.MemoryBytes)/(1<<30), machine.System)
 		}
 	}
+	notes += releaseNote + buildinfo.Version + ".\n" // openBuild has checked that the build has this code
 	if p.isDisturbed(m) {
 		notes += disturbedNote
 	}

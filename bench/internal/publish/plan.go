@@ -57,8 +57,8 @@ func plan(trial bool) []measurement {
 		{"hot-overload", toolSweep, timely + "--reads 1 --writes 1 --keys 1 --shards 1 --think 10ms --vary offered=180", nil, 6, s, 4 * s, s},
 		{"overload", toolSweep, timely + "--keys 100000 --any-shards --vary offered=17000", nil, 6, 0, 20 * s, 4 * s},
 		{"bounded", toolPostgres, "--clients 4 --rows bounded,transfer", nil, 6, half, 3 * s, 4 * s},
-		{"metadata-etcd", toolEtcd, "--clients 4 --rows metadata", nil, 6, s, 3 * s, 2 * s},
-		{"metadata-postgres", toolPostgres, "--clients 4 --rows metadata", nil, 6, s, 3 * s, 3 * s},
+		{"metadata-etcd", toolEtcd, "--clients 4 --rows metadata", nil, 6, s, 5 * s, 2 * s},
+		{"metadata-postgres", toolPostgres, "--clients 4 --rows metadata", nil, 6, s, 5 * s, 3 * s},
 		{"backends", toolSweep, both + "--vary theta=0,0.99", nil, 6, half, 5 * s, 3 * s},
 		{"failure", toolSweep, both + "--vary theta=0", []string{"kill primary at 2s"}, 6, half, 5 * s, 5 * s},
 		// The network's delay or the fixed rate determines the next four, so they vary little.

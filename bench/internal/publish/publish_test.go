@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/hostload"
 )
 
@@ -46,20 +47,20 @@ func TestReadmeSweepHasTheBackoffsOfItsPlot(t *testing.T) {
 	require.Contains(t, published, "dependencies+"+bench.Options{}.EffectiveBackoff().String(), "untuned")
 }
 
-func TestCaptionsKeepEveryWarning(t *testing.T) {
+func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
 	run := sweep.Run{BusyRetries: 2, Result: &bench.Result{Max: time.Minute}}
 	run.Load.Duration = time.Second
 	run.Result.Interference = bench.Interference{Stolen: 0.3, Others: 0.3}
-	notes := buildNote + "a1.\n" + disturbedNote + "# Warning: " + sweep.Warning([]sweep.Run{run}) + ".\n" +
-		"# Warning: the disk was full.\n"
+	notes := buildNote + "a1.\n" + releaseNote + "9.0.0.\n" + disturbedNote +
+		"# Warning: " + sweep.Warning([]sweep.Run{run}) + ".\n# Warning: the disk was full.\n"
 	require.Contains(t, sources(resultFile{name: "x", notes: notes}),
-		"(includes busy runs; 2 runs repeated; 1 of 1 runs may be too short; the disk was full)")
+		"(includes busy runs; 1 of 1 runs may be too short; the disk was full)")
 }
 
 func TestPlan(t *testing.T) {
 	all := plan(false)
 	require.Less(t, estimate(all...), 4*time.Hour+30*time.Minute, "the documents say about four hours")
-	headline, err := selected(all, "etcd,postgres,shards,contention,backends,failure")
+	headline, err := selected(all, "etcd,postgres,shards,contention,backends,failure,metadata-etcd,metadata-postgres")
 	require.NoError(t, err)
 	require.Equal(t, []int{108, 72, 48}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
 	for _, m := range headline {
@@ -88,7 +89,7 @@ func TestPublish(t *testing.T) {
 	series, err := sustainedCSV(runs)
 	require.NoError(t, err)
 	require.Contains(t, series, "\nraft,900,commits/s,1,2000,")
-	const note = buildNote + "fedcba9.\n"
+	const note = buildNote + "fedcba9.\n" + releaseNote + "9.0.0.\n"
 	files := map[string]string{"shards": note + shards.CSV(), sustained: note + series}
 	stale := runner.Results{Parameters: []string{"staleness"}}
 	for _, staleness := range []string{"0s", publishedStaleness} {
@@ -102,8 +103,8 @@ func TestPublish(t *testing.T) {
 	files["stale-failure"] = note + stale.CSV()
 	require.NoError(t, publish(copied, files))
 	for name, want := range map[string][]string{
-		"README.md":                       {"up to 300 MiB with VR, and 300 MiB with Raft", "mix builds", "fedcba9 (sustained)"},
-		"docs/measure/BENCHMARKS.md":      {"commit fedcba9.", "fedcba9: not recorded.", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,000 | 300 |"},
+		"README.md":                       {"up to 300 MiB with VR, and 300 MiB with Raft", "9.0.0 (sustained)"},
+		"docs/measure/BENCHMARKS.md":      {"release 9.0.0.", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,000 | 300 |"},
 		"docs/plots/shards.svg":           {"with hash tags"},
 		"docs/plots/sustained-rate.svg":   {`<polyline points="79.2,50.0 `, " 620.0,50.0\""},
 		"docs/plots/sustained-memory.svg": {">300<", ">15<"},
@@ -190,17 +191,23 @@ echo >>"$0.calls"; calls=$(wc -l <"$0.calls")
 	page, err := os.ReadFile(p.path("copy/docs/measure/BENCHMARKS.md"))
 	require.NoError(t, err)
 	require.Contains(t, string(page), "s | 1 | 2 |\n| balancing, s | 0.5 | 0.5 |\n| 256 shards: forming, s | 4 | 7 |")
-	require.Contains(t, string(page), "many-shards.csv) (includes busy runs): 1 run; commit fedcba9.")
-	require.Contains(t, string(page), "fedcba9: "+sweep.CurrentMachine("").CPU)
+	require.Contains(t, string(page), "many-shards.csv) (includes busy runs): 1 run; release "+buildinfo.Version+".")
+	require.Contains(t, files["many-shards"], buildNote+"fedcba9.")
+	require.Regexp(t, buildinfo.Version+".*: "+regexp.QuoteMeta(sweep.CurrentMachine("").CPU), string(page))
 }
 
-func TestReadmeNamesItsBuilds(t *testing.T) {
-	file := func(name, commit, warning string) resultFile {
-		return resultFile{name: name, notes: buildNote + commit + ".\n" + warning}
+func TestReadmeNamesItsReleases(t *testing.T) {
+	set := &resultSet{}
+	file := func(name, release, warning string) resultFile {
+		return resultFile{set: set, name: name, notes: releaseNote + release + ".\n" + warning}
 	}
-	require.Equal(t, "The figures and the plot are from commit a1.\n", buildsOf(file("x", "a1", ""), file("y", "a1", "")))
-	require.Equal(t, "The figures and the plot mix builds: a1 (x), b2 (y).\nThey include runs on a busy host.\n",
-		buildsOf(file("x", "a1", ""), file("y", "b2", disturbedNote)))
+	require.Equal(t, "The figures and the plot are from release 1.0.0.\n",
+		readmeCaption(file("x", "1.0.0", ""), file("y", "1.0.0", "")))
+	require.Contains(t, readmeCaption(file("x", "1.0.0", ""), file("y", "1.1.0-dev", disturbedNote)),
+		"from releases 1.0.0 (x) and 1.1.0-dev (y).\nThey include [busy runs]")
+	require.NoError(t, set.err)
+	readmeCaption(file("x", "", ""))
+	require.ErrorContains(t, set.err, "x.csv names no release")
 }
 
 func TestToolsRetryOnABusyHost(t *testing.T) {

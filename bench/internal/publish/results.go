@@ -75,6 +75,15 @@ func (f resultFile) find(pattern string) string {
 
 func (f resultFile) commit() string { return f.find(buildNote + `(\w+)`) }
 
+// release returns the version that the measured build reported.
+func (f resultFile) release() string {
+	release := f.find(releaseNote + `(\S+)\.`)
+	if release == "" {
+		f.set.fail(fmt.Errorf("%s.csv names no release", f.name))
+	}
+	return release
+}
+
 func (f resultFile) number(text string) float64 {
 	value, err := strconv.ParseFloat(text, 64)
 	if err != nil {
@@ -128,11 +137,11 @@ func (f resultFile) hasBusyRuns() bool {
 	return strings.Contains(f.notes, disturbedNote) || strings.Contains(f.notes, "the machine was busy during")
 }
 
-// warnings returns every warning of a file. Those that the page explains are abbreviated.
+// warnings returns the warnings that put a file's figures in doubt. Those that the page explains are abbreviated.
 func (f resultFile) warnings() (all []string) {
 	abbreviations := []struct{ pattern, short string }{
 		{`^the (host kept stealing|machine was busy during) .*`, "includes busy runs"},
-		{`^(\d+ runs?) \w+ repeated, .*`, "$1 repeated"},
+		{`^\d+ runs? \w+ repeated, .*`, ""}, // the figures exclude the discarded runs
 		{`^(.* may be too short) .*`, "$1"},
 	}
 	for _, line := range regexp.MustCompile(`(?m)^# Warning: (.*?)\.?$`).FindAllStringSubmatch(f.notes, -1) {
@@ -140,7 +149,7 @@ func (f resultFile) warnings() (all []string) {
 			for _, a := range abbreviations {
 				warning = regexp.MustCompile(a.pattern).ReplaceAllString(warning, a.short)
 			}
-			if !slices.Contains(all, warning) {
+			if warning != "" && !slices.Contains(all, warning) {
 				all = append(all, warning)
 			}
 		}
@@ -148,7 +157,7 @@ func (f resultFile) warnings() (all []string) {
 	return all
 }
 
-// sources returns a table's caption: its files with their warnings and method, and their build. Files with the same
+// sources returns a table's caption: its files with their warnings and method, and their release. Files with the same
 // method share it. It fails unless the files are from one known commit.
 func sources(files ...resultFile) string {
 	var parts, links []string
@@ -165,23 +174,24 @@ func sources(files ...resultFile) string {
 			parts, links = append(parts, strings.Join(links, ", ")+": "+f.method()), nil
 		}
 	}
-	return fmt.Sprintf("\n%s; commit %s.\n", strings.Join(parts, "; "), files[0].commit())
+	return fmt.Sprintf("\n%s; release %s.\n", strings.Join(parts, "; "), files[0].release())
 }
 
-// machines lists the machine of each build. A build may have run on several.
+// machines lists the recorded machines, each with the releases that it measured.
 func machines(files []resultFile) string {
-	var lines []string
+	releases := map[string][]string{}
 	for _, f := range files {
-		machine := f.find(machineNote + `(.*)`)
-		isRecorded := func(other resultFile) bool {
-			return other.commit() == f.commit() && strings.Contains(other.notes, machineNote)
-		}
-		if machine != "" || !slices.ContainsFunc(files, isRecorded) {
-			lines = append(lines, fmt.Sprintf("- Commit %s: %s.\n", f.commit(), cmp.Or(machine, "not recorded")))
+		if machine := f.find(machineNote + `(.*)`); machine != "" {
+			releases[machine] = append(releases[machine], f.release())
 		}
 	}
+	var lines []string
+	for machine, names := range releases {
+		slices.Sort(names)
+		lines = append(lines, fmt.Sprintf("- %s: %s.\n", strings.Join(slices.Compact(names), ", "), machine))
+	}
 	slices.Sort(lines)
-	return strings.Join(slices.Compact(lines), "")
+	return strings.Join(lines, "")
 }
 
 func plural(count, noun string) string {

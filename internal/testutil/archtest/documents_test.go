@@ -119,7 +119,8 @@ func TestUserPagesAreShort(t *testing.T) {
 		}
 	}
 	require.Greater(t, words, 10_000, "too few pages")
-	require.Less(t, words, 52_000, "leave out what users do not need; do not compress sentences")
+	const wordsMax = 50_064 // as in release 1.2.0
+	require.LessOrEqual(t, words, wordsMax, "leave out what users do not need; do not compress sentences")
 }
 
 func TestTableCellsAreShort(t *testing.T) {
@@ -135,9 +136,9 @@ func TestTableCellsAreShort(t *testing.T) {
 	require.Greater(t, count, 500, "too few matches")
 }
 
-// TestReadmeShowsTheVisitsExample ties the program in README.md to examples/visits, which is compiled and tested.
-func TestReadmeShowsTheVisitsExample(t *testing.T) {
-	_, code, found := strings.Cut(readDocument(t, "examples/visits/main.go"), "package main\n")
+// TestReadmeShowsTheTransferExample ties the program in README.md to examples/transfer, which is compiled and tested.
+func TestReadmeShowsTheTransferExample(t *testing.T) {
+	_, code, found := strings.Cut(readDocument(t, "examples/transfer/main.go"), "package main\n")
 	require.True(t, found)
 	require.Contains(t, codeBlocks(readDocument(t, "README.md")), codeBlock{"go", "package main\n" + code})
 }

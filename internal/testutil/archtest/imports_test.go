@@ -161,7 +161,7 @@ func TestClerkDoesNotLinkExpvar(t *testing.T) {
 // A package compiles the methods of every generic type that the fields of its types reach, even private ones. For a
 // node's types that takes seconds, and it would be repeated in each package whose tests use a cluster.
 func TestUsersOfAClusterCompileNoGenericsOfANode(t *testing.T) {
-	for _, p := range goList(t, "-export", "-json=Export", "./cluster", "./cluster/clustertest", "./examples/visits") {
+	for _, p := range goList(t, "-export", "-json=Export", "./cluster", "./cluster/clustertest", "./examples/transfer") {
 		archive, err := os.ReadFile(p.Export)
 		require.NoError(t, err)
 		for _, library := range []string{"github.com/cockroachdb/", "github.com/tidwall/btree"} {
