@@ -106,6 +106,9 @@ func (c *call) failTooOld(ts txn.Timestamp) {
 	s.counters.snapshotsTooOld++
 	name, horizon := "age of a snapshot in milliseconds", s.state.OldestReadable()
 	now, keeps := max(s.options.Router.Bound(), horizon).Millis(), s.options.VersionHorizonLag
+	if s.options.MayRest() { // the bound of a resting coordinator is old
+		now = max(now, horizon.Millis()+s.ageOf(horizon))
+	}
 	if era.IsReset(s.state.TermView()) && horizon == s.state.Floor() {
 		name += fmt.Sprintf(" (shard %d was forced, and may have lost writes)", s.options.Shard)
 		keeps = time.Duration(now-horizon.Millis()) * time.Millisecond
