@@ -41,6 +41,8 @@ type linkCase struct {
 	oneNode, tls bool
 	// watched keeps the shards' thresholds close to the present.
 	watched bool
+	// replicas is the size of each shard's group, without oneNode. The default is 1.
+	replicas int
 }
 
 // drawLinkCase returns a case whose data needs at most 20 s.
@@ -66,20 +68,23 @@ func drawLinkCase(seed uint64, bytesMax int) linkCase {
 type linkWorld struct {
 	linkCase
 	network   *memnet.Network
+	cluster   *cluster.Cluster // nil with oneNode
 	near, far *clerk.Clerk
 	keys      []string
 }
 
-func (c linkCase) startNodes(t *testing.T, network *memnet.Network) clerk.Options {
-	if !c.oneNode {
-		return clustertest.Start(t, cluster.Options{
-			Coordinators: 1, Shards: linkShards, Replicas: 1, Backend: c.backend, TLS: c.tls, Network: network,
-		}).ClerkOptions()
+func (w *linkWorld) startNodes(t *testing.T) clerk.Options {
+	if !w.oneNode {
+		w.cluster = clustertest.Start(t, cluster.Options{
+			Coordinators: 1, Shards: linkShards, Replicas: max(w.replicas, 1),
+			Backend: w.backend, TLS: w.tls, Network: w.network,
+		})
+		return w.cluster.ClerkOptions()
 	}
 	store, err := server.OpenStore(t.Context(), server.StoreOptions{
 		Directory: tempdir.New(t), Listen: "127.0.0.1:7001",
-		Layout: provision.StoreLayout{Shards: linkShards, Backend: c.backend},
-		Node:   server.WithMemoryBudget(server.NodeOptions{Network: network}, 4<<30),
+		Layout: provision.StoreLayout{Shards: linkShards, Backend: w.backend},
+		Node:   server.WithMemoryBudget(server.NodeOptions{Network: w.network}, 4<<30),
 	})
 	require.NoError(t, err)
 	var running sync.WaitGroup
@@ -93,7 +98,7 @@ func (c linkCase) start(t *testing.T) *linkWorld {
 	w := &linkWorld{linkCase: c, network: memnet.New()}
 	w.network.SetBandwidth(linkClient, c.bitsPerSecond)
 	w.network.Delay(linkClient, c.delay)
-	options := c.startNodes(t, w.network)
+	options := w.startNodes(t)
 	dial := func(from string) *clerk.Clerk {
 		options.DialOptions = server.DialThrough(w.network, from)
 		k, err := clerk.Dial(watchContext(t, time.Minute), options)
@@ -214,4 +219,51 @@ func TestAPutOnASlowLinkIsSentAtMostTwice(t *testing.T) {
 // The parts arrive at different times, the last one after txn.AttemptSpan.
 func TestASlowCommitOnSeveralWatchedShards(t *testing.T) {
 	synctest.Test(t, linkCase{bitsPerSecond: 5e5, bytes: 5e5, valueBytes: 4e5, shards: 3, watched: true}.run)
+}
+
+func (c linkCase) onBothBackends(t *testing.T, test func(*testing.T, *linkWorld)) {
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		c.backend = backend
+		testutil.RunVirtual(t, backend, func(t *testing.T) { test(t, c.start(t)) })
+	}
+}
+
+func TestAFailoverDuringASlowTransfer(t *testing.T) {
+	link := linkCase{bitsPerSecond: 5e5, bytes: 12e4, valueBytes: 6e4, shards: 2, replicas: 3, watched: true}
+	link.onBothBackends(t, func(t *testing.T, w *linkWorld) {
+		for i, transfer := range []func(context.Context) (int, error){w.commit, w.get} {
+			shard := uint32(1 + i)
+			primary, err := w.cluster.Primary(watchContext(t, time.Minute), shard)
+			require.NoError(t, err)
+			killed := make(chan error, 1)
+			time.AfterFunc(time.Second, func() { killed <- w.cluster.Kill(shard, primary) })
+			bytes, err := transfer(watchContext(t, 20*time.Second))
+			require.NoError(t, <-killed)
+			require.NoError(t, err)
+			require.Equal(t, w.bytes, bytes)
+		}
+	})
+}
+
+// The caller gives up while about half of the commit has crossed the link.
+func TestACancelledSlowCommitIsAtomic(t *testing.T) {
+	link := linkCase{bitsPerSecond: 5e5, bytes: 12e4, valueBytes: 6e4, shards: 2, oneNode: true, watched: true}
+	link.onBothBackends(t, func(t *testing.T, w *linkWorld) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		began := time.Now()
+		time.AfterFunc(time.Second, cancel)
+		_, err := w.commit(ctx)
+		require.WithinDuration(t, began.Add(time.Second), time.Now(), 100*time.Millisecond)
+		var unknown *clerk.UnknownError
+		require.ErrorAs(t, err, &unknown)
+
+		outcome, err := w.far.Outcome(watchContext(t, 10*time.Second), unknown.Attempt)
+		require.NoError(t, err)
+		values, err := w.far.GetMulti(watchContext(t, 10*time.Second), w.keys...)
+		require.NoError(t, err)
+		for _, value := range values {
+			require.Equal(t, outcome.Committed, value.Present)
+		}
+	})
 }
