@@ -159,8 +159,9 @@ func (n *RunningNode) authorizeProfile(state *tls.ConnectionState) error {
 	return n.guard.AuthorizeAdmin(who, "collect profiles")
 }
 
-// metricsReplicas returns the replicas whose metrics the admin port exports.
+// metricsReplicas returns the replicas for a request of metrics, or a health check.
 func (n *RunningNode) metricsReplicas() []metrics.Replica {
+	n.healthChecked.Store(true)
 	var replicas []metrics.Replica
 	for _, r := range n.local() {
 		replica := r.hosted.Load()

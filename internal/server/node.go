@@ -71,6 +71,7 @@ type RunningNode struct {
 	diskTimings   diskwatch.Timings
 	stalledStep   atomic.Int64 // health.Millis; the longest among the event loops of its servers
 	conditions    atomic.Pointer[conditions]
+	healthChecked atomic.Bool // by a request to the admin port; see isProbeDue
 	// opening limits the waits of replicas that are being opened. It ends with an interrupted start, and with
 	// stopTasks.
 	opening     context.Context

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
@@ -129,5 +130,26 @@ func TestAQuietStoreBecomesACluster(t *testing.T) {
 		f.kill(1)
 		time.Sleep(5 * time.Second)
 		finish()
+	})
+}
+
+func TestHealthChecksFindTheDiskFaultsOfAQuietStore(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		s := &site{fleet: f}
+		var disk faultyDisk
+		options := f.options(1)
+		options.Admin = s.adminAddress(1)
+		options.Node.test.diskFaults = &disk
+		require.NoError(f, f.launch(1, options)())
+		for _, fault := range []diskFault{{delay: time.Minute, ended: f.ctx}, {err: syscall.EIO, ended: f.ctx}} {
+			require.Empty(f, s.unready(1))
+			require.True(f, f.becomesQuiet())
+			disk.fault.Store(&fault)
+			s.unready(1)
+			time.Sleep(15 * time.Second)
+			require.Contains(f, s.unready(1), "disk")
+			disk.fault.Store(nil)
+			time.Sleep(time.Minute)
+		}
 	})
 }

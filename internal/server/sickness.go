@@ -137,7 +137,7 @@ func (w *sicknessWatch) now() health.Millis { return diskwatch.Millis(time.Since
 
 // tick samples the replicas' backlogs, and assesses them all.
 func (w *sicknessWatch) tick() {
-	if router := w.node.router; router != nil && router.contact().Silence >= durationOf(health.ContactInterval) {
+	if w.isProbeDue() {
 		w.probeCoordinator()
 	}
 	var (
@@ -169,10 +169,17 @@ func (w *sicknessWatch) tick() {
 	w.assess(open)
 }
 
-// probeCoordinator sends a request, because a node without heartbeats, users or primaries sends none otherwise. A
-// single node has primaries, and the request would end its coordinator's rest.
+// isProbeDue reports whether to send the coordinator a request. A node without heartbeats, users or primaries sends none
+// otherwise. A single node rests instead, until somebody checks its health: only a write shows that the disk works.
+func (w *sicknessWatch) isProbeDue() bool {
+	if w.node.owner.isSingle() {
+		return w.node.healthChecked.Swap(false)
+	}
+	return w.node.router != nil && w.node.router.contact().Silence >= durationOf(health.ContactInterval)
+}
+
 func (w *sicknessWatch) probeCoordinator() {
-	if w.node.owner.isSingle() || w.probing.Swap(true) {
+	if w.probing.Swap(true) {
 		return
 	}
 	w.node.sicknessTasks.start(func(ctx context.Context) {
