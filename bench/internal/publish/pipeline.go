@@ -147,12 +147,12 @@ func (p *pipeline) summarize(ctx context.Context, measurements []measurement) (m
 func (p *pipeline) notes(m measurement, figures string) (notes string) {
 	if m.tool != toolProtocols { // that tool names its build itself
 		notes = fmt.Sprintf("# Command: %v\n%s%s.\n", m, buildNote, p.build.Commit)
+		notes += releaseNote + buildinfo.Version + ".\n" // openBuild has checked that the build has this code
 		if machine := sweep.CurrentMachine(""); !strings.Contains(figures, machineNote) {
 			notes += fmt.Sprintf("%s%s, %d cores, %.0f GiB, %s\n",
 				machineNote, machine.CPU, machine.Cores, float64(machine.MemoryBytes)/(1<<30), machine.System)
 		}
 	}
-	notes += releaseNote + buildinfo.Version + ".\n" // openBuild has checked that the build has this code
 	if p.isDisturbed(m) {
 		notes += disturbedNote
 	}

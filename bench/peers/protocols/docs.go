@@ -190,7 +190,7 @@ func (p *page) delayTable() string {
 func (p *page) source() (text string) {
 	for _, note := range p.results.Notes {
 		topic, _, _ := strings.Cut(note, ": ")
-		if slices.Contains([]string{"Warning", "Build", "Date", "Machine"}, topic) {
+		if slices.Contains([]string{"Warning", "Release", "Date", "Machine"}, topic) {
 			text += strings.TrimSuffix(note, ".") + ".\n"
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/viewline/viewline/bench/internal/rig"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/hostload"
 )
 
@@ -103,7 +104,7 @@ func notesOf(p plan, records []record) (notes []string) {
 	}
 	machine := sweep.CurrentMachine("")
 	notes = append(notes, "Command: make bench-protocols", "Build: commit "+records[0].Commit+".",
-		"Date: "+records[0].At.Format(time.DateOnly)+".",
+		"Release: "+buildinfo.Version+".", "Date: "+records[0].At.Format(time.DateOnly)+".",
 		fmt.Sprintf("Machine: %s, %d cores, %s, %s.", machine.CPU, machine.Cores, machine.System, machine.Go),
 		"Backends: raft is hashicorp/raft on bbolt, raft/wal the same on the wal, and etcd/wal go.etcd.io/raft.",
 		fmt.Sprintf("All backends: %v.", backends.StandardTerms()))
