@@ -140,7 +140,7 @@ func (s *Store) Addr() string {
 }
 
 // Close closes the clerk, stops the node and unlocks the directory. After many writes, it first writes a checkpoint, so
-// that the next Open is quick. Closing twice is harmless.
+// that the next Open is quick. If the disk hangs, it waits for the writes in progress. Closing twice is harmless.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
