@@ -101,3 +101,17 @@ func TestAStoreWithExpectIsReadyOnceEmptyNodesHaveJoined(t *testing.T) {
 		require.Empty(f, f.nodes[2].joining())
 	})
 }
+
+// As in a container that advertises the port of its host.
+func TestASingleNodeWithTLSNeedNotReachItsAdvertisedAddress(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		f.useNewToken()
+		options := f.options(1)
+		options.Advertise = f.address(9)
+		for range 2 {
+			require.NoError(f, f.launch(1, options)())
+			f.put(1)
+			require.NoError(f, f.stop(1))
+		}
+	})
+}

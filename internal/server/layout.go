@@ -15,7 +15,7 @@ func (s *Store) Layout(ctx context.Context) (*storelayout.Layout, error) {
 		return nil, err
 	}
 	dial := s.node.dial
-	if !s.isManaged() { // it may be unable to reach its advertised address
+	if len(s.options.Join) == 0 { // it may be unable to reach its advertised address
 		dial = append(slices.Clone(dial), s.dialSelf())
 	}
 	return storelayout.Fetch(ctx, router, dial...)

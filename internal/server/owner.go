@@ -56,7 +56,8 @@ func (manualOwner) processSettings(names []string, configs []*config.NodeConfig)
 	return config.MergeProcessSettings(names, configs)
 }
 
-func (o manualOwner) extendRPC(options *rpc.Options)                { options.Managed = o.isManaged }
+func (o manualOwner) extendRPC(options *rpc.Options) { options.Managed = o.isManaged }
+
 func (manualOwner) nodeService(n *RunningNode) pb.NodeServiceServer { return manualService{node: n} }
 func (manualOwner) extendRouter(*route.Options)                     {}
 func (manualOwner) closeWaitingAdmin()                              {}

@@ -192,11 +192,14 @@ func (l moveLogHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
 	return moveLogHandler{l.Handler.WithAttrs(attributes), l.moved}
 }
 
-// dialSelf makes the router dial the node itself while it is the only member. Until an address change is complete, the
-// shard map has the old address, where another program may be listening by now.
+// dialSelf makes the router dial the node's listener while the node is the only member, because its advertised address
+// may work only for clients. Until a standalone store has changed its address, the shard map even has the old one, where
+// another program may be listening by now. It is for a node without Join addresses.
 func (s *Store) dialSelf() grpc.DialOption {
+	standalone := !s.isManaged()
 	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-		if s.agent.Load() == nil && s.node.isOnlyMember() {
+		isOwn := s.node.redirects.target(address) == s.Address || (standalone && s.agent.Load() == nil)
+		if isOwn && s.node.isOnlyMember() {
 			address = s.node.Addr()
 		}
 		return s.node.dialMoved(ctx, address)

@@ -234,7 +234,7 @@ func (s *Store) extendRPC(options *rpc.Options) {
 
 // extendRouter implements owner.
 func (s *Store) extendRouter(options *route.Options) {
-	if !s.isManaged() {
+	if len(s.options.Join) == 0 {
 		options.Dial = append(options.Dial, s.dialSelf())
 	}
 	if s.tls.tokens {
