@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/logging/logqueue"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/config"
@@ -86,8 +87,11 @@ type listeningStore interface {
 //
 // ctx limits only the call of Open. The directory must be missing, empty, or contain a store; Open leaves any other directory
 // unchanged, including one created by `viewline init`. The error is an ErrInUse if the store is open elsewhere. Open also fails
-// if the store was created with `viewline start --for-restore` and the restore has not finished.
+// if the store uses TLS, or was created with `viewline start --for-restore` and the restore has not finished.
 func Open(ctx context.Context, directory string, options OpenOptions) (*Store, error) {
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("cluster: %w", ctxerr.Cause(ctx))
+	}
 	logger, queue := logqueue.Wrap(options.Logger)
 	node, err := server.OpenStore(ctx, server.StoreOptions{
 		Directory: directory, Listen: options.Listen, Embedded: true, Settings: options.settings(),

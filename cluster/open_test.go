@@ -120,13 +120,22 @@ func TestOpenNeverConnectsToAFormerAddress(t *testing.T) {
 	})
 }
 
+func TestOpenWithAnEndedContextCreatesNothing(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	directory := filepath.Join(t.TempDir(), "store")
+	_, err := cluster.Open(ctx, directory, cluster.OpenOptions{})
+	require.ErrorIs(t, err, context.Canceled)
+	require.NoDirExists(t, directory)
+}
+
 // A context that ends stops Open at any stage of a creation or of a move to another address.
 func TestOpenContinuesAfterAnInterruption(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	withStores(t, func(s *storeTest) {
 		interrupted := 0
-		for i, after := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond, 400 * time.Millisecond} {
-			ctx, cancel := context.WithTimeout(s.ctx, after)
+		for i, micros := range []time.Duration{1, 0, 500, 1000, 1500, 2500, 5000, 20_000, 50_000, 400_000} {
+			ctx, cancel := context.WithTimeout(s.ctx, micros*time.Microsecond)
 			store, err := cluster.Open(ctx, s.directory, cluster.OpenOptions{Network: s.network})
 			cancel()
 			if err == nil {
