@@ -126,7 +126,7 @@ func TestShortRunsKeepOnlyDataAndHistory(t *testing.T) {
 				run(f.T, func(store *Store, c *clerk.Clerk) {
 					require.LessOrEqual(f, shardCounter(store, "versions"), uint64(1))
 					rand.Read(value)
-					require.NoError(f, c.Put(f.T.Context(), "key", value))
+					require.NoError(f, c.Put(f.Context(), "key", value))
 				})
 				time.Sleep(time.Minute)
 				_, bytes := p.usage(f.T)
@@ -142,7 +142,7 @@ func TestTinyRunsLeaveFewFiles(t *testing.T) {
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		p := f.program(1 << 30)
 		for range 220 {
-			p.runWithoutClose(f.T, func(_ *Store, c *clerk.Clerk) { require.NoError(f, c.Add(f.T.Context(), "n", 1)) })
+			p.runWithoutClose(f.T, func(_ *Store, c *clerk.Clerk) { require.NoError(f, c.Add(f.Context(), "n", 1)) })
 			time.Sleep(time.Minute)
 			files, _ := p.usage(f.T)
 			require.Less(f, files, 260)
@@ -159,7 +159,7 @@ func TestShortRunsKeepToTheMemoryLimit(t *testing.T) {
 			p.runWithoutClose(f.T, func(store *Store, c *clerk.Clerk) {
 				require.Less(f, shardCounter(store, "memory_bytes"), uint64(p.memory))
 				rand.Read(value)
-				require.NoError(f, c.Put(f.T.Context(), fmt.Sprint(run%keys), value))
+				require.NoError(f, c.Put(f.Context(), fmt.Sprint(run%keys), value))
 			})
 			time.Sleep(time.Minute)
 		}

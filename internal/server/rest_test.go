@@ -99,7 +99,7 @@ func TestAQuietStoreCollectsItsGarbage(t *testing.T) {
 func TestAQuietStoreDropsItsExtraHistory(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
-		f.ctx = f.T.Context()
+		f.ctx = f.Context()
 		f.start(1)
 		time.Sleep(2 * time.Second)
 		c := f.clerk(clerk.Hooks{}, 1)
