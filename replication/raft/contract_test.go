@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/testutil"
@@ -141,6 +142,17 @@ func TestFailedTermWriteStopsReplica(t *testing.T) {
 	})
 }
 
+// gatedLogs stores nothing until the channel is closed.
+type gatedLogs struct {
+	hraft.LogStore
+	gate <-chan struct{}
+}
+
+func (l gatedLogs) StoreLogs(logs []*hraft.Log) error {
+	<-l.gate
+	return l.LogStore.StoreLogs(logs)
+}
+
 // TestFailedEntryReadStopsReplica checks that a follower stops if it cannot read back a stored entry once that is
 // committed.
 func TestFailedEntryReadStopsReplica(t *testing.T) {
@@ -155,13 +167,16 @@ func TestFailedEntryReadStopsReplica(t *testing.T) {
 		logs.set(nil, broken)
 		_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}})
 		require.ErrorIs(t, err, broken, "the library reads the log when it begins")
-		// This entry is readable at startup, but not when it is applied.
+		// This entry is readable at startup, but not when it is applied. The new leader first stores its own.
 		logs.set(nil, nil)
+		opened := make(chan struct{})
+		storage.logs = gatedLogs{logs, opened}
 		replica, err = Open(Options{
 			Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}, ViewChangeTimeout: 100 * time.Millisecond,
 		})
 		require.NoError(t, err)
 		logs.set(nil, broken)
+		close(opened)
 		testutil.Within(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
 		require.ErrorIs(t, replica.Status().Failure, broken)
 		require.NoError(t, replica.Close())
