@@ -34,6 +34,7 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/vrtest"
+	"github.com/viewline/viewline/shardserver"
 )
 
 func subjects() []subject {
@@ -49,6 +50,7 @@ func subjects() []subject {
 		{name: "replication/raft.Replica", receiver: (*raft.Replica)(nil), open: openReplica, backend: onRaft},
 		{name: "replication/vr/vrtest.Group", receiver: (*vrtest.Group)(nil), open: openGroup, backend: onVR},
 		{name: "replication/raft/rafttest.Group", receiver: (*rafttest.Group)(nil), open: openGroup, backend: onRaft},
+		{name: "shardserver.Server", receiver: (*shardserver.Server)(nil), open: openShard},
 		{name: "replication/sessions.Client", receiver: (*sessions.Client)(nil), open: openSession},
 		{name: "examples/metadata.Client", receiver: (*metadata.Client)(nil), open: openMetadata},
 		{name: "replication/register.Member", receiver: (*register.Member)(nil), open: openRegister, backend: onVR},
@@ -175,20 +177,24 @@ type group interface {
 	Propose(context.Context, []byte) replication.Result
 }
 
+// startGroup starts three replicas.
+func startGroup(backend string, machine func() replication.StateMachine) (
+	g group, replica func(replication.ReplicaID) replication.Replicator, isolate func(replication.ReplicaID),
+) {
+	if backend == cluster.BackendVR {
+		started := must(vrtest.Start(3, machine))
+		replica = func(id replication.ReplicaID) replication.Replicator { return started.Replica(id) }
+		return started, replica, started.Network.Isolate
+	}
+	started := must(rafttest.Start(3, machine))
+	replica = func(id replication.ReplicaID) replication.Replicator { return started.Replica(id) }
+	return started, replica, started.Network.Isolate
+}
+
 // onGroup returns a trial on a new group of three, with its primary.
 func onGroup(t *testing.T, backend string) (tr trial, g group, primary replication.Replicator) {
 	machine := func() replication.StateMachine { return must(sessions.New(metadata.NewTree(), sessions.Options{})) }
-	var replica func(replication.ReplicaID) replication.Replicator
-	var isolate func(replication.ReplicaID)
-	if backend == cluster.BackendVR {
-		started := must(vrtest.Start(3, machine))
-		g, isolate = started, started.Network.Isolate
-		replica = func(id replication.ReplicaID) replication.Replicator { return started.Replica(id) }
-	} else {
-		started := must(rafttest.Start(3, machine))
-		g, isolate = started, started.Network.Isolate
-		replica = func(id replication.ReplicaID) replication.Replicator { return started.Replica(id) }
-	}
+	g, replica, isolate := startGroup(backend, machine)
 	id, view, err := g.Primary(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, g.Propose(t.Context(), []byte("first")).Err)
