@@ -115,3 +115,21 @@ func TestASingleNodeWithTLSNeedNotReachItsAdvertisedAddress(t *testing.T) {
 		}
 	})
 }
+
+// The old address now leads to the advertised one, but it is still the listener's.
+func TestASingleNodeWithTLSMovesToAnAddressThatItCannotReach(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		f.useNewToken()
+		options := f.options(1)
+		for _, advertised := range []string{f.address(1), f.address(9), f.address(9)} {
+			options.Advertise = advertised
+			require.NoError(f, f.launch(1, options)())
+			f.put(1)
+			time.Sleep(time.Minute)
+			f.put(1)
+			members := f.nodes[1].node.router.connected().Map().Members(1)
+			require.Equal(f, advertised, members[0].Address)
+			require.NoError(f, f.stop(1))
+		}
+	})
+}

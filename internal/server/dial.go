@@ -117,5 +117,15 @@ func (n *RunningNode) dialMoved(ctx context.Context, address string) (net.Conn, 
 	return n.redirects.track(fastio.Wrap(conn, unacknowledgedTimeout), address, target), nil
 }
 
+// dialListener connects to the node itself. Redirects do not apply, because the listener may be at an address that the
+// node advertised earlier.
+func (n *RunningNode) dialListener(ctx context.Context) (net.Conn, error) {
+	conn, err := n.dialDirect(ctx, n.Addr())
+	if err != nil {
+		return nil, err
+	}
+	return fastio.Wrap(conn, unacknowledgedTimeout), nil
+}
+
 // unacknowledgedTimeout is what gRPC sets for a router's connection, unless that is wrapped.
 const unacknowledgedTimeout = 3 * time.Second

@@ -5,8 +5,8 @@
 // to the gRPC server. [RunReplicas] adds graceful shutdown and recovery from a full disk.
 //
 // [OpenStore] (store.go) runs the node of `viewline start`. It creates a single-node store (standalone.go), or founds
-// or joins a cluster (join.go), whose coordinator then assigns the replicas (agent.go). The Store and its agent use the node.
-// The node and its replicas know only the interface in owner.go.
+// or joins a cluster (join.go), whose coordinator then assigns the replicas (agent.go). The Store and its agent use
+// the node. The node and its replicas know only the interface in owner.go.
 //
 // The subpackages, from the bottom up:
 //

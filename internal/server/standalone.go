@@ -200,7 +200,7 @@ func (s *Store) dialSelf() grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 		isOwn := s.node.redirects.target(address) == s.Address || (standalone && s.agent.Load() == nil)
 		if isOwn && s.node.isOnlyMember() {
-			address = s.node.Addr()
+			return s.node.dialListener(ctx)
 		}
 		return s.node.dialMoved(ctx, address)
 	})
