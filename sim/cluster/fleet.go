@@ -145,9 +145,14 @@ func (c *cluster) tracePlan() {
 	}
 }
 
+// keptGroups omits the shards whose members are being deleted. fleetSettled checks that those were removed.
+func (c *cluster) keptGroups() []*group {
+	return slices.DeleteFunc(slices.Clone(c.groups), func(g *group) bool { return g.lastEntry != nil })
+}
+
 // survivesLoss reports whether every group could lose any one node for good.
 func (c *cluster) survivesLoss() bool {
-	for _, g := range c.groups {
+	for _, g := range c.keptGroups() {
 		for _, n := range g.nodes {
 			n.observeMembers()
 			if !n.host.registered { // the planner cannot replace a member that it has not adopted yet
@@ -178,7 +183,8 @@ func (c *cluster) lose() {
 	if !c.retry("find all groups complete", c.survivesLoss) {
 		return
 	}
-	g := c.groups[c.random.Below(len(c.groups))]
+	groups := c.keptGroups()
+	g := groups[c.random.Below(len(groups))]
 	victim := g.primary()
 	if c.random.Below(2) == 0 {
 		victim = g.node(uint32(g.membership.Members[c.random.Below(fleetReplicas)].ID))
@@ -243,6 +249,15 @@ func (c *cluster) changeGoal(what string, done func(*pb.MovesResponse) bool, edi
 	})
 }
 
+// ensureGroup returns a group, which may be new. Not only the operator adds shards: the coordinator replaces one that
+// seems lost before it has slots.
+func (c *cluster) ensureGroup(id uint32) *group {
+	for next := uint32(len(c.groups)); next <= id; next++ {
+		c.groups = append(c.groups, &group{id: next})
+	}
+	return c.groups[id]
+}
+
 // addShard adds a shard and gives it some keys. It first waits for repairs, because a shard that is founded on a lost node
 // must be removed by hand.
 func (c *cluster) addShard() {
@@ -250,7 +265,7 @@ func (c *cluster) addShard() {
 		return
 	}
 	id := uint32(len(c.groups))
-	c.groups = append(c.groups, &group{id: id})
+	c.ensureGroup(id)
 	added := c.changeGoal("add a shard", func(m *pb.MovesResponse) bool { return m.GetNextShard() > id }, func(m *pb.MovesResponse, change *pb.ChangeSlotsRequest) {
 		plan, _ := wire.ParsePlacement(m.GetMap().GetPlacement()) // the coordinator has validated it
 		change.Adding = []uint32{id}
@@ -270,16 +285,30 @@ func (c *cluster) removeShard() {
 	c.retry("stop changing the slots", func() bool { return c.movesStopped })
 	id := uint32(c.random.Between(1, c.params.Shards))
 	c.changeGoal("remove a shard", func(m *pb.MovesResponse) bool {
-		return slices.Contains(m.GetState().GetRemoving(), id) || slices.Contains(m.GetMap().GetRemoved(), id)
-	}, func(_ *pb.MovesResponse, change *pb.ChangeSlotsRequest) {
+		return isLeaving(m, id)
+	}, func(m *pb.MovesResponse, change *pb.ChangeSlotsRequest) {
 		change.Removing = []uint32{id}
 		for slot, shard := range change.GetSlots() {
 			if shard == id {
-				change.Slots[slot] = id%uint32(c.params.Shards) + 1
+				change.Slots[slot] = successor(m, id)
 			}
 		}
 	})
 	c.nodes.ShardsRemoved++
+}
+
+func isLeaving(m *pb.MovesResponse, shard uint32) bool {
+	return slices.Contains(m.GetState().GetRemoving(), shard) || slices.Contains(m.GetMap().GetRemoved(), shard)
+}
+
+// successor returns the next shard that can take slots, in cyclic order.
+func successor(m *pb.MovesResponse, shard uint32) uint32 {
+	for {
+		shard = shard%(m.GetNextShard()-1) + 1
+		if !isLeaving(m, shard) {
+			return shard
+		}
+	}
 }
 
 func (g *group) isMember(id uint32) bool {

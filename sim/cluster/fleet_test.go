@@ -2,8 +2,13 @@ package cluster
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/roster"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/sim/virtual"
 )
 
 // TestJoins runs seeds in which nodes join and are lost while slots move, a sixth as many as -seeds.
@@ -22,4 +27,28 @@ func TestJoins(t *testing.T) {
 	if totals.Seeds >= 50 {
 		require.Positive(t, min(n.Drains, n.ShardsAdded, n.ShardsRemoved, n.Crashes))
 	}
+}
+
+// The coordinator itself replaces a shard that seems lost before it has slots.
+func TestTheFleetFollowsAReplacedShard(t *testing.T) {
+	c := &cluster{params: DrawParams(1), world: virtual.New(virtual.Options{StepsMax: stepsMax}), random: virtual.NewRandom(1, 1)}
+	defer c.world.Close()
+	c.params.Fleet = Fleet{}
+	h := c.addHost()
+	h.created = map[uint32]*node{}
+	h.process = h.machine.Start()
+	var err error
+	h.process.Go(func() {
+		err = h.Create(t.Context(), roster.Assignment{Group: 3, Replica: 1, Incarnation: 1})
+		c.world.Stop()
+	})
+	require.NoError(t, c.world.Run(time.Second))
+	require.NoError(t, err)
+	require.EqualValues(t, 3, h.created[3].group.id)
+
+	c.newNode(c.groups[2], 1, h.machine).checkDeletion()
+	require.Equal(t, []*group{c.groups[0], c.groups[1], c.groups[3]}, c.keptGroups())
+	moves := &pb.MovesResponse{NextShard: 4, Map: &pb.ShardMap{Removed: []uint32{2}}}
+	require.EqualValues(t, 3, successor(moves, 1))
+	require.EqualValues(t, 1, successor(moves, 3))
 }

@@ -181,7 +181,7 @@ func (h *host) fileOperation() {
 
 // Create implements reconcile.Host. A learner starts with the members that the primary names.
 func (h *host) Create(_ context.Context, a roster.Assignment) error {
-	g := h.cluster.groups[a.Group]
+	g := h.cluster.ensureGroup(a.Group)
 	n := h.cluster.newNode(g, a.Replica, h.machine)
 	n.host, n.incarnation, n.members = h, a.Incarnation-1, []replication.ReplicaID{replication.ReplicaID(a.Replica)}
 	if !a.Founds() {
