@@ -245,25 +245,34 @@ func TestAFailoverDuringASlowTransfer(t *testing.T) {
 	})
 }
 
-// The caller gives up while about half of the commit has crossed the link.
+// Each part of the commit needs about a second. Once one has arrived, its shard may have rejected the attempt, and the
+// clerk then knows the outcome.
 func TestACancelledSlowCommitIsAtomic(t *testing.T) {
 	link := linkCase{bitsPerSecond: 5e5, bytes: 12e4, valueBytes: 6e4, shards: 2, oneNode: true, watched: true}
-	link.onBothBackends(t, func(t *testing.T, w *linkWorld) {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		began := time.Now()
-		time.AfterFunc(time.Second, cancel)
-		_, err := w.commit(ctx)
-		require.WithinDuration(t, began.Add(time.Second), time.Now(), 100*time.Millisecond)
-		var unknown *clerk.UnknownError
-		require.ErrorAs(t, err, &unknown)
+	for _, after := range []time.Duration{500 * time.Millisecond, time.Second, 1500 * time.Millisecond} {
+		link.onBothBackends(t, func(t *testing.T, w *linkWorld) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			began := time.Now()
+			time.AfterFunc(after, cancel)
+			_, err := w.commit(ctx)
+			require.WithinDuration(t, began.Add(after), time.Now(), 100*time.Millisecond)
 
-		outcome, err := w.far.Outcome(watchContext(t, 10*time.Second), unknown.Attempt)
-		require.NoError(t, err)
-		values, err := w.far.GetMulti(watchContext(t, 10*time.Second), w.keys...)
-		require.NoError(t, err)
-		for _, value := range values {
-			require.Equal(t, outcome.Committed, value.Present)
-		}
-	})
+			committed := false
+			if unknown, is := errors.AsType[*clerk.UnknownError](err); is {
+				outcome, err := w.far.Outcome(watchContext(t, 10*time.Second), unknown.Attempt)
+				require.NoError(t, err)
+				committed = outcome.Committed
+			} else {
+				require.ErrorAs(t, err, new(*clerk.AbortedError))
+				require.GreaterOrEqual(t, after, time.Second, "no shard can have answered")
+				time.Sleep(3 * time.Second) // until the rest has arrived
+			}
+			values, err := w.far.GetMulti(watchContext(t, 10*time.Second), w.keys...)
+			require.NoError(t, err)
+			for _, value := range values {
+				require.Equal(t, committed, value.Present)
+			}
+		})
+	}
 }
