@@ -47,6 +47,29 @@ func TestReadmeSweepHasTheBackoffsOfItsPlot(t *testing.T) {
 	require.Contains(t, published, "dependencies+"+bench.Options{}.EffectiveBackoff().String(), "untuned")
 }
 
+func TestBaselinesHaveTheirBestBackoff(t *testing.T) {
+	workload := comparedWorkloads()[0]
+	f := resultFile{set: &resultSet{}, figures: map[string]runner.Interval{}}
+	for setting, rate := range map[string]float64{
+		defaultSetting: 100,
+		"occ+300µs":    10, "occ+3ms": 20, "occ+30ms": 200,
+		"no-wait+300µs": 50, "no-wait+3ms": 20, "no-wait+30ms": 10,
+		"wait-die+300µs": 10, "wait-die+3ms": 25, "wait-die+30ms": 20,
+	} {
+		require.Contains(t, workload.measurement().flags, setting)
+		f.figures[setting+","+figureRate] = runner.Summarize([]float64{rate})
+		f.figures[setting+","+figureP99] = runner.Summarize([]float64{rate + 1})
+		versus := runner.Versus(defaultSetting, setting)
+		f.figures[versus+",ratio of "+figureRate] = runner.Summarize([]float64{100 / rate})
+	}
+	require.Equal(t, []string{"100", "0.50", "2.00", "4.00", "101 / 201 / 51 / 26"}, workload.row(f)[1:])
+	require.NoError(t, f.set.err)
+
+	delete(f.figures, "occ+30ms,"+figureRate)
+	workload.row(f)
+	require.ErrorContains(t, f.set.err, "has no commits/s for occ+30ms")
+}
+
 func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
 	run := sweep.Run{BusyRetries: 2, Result: &bench.Result{Max: time.Minute}}
 	run.Load.Duration = time.Second
