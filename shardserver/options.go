@@ -77,7 +77,8 @@ type Options struct {
 	// InDoubtAge is how long a transaction may stay prepared before the primary terminates it, measured from when this
 	// process first saw it. Large and retried transactions get more time, up to a minute. Default: 2 s.
 	InDoubtAge time.Duration
-	// ReadWait limits how long a read of an update transaction waits for writers of its keys. Default: 50 ms.
+	// ReadWait limits how long a read of an update transaction waits for undecided writers of its keys. For the
+	// replication of a decision, it waits as long as a read of the latest values. Default: 50 ms.
 	ReadWait time.Duration
 	// HandBackAfter limits how long any other read waits for writers. The read then fails and the clerk retries it, so
 	// that reads blocked by one transaction do not exhaust the capacity for others. Reads of the latest values wait

@@ -294,8 +294,27 @@ func (r *readCall) awaitWriters() {
 	case r.claim != 0:
 		r.awaitNewest(writers, s.options.ReadWait, r.finish)
 	default:
-		r.awaitDecisions(writers, s.options.ReadWait, r.finish, r.finish)
+		r.awaitDecisions(writers, s.options.ReadWait, r.finish, func() { r.awaitApplied(writers) })
 	}
+}
+
+// awaitApplied extends the wait of a read of the applied state, for those writers that only need replication. Their
+// clerks may have reported the commit, so on a slow shard a caller would otherwise conflict with its own last write.
+func (r *readCall) awaitApplied(writers []txn.Attempt) {
+	s := r.server
+	undecided := map[txn.Attempt]bool{}
+	for _, writer := range s.primary.Undecided(r.oids) {
+		undecided[writer] = true
+	}
+	decided := slices.DeleteFunc(slices.Clone(writers), func(writer txn.Attempt) bool {
+		isApplied := !s.primary.IsUndecided(writer)
+		return isApplied || undecided[writer]
+	})
+	if len(decided) == 0 {
+		r.finish()
+		return
+	}
+	r.awaitDecisions(decided, latestTimeoutFactor*s.options.HandBackAfter, r.finish, r.finish)
 }
 
 // blockingWriters returns the undecided transactions for which the read must wait.

@@ -130,6 +130,33 @@ func TestUpdateReadWaitTimesOut(t *testing.T) {
 	})
 }
 
+// The clerk reports a commit before the shard has replicated the decision, so the next read must outwait a slow disk.
+func TestUpdateReadWaitsForASlowDecision(t *testing.T) {
+	const limit = DefaultReadWait + latestTimeoutFactor*DefaultHandBackAfter
+	for want, delay := range map[string]time.Duration{"new": limit - DefaultReadWait, "old": limit + DefaultReadWait} {
+		t.Run(want, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 2, 1, nil)
+				defer c.close()
+				server := c.shards[1].primary()
+				key := c.key(1, 0)
+				s := &sequence{}
+				s.put(t, c, 1, key, "old")
+				writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", key)
+				requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(writer)))
+				member := c.shards[1].group.members[0]
+				member.hold(true, false)
+				require.False(t, begin(server, commitRequest(writer.Attempt), time.Time{}).done())
+
+				read := begin(server, readRequest(updateMode, key), time.Time{})
+				pass(delay)
+				member.release()
+				requireValue(t, want, read.await(t))
+			})
+		})
+	}
+}
+
 // A latest read needs a read barrier that began after it arrived. It waits for every prepared writer, because that
 // writer's clerk may already have reported the commit.
 func TestLatestReadConfirmsAndWaits(t *testing.T) {

@@ -49,7 +49,7 @@ func (w *world) placeForOnlyCaller(placement string) {
 
 func runOnlyCaller(t *testing.T, w *world, seed uint64) {
 	w.slow = map[uint32]time.Duration{}
-	w.slow[uint32(w.below(w.shards+1))] = w.between(0, 20*time.Millisecond)
+	w.slow[uint32(w.below(w.shards+1))] = w.between(0, 100*time.Millisecond)
 	w.leases = time.Duration(-w.below(2))
 	cacheBytes := w.below(2) << 20
 	distance := time.Duration(w.below(2)) * w.between(time.Millisecond, 30*time.Millisecond)
