@@ -4,6 +4,7 @@ package audit
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -81,7 +82,7 @@ func (a *File) followPath() error {
 	return moved.Close()
 }
 
-// Write appends a record. If that fails, the node's log still has the record, and also gets the error.
+// Write appends a record. If that fails, the node's log gets a warning with the record.
 func (a *File) Write(record []byte) (n int, err error) {
 	if a.file != nil {
 		err = a.followPath()
@@ -95,14 +96,30 @@ func (a *File) Write(record []byte) (n int, err error) {
 	}
 	if a.file != nil {
 		var problem error
-		n, problem = a.file.Write(record)
+		n, problem = a.appendWhole(record)
 		a.size += int64(n)
 		err = errors.Join(err, problem)
 	}
 	if err != nil {
-		a.logger.Warn("cannot write the audit file", "file", a.path, "error", err)
+		a.logger.Warn("cannot write the audit file", "file", a.path, "error", err, "record", string(record))
 	}
 	return n, err
+}
+
+// appendWhole removes the fragment that a full disk leaves, because it would make the next line invalid.
+func (a *File) appendWhole(record []byte) (int, error) {
+	n, err := a.file.Write(record)
+	if err == nil || n == 0 {
+		return n, err
+	}
+	end, problem := a.file.Seek(0, io.SeekCurrent)
+	if problem == nil {
+		problem = a.file.Truncate(end - int64(n))
+	}
+	if problem != nil {
+		return n, errors.Join(err, problem)
+	}
+	return 0, err
 }
 
 // Close closes the file after the queued records. If they take too long, it leaves that to the queue.
