@@ -445,6 +445,10 @@ func (call *commitCall) send(send commit.Send) {
 	}
 	pending := &shardRequest{call: call, send: send}
 	routed := route.Call{Group: uint32(send.Shard), Request: request, Paced: true}
+	if send.Txn != nil {
+		routed.Part = &call.parts[slices.Index(call.shards, send.Shard)]
+		routed.OnHeld = call.reservations.onHeld()
+	}
 	pending.sent = call.clerk.router.Start(routed, pending)
 	if send.Txn != nil {
 		call.prepares = append(call.prepares, pending)

@@ -10,6 +10,7 @@ import (
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/commit"
 )
 
 // readRound is a set of requests to different shards, for which a caller waits together.
@@ -17,19 +18,20 @@ type readRound struct {
 	parts      []readPart
 	first      [2]readPart // initial storage of parts
 	missing    atomic.Int64
-	answered   chan struct{}   // receives a value when no response is missing
-	onHeld     func()          // see route.Call
+	answered   chan struct{} // receives a value when no response is missing
+	onHeld     route.HoldObserver
 	onResponse func(*readPart) // if set, it is called on the goroutine that completes a part
 }
 
 // readPart is the request and response of one read at one shard.
 type readPart struct {
-	round    *readRound
-	shard    txn.ShardID
-	oids     []string
-	sent     route.Sent
-	response *pb.Response
-	err      error
+	round     *readRound
+	shard     txn.ShardID
+	oids      []string
+	validated *commit.Part // replaces oids in a commit without writes
+	sent      route.Sent
+	response  *pb.Response
+	err       error
 }
 
 // Complete implements route.Receiver.
@@ -51,7 +53,8 @@ func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]strin
 
 // readAllNotifying is readAll with a route.Call.OnHeld.
 func (c *Clerk) readAllNotifying(
-	ctx context.Context, oids []string, onHeld func(), request func([]string) *pb.Request, take func(*readPart) error,
+	ctx context.Context, oids []string, onHeld route.HoldObserver,
+	request func([]string) *pb.Request, take func(*readPart) error,
 ) error {
 	pause := c.options.BackoffMin
 	for len(oids) > 0 {
@@ -123,7 +126,7 @@ func (c *Clerk) sendAll(ctx context.Context, round *readRound, request func([]st
 		p := &round.parts[i]
 		p.round = round
 		p.sent = c.router.Start(route.Call{
-			Group: uint32(p.shard), Request: request(p.oids), Keys: p.oids,
+			Group: uint32(p.shard), Request: request(p.oids), Keys: p.oids, Part: p.validated,
 			Deadline: deadline, Resend: true, Paced: true, OnHeld: round.onHeld,
 		}, p)
 	}

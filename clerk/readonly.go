@@ -119,7 +119,7 @@ func (t *Txn) validateRound(ctx context.Context, all content) (readOnlyRound, er
 	}
 	// The id is new, because an older shard remembers the part that it has committed in an earlier round.
 	round := readOnlyRound{attempt: txn.Attempt{ID: t.clerk.newID(shards[0]), Number: 1, TS: timestamp}}
-	responses := t.sendValidations(ctx, shards, func(i int) *pb.Request {
+	responses := t.sendValidations(ctx, parts, func(i int) *pb.Request {
 		part := txn.Transaction{
 			Attempt: round.attempt, Participants: shards[i : i+1], MapVersion: current.Version,
 			Reads: parts[i].Reads, Ranges: parts[i].Ranges, Conditions: parts[i].Conditions,
@@ -150,12 +150,12 @@ func (t *Txn) validateRound(ctx context.Context, all content) (readOnlyRound, er
 }
 
 // sendValidations sends a request to each shard. It returns when all have responded, or one has rejected its part.
-func (t *Txn) sendValidations(ctx context.Context, shards []txn.ShardID, request func(int) *pb.Request) []readPart {
-	requests := &readRound{parts: make([]readPart, len(shards))}
-	for i, shard := range shards {
-		requests.parts[i].shard = shard
+func (t *Txn) sendValidations(ctx context.Context, parts []commit.Part, request func(int) *pb.Request) []readPart {
+	requests := &readRound{parts: make([]readPart, len(parts)), onHeld: t.reservations().onHeld()}
+	for i := range parts {
+		requests.parts[i] = readPart{shard: parts[i].Shard, validated: &parts[i]}
 	}
-	if len(shards) > 1 {
+	if len(parts) > 1 {
 		var stop context.CancelFunc
 		ctx, stop = context.WithCancel(ctx)
 		defer stop()

@@ -10,6 +10,7 @@ import (
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/contention/turns"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -74,7 +75,7 @@ func (r *reservations) continueRound(oids []string, result readResult) (next []s
 }
 
 // onHeld returns the route.Call.OnHeld of a request, which is nil unless older transactions may be waiting for the run.
-func (r *reservations) onHeld() func() {
+func (r *reservations) onHeld() route.HoldObserver {
 	if r == nil {
 		return nil
 	}
@@ -83,12 +84,12 @@ func (r *reservations) onHeld() func() {
 	if !r.turns.IsAwaited() {
 		return nil
 	}
-	return r.suspendPromise
+	return r
 }
 
-// suspendPromise withdraws wire.RunLastWait while a request is held back in the clerk. The request restores the promise
-// if it has the flag.
-func (r *reservations) suspendPromise() {
+// RequestHeld withdraws wire.RunLastWait while a request is held back in the clerk. The request restores the promise if
+// it has the flag.
+func (r *reservations) RequestHeld() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, shard := range r.turns.AwaitedAt() {

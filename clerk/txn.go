@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -326,7 +327,7 @@ type readResult struct {
 // readOnce sends one read to each shard of the keys.
 func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (result readResult, err error) {
 	sent, queued, longestWait := t.clerk.env.Now(), false, time.Duration(0)
-	var onHeld func()
+	var onHeld route.HoldObserver
 	if t.reads.len()+len(t.local.known) > 0 { // otherwise the run uses no key yet
 		onHeld = t.reservations().onHeld()
 	}

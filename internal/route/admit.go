@@ -143,14 +143,8 @@ func (r *request) isLoad() bool { return !r.watch && !r.endsTxn && !r.anywhere }
 
 // noteLoad stores the load that a new read or commit meets. Other requests are not measured.
 func (r *request) noteLoad() {
-	switch r.body.GetBody().(type) {
-	case *pb.Request_Read, *pb.Request_Snapshot:
-	case *pb.Request_PrepareTxn, *pb.Request_PrepareNow, *pb.Request_CommitOnePhase, *pb.Request_CommitNow:
-		r.isCommit = true
-	default:
-		return
-	}
-	if r.isLoad() {
+	isMeasured := r.isCommit || r.body.GetRead() != nil || r.body.GetSnapshot() != nil
+	if isMeasured && r.isLoad() {
 		r.load = r.group.gate.Pending()
 	}
 }

@@ -33,13 +33,14 @@ type group struct {
 	// Queued requests are in ends if they end a transaction, in watches if they are long polls, and otherwise in
 	// others.
 	ends, watches, others queue
-	// reading counts the reads in flight. held holds back further reads of a lane that has too many, oldest transaction
-	// first. Invariant: a read of that lane is in flight or in others, and its completion releases them.
-	reading map[readTarget]int
-	held    map[lane]*queue
-	heldAt  string // the address of the node that has those reads
-	// onHeld has the Call.OnHeld functions that are due.
-	onHeld []func()
+	// inFlight counts the requests of each lane. held holds back further ones of a lane that has too many, oldest
+	// transaction first. Invariant: a request of that lane is in flight or in others, and its completion releases them.
+	inFlight map[laneAtNode]int
+	held     map[lane]*queue
+	heldAt   string // the address of the node that has those requests
+	flows    map[lane]flow
+	// onHeld has the observers of Call.OnHeld that are due.
+	onHeld []HoldObserver
 	// node has been the destination of the queued requests since the time moved. It is nil if the queues are empty.
 	node  *node
 	moved int64
@@ -63,19 +64,19 @@ type group struct {
 	deniedSince int64
 }
 
-// lane is the reads of one key that have a priority, or those that have none. Only the former wait for a turn, which can
-// take long. The others must not wait behind them: they may even belong to the call whose turn it is.
+// lane is the reads or the commits of one key, either with a priority or without. Reads with a priority wait for a turn,
+// which can take long. The other kinds must not wait behind them: they may even belong to the call whose turn it is.
 type lane struct {
-	key         string
-	prioritized bool
+	key                  string
+	prioritized, commits bool
 }
 
 func (r *request) laneOf(key string) lane {
-	return lane{key, r.priority.Start != 0} // rule: Lanes
+	return lane{key, r.priority.Start != 0, r.isCommit} // rule: Lanes, CommitsHaveOwnLanes
 }
 
-// readTarget is a lane at a node. Reads that a hung node has not answered must not hold back those for its successor.
-type readTarget struct {
+// laneAtNode exists because requests that a hung node has not answered must not hold back those for its successor.
+type laneAtNode struct {
 	node *node
 	lane lane
 }
@@ -270,22 +271,23 @@ func (g *group) first() *request { return cmp.Or(g.ends.first, g.others.first, g
 // pick returns the next request to send, or nil. The node has free slots, of which open may be used by requests that do
 // not end a transaction.
 //
-// A read may block at the server on an undecided writer of its key. So that readers of that key do not starve readers
-// of other keys, their number is limited to the number of open slots. One lane then gets half of the slots, two lanes get
-// a third each, and a slot always remains for another. Reads of younger transactions do not count, because they may
-// be blocked by the one that is held.
-func (g *group) pick(n *node, free, open int) *request {
+// A read or a commit may wait at the shard for a turn, or for an undecided writer of its key. So that the requests for
+// that key do not starve those for other keys, their number is limited to the number of open slots. One lane then gets
+// half of the slots, two lanes get a third each, and a slot always remains for another.
+func (g *group) pick(n *node, free, open int, now int64) *request {
 	if free > 0 && g.ends.first != nil {
 		return g.ends.first
 	}
 	for free > 0 && open > 0 && g.others.first != nil {
 		q := g.others.first
-		crowded := slices.IndexFunc(q.keys, func(key string) bool {
-			// rule: LaneWithoutPriorityIsLimited
-			return g.reading[readTarget{n, q.laneOf(key)}] >= open &&
-				(q.priority.Start == 0 || olderReads(n.sent, q, key)+1 >= open)
-		})
-		if crowded < 0 || q.impatient {
+		if n.others < open { // no lane can be crowded
+			return q
+		}
+		if q.impatient && !q.isCommit { // a commit would still wait for undecided writers
+			return q
+		}
+		crowded := slices.IndexFunc(q.keys, func(key string) bool { return g.isCrowded(n, q, key, open, now) })
+		if crowded < 0 {
 			return q
 		}
 		g.others.remove(q)
@@ -295,19 +297,29 @@ func (g *group) pick(n *node, free, open int) *request {
 	return nil
 }
 
-// olderReads counts the reads of a key that precede q in its wait queue.
-func olderReads(sent map[uint64]*request, q *request, key string) (count int) {
+// isCrowded reports whether the lane of a key has no slot for q. Requests of younger transactions do not count, because
+// q may be blocking them.
+func (g *group) isCrowded(n *node, q *request, key string, open int, now int64) bool {
+	l := q.laneOf(key)
+	if g.inFlight[laneAtNode{n, l}] < open || g.isFlowing(l, now) {
+		return false
+	}
+	return q.priority.Start == 0 || olderInLane(n.sent, q, l)+1 >= open // rule: LaneWithoutPriorityIsLimited
+}
+
+// olderInLane counts the requests of a lane that precede q in the wait queue of its key.
+func olderInLane(sent map[uint64]*request, q *request, l lane) (count int) {
 	for _, other := range sent {
-		if other.group == q.group && other.priority.Start != 0 && other.priority.Compare(q.priority) <= 0 &&
-			slices.Contains(other.keys, key) {
+		if other.group == q.group && other.laneOf(l.key) == l && other.priority.Compare(q.priority) <= 0 &&
+			slices.Contains(other.keys, l.key) {
 			count++
 		}
 	}
 	return count
 }
 
-// hold holds back a read, in the order of the shard's wait queue. In arrival order, the transaction at the head of that
-// queue would wait here for all the reads that it blocks there.
+// hold holds back a request, in the order of the shard's wait queue. In arrival order, the transaction at the head of
+// that queue would wait here for all the requests that it blocks there.
 func (g *group) hold(q *request, crowded lane) {
 	if g.held == nil {
 		g.held = map[lane]*queue{}
@@ -322,29 +334,29 @@ func (g *group) hold(q *request, crowded lane) {
 	g.held[crowded].insertByPriority(q)
 }
 
-// countReads adjusts the number of reads in flight at a node for the keys of a request, by 1 or -1.
-func (g *group) countReads(n *node, q *request, change int) {
-	if len(q.keys) > 0 && g.reading == nil {
-		g.reading = map[readTarget]int{}
+// countInLanes adjusts the number of requests in flight at a node for the keys of a request, by 1 or -1.
+func (g *group) countInLanes(n *node, q *request, change int) {
+	if len(q.keys) > 0 && g.inFlight == nil {
+		g.inFlight = map[laneAtNode]int{}
 	}
 	for _, key := range q.keys {
-		target := readTarget{n, q.laneOf(key)}
-		if count := g.reading[target] + change; count == 0 {
-			delete(g.reading, target)
+		target := laneAtNode{n, q.laneOf(key)}
+		if change < 0 && g.inFlight[target] == -change {
+			delete(g.inFlight, target)
 		} else {
-			g.reading[target] = count
+			g.inFlight[target] += change
 		}
 	}
 }
 
-// release requeues the reads that were held back for one that has completed.
+// release requeues the requests that were held back for one that has completed.
 func (g *group) release(completed *request) {
 	for _, key := range completed.keys {
 		g.releaseLane(completed.laneOf(key))
 	}
 }
 
-// releaseLane requeues two reads, so that their number can grow again when slots are free.
+// releaseLane requeues two requests, so that their number can grow again when slots are free.
 func (g *group) releaseLane(l lane) {
 	held := g.held[l]
 	for n := 0; held != nil && held.first != nil && n < 2; n++ {
@@ -357,7 +369,7 @@ func (g *group) releaseLane(l lane) {
 	}
 }
 
-// releaseIfMoved requeues all held reads if the group has left the node of the reads that they wait for.
+// releaseIfMoved requeues all held requests if the group has left the node of those that they wait for.
 func (g *group) releaseIfMoved() {
 	for len(g.held) > 0 && g.heldAt != g.choose() {
 		for _, l := range slices.SortedFunc(maps.Keys(g.held), lane.compare) { // in an order that a seed can replay
@@ -367,10 +379,16 @@ func (g *group) releaseIfMoved() {
 }
 
 func (l lane) compare(other lane) int {
+	return cmp.Or(
+		cmp.Compare(l.key, other.key), compareBools(l.prioritized, other.prioritized), compareBools(l.commits, other.commits),
+	)
+}
+
+func compareBools(a, b bool) int {
 	switch {
-	case l.key != other.key || l.prioritized == other.prioritized:
-		return cmp.Compare(l.key, other.key)
-	case l.prioritized:
+	case a == b:
+		return 0
+	case a:
 		return 1
 	default:
 		return -1

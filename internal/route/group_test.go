@@ -234,13 +234,19 @@ func readOfHot(priority uint64) *request {
 	return newRequest(Call{Request: &pb.Request{Priority: priority, Body: read}}, never, nil)
 }
 
+// occupy counts some copies of a request as in flight.
+func occupy(g *group, n *node, q *request, copies int) {
+	q.group = g
+	n.count(q, copies)
+}
+
 func TestHeldReadsAreReleasedOldestFirst(t *testing.T) {
 	g, n := &group{}, &node{}
-	g.countReads(n, readOfHot(5), 1)
+	occupy(g, n, readOfHot(5), 1)
 	for _, priority := range []uint64{50, 30, 70, 10, 60, 20, 55} {
 		g.others.push(readOfHot(priority))
 	}
-	require.Nil(t, g.pick(n, 1, 1))
+	require.Nil(t, g.pick(n, 1, 1, 0))
 	for range 4 {
 		g.release(readOfHot(5))
 	}
@@ -253,14 +259,14 @@ func TestHeldReadsAreReleasedOldestFirst(t *testing.T) {
 
 func TestAReadWithoutAPriorityWaitsOnlyForItsOwnKind(t *testing.T) {
 	g, n, first, second := &group{}, &node{}, readOfHot(0), readOfHot(0)
-	g.countReads(n, readOfHot(5), 1)
+	occupy(g, n, readOfHot(5), 1)
 	g.others.push(readOfHot(10))
 	g.others.push(first)
 	g.others.push(second)
-	require.Same(t, first, g.pick(n, 1, 1))
+	require.Same(t, first, g.pick(n, 1, 1, 0))
 	g.others.remove(first)
-	g.countReads(n, first, 1)
-	require.Nil(t, g.pick(n, 1, 1))
+	occupy(g, n, first, 1)
+	require.Nil(t, g.pick(n, 1, 1, 0))
 	g.release(first)
 	require.Same(t, second, g.others.first)
 	require.Equal(t, 1, g.others.length)
@@ -276,9 +282,9 @@ func TestLaneRules(t *testing.T) {
 			q.group = g
 			return q
 		}
-		g.countReads(n, read(inFlight), 2)
+		occupy(g, n, read(inFlight), 2)
 		g.others.push(read(0))
-		return g.pick(n, 2, 2) == nil
+		return g.pick(n, 2, 2, 0) == nil
 	}
 	require.False(t, holdsReadWithoutPriority(5, 0))
 	require.True(t, holdsReadWithoutPriority(0, 0))
@@ -293,10 +299,10 @@ func TestWaitsForReservationsLeaveSlotsForOtherRequests(t *testing.T) {
 		return newRequest(Call{Request: &pb.Request{Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Action: action}}}}, never, nil)
 	}
 	g, n, renew := &group{}, &node{}, reserve(pb.ReserveAction_RESERVE_ACTION_RENEW)
-	g.countReads(n, reserve(pb.ReserveAction_RESERVE_ACTION_WAIT), 1)
+	occupy(g, n, reserve(pb.ReserveAction_RESERVE_ACTION_WAIT), 1)
 	g.others.push(reserve(pb.ReserveAction_RESERVE_ACTION_WAIT))
 	g.others.push(renew)
-	require.Same(t, renew, g.pick(n, 1, 1))
+	require.Same(t, renew, g.pick(n, 1, 1, 0))
 }
 
 func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
@@ -313,9 +319,9 @@ func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
 		}
 		for _, priority := range []uint64{20, 30, 40} {
 			n.sent[priority] = read(priority)
-			g.countReads(n, n.sent[priority], 1)
+			occupy(g, n, n.sent[priority], 1)
 		}
 		g.others.push(read(c.priority))
-		require.Equal(t, c.held, g.pick(n, c.open, c.open) == nil, "%+v", c)
+		require.Equal(t, c.held, g.pick(n, c.open, c.open, 0) == nil, "%+v", c)
 	}
 }

@@ -93,7 +93,7 @@ type node struct {
 
 // pick returns a group's next request for which the node has a slot, or nil. Without a separate limit, watches get at
 // most half of the slots.
-func (n *node) pick(g *group, most, reserved int) *request {
+func (n *node) pick(g *group, most, reserved int, now int64) *request {
 	free, open := most-len(n.sent), most-reserved-n.others-n.watches
 	watch := n.watches < n.watchesMax
 	if n.watchesMax > 0 {
@@ -101,7 +101,7 @@ func (n *node) pick(g *group, most, reserved int) *request {
 	} else {
 		watch = free > 0 && n.watches < open
 	}
-	if q := g.pick(n, free, open); q != nil || !watch {
+	if q := g.pick(n, free, open, now); q != nil || !watch {
 		return q
 	}
 	return g.watches.first
@@ -294,7 +294,7 @@ func (r *Router) fill(n *node, frame []*pb.Request) ([]*pb.Request, bool) {
 	for i := range n.groups {
 		g := n.groups[(n.rotation+i)%len(n.groups)]
 		for {
-			q := n.pick(g, most, r.options.ReservedForEnd)
+			q := n.pick(g, most, r.options.ReservedForEnd, now)
 			if q == nil || size > 0 && size+q.size > frameBytesMax {
 				break
 			}
@@ -307,8 +307,8 @@ func (r *Router) fill(n *node, frame []*pb.Request) ([]*pb.Request, bool) {
 			n.addInFlight(q)
 			frame = append(frame, q.takeMessage(now))
 		}
-		for _, onHeld := range g.onHeld {
-			r.work.Go(r.env, onHeld)
+		for _, observer := range g.onHeld {
+			r.work.Go(r.env, observer.RequestHeld)
 		}
 		g.onHeld = nil
 	}
@@ -346,7 +346,7 @@ func (n *node) count(q *request, change int) {
 	case !q.endsTxn:
 		n.others += change
 	}
-	q.group.countReads(n, q, change)
+	q.group.countInLanes(n, q, change)
 }
 
 // free releases a request's slot at its node.
@@ -389,6 +389,7 @@ func (r *Router) receive(n *node, frame *pb.SessionResponse) {
 		if q == nil {
 			continue
 		}
+		q.group.noteFlow(q, response, n.heard)
 		r.free(q)
 		n.newestAnswered = max(n.newestAnswered, q.written)
 		q.measure(response, n.heard)

@@ -21,7 +21,7 @@ const never = math.MaxInt64
 // messageBytesMax leaves space for the frame around a request.
 const messageBytesMax = txn.MessageBytesMax - 4096
 
-// manyKeys is the number of keys above which a read counts as a read of one shared, unnamed key.
+// manyKeys is the number of keys above which a request counts as one for a shared, unnamed key.
 const manyKeys = 64
 
 // request is in the Router's table from Send until it completes. It is either in a queue of its group, in flight at a
@@ -40,16 +40,17 @@ type request struct {
 	watch bool
 	// anywhere is set if any replica may serve the request.
 	anywhere bool
-	// keys are the keys that it reads.
-	keys     []string
-	priority waitqueue.Priority // its position among held reads; see group.hold
-	retry    retryState
+	// keys are the keys for which it may wait at the shard. firstKeys is their initial storage for a commit.
+	keys      []string
+	firstKeys [4]string
+	priority  waitqueue.Priority // its position among held requests; see group.hold
+	retry     retryState
 	// deadline is when the request fails: at callDeadline, or if it makes no progress for the duration limit after
 	// limitFrom. See updateDeadline.
 	deadline, callDeadline int64
 	limit, limitFrom       int64
 	// queueUntil is when the request stops waiting for its turn at a hot key; see pb.Request.QueueMillis. It is impatient
-	// from then on, and is not held back.
+	// from then on, and is not held back unless it is a commit.
 	queueUntil int64
 	impatient  bool
 	// load is the number of requests at the group's gate when this one was added, or 0; see noteLoad.
@@ -67,7 +68,7 @@ type request struct {
 	// held is set from group.hold until the request is sent, and heldFor is the total delay of such attempts.
 	held    bool
 	heldFor int64
-	onHeld  func() // nil once it has been held
+	onHeld  HoldObserver // nil once it has been held
 	// node is where the request is in flight, or nil; id is its number there, and written the time of the write. It is
 	// retried after timeout, which doubles with each attempt during which the group did not respond at all.
 	node             *node
@@ -91,16 +92,27 @@ func newRequest(call Call, deadline int64, done Receiver) *request {
 		body: call.Request, done: done, paced: call.Paced, size: wire.RequestBytes(call.Request), endsTxn: endsTransaction(call.Request),
 		deadline: deadline, retry: retryState{resend: call.Resend}, slot: -1, anywhere: servedAnywhere(call.Request),
 		watch: call.Request.GetWatch() != nil, queueUntil: never, onHeld: call.OnHeld,
-		callDeadline: deadline, limit: cmp.Or(int64(call.Timeout), never),
+		callDeadline: deadline, limit: cmp.Or(int64(call.Timeout), never), isCommit: isCommit(call.Request),
 	}
-	if q.keys = call.Keys; len(q.keys) == 0 || len(q.keys) > manyKeys {
+	switch {
+	case call.Part != nil:
+		q.keys = appendCommitKeys(q.firstKeys[:0], call.Part)
+	case len(call.Keys) == 0 || len(call.Keys) > manyKeys:
 		q.keys = appendKeys(nil, call.Request)
+	default:
+		q.keys = call.Keys
 	}
-	q.priority = waitqueue.Priority{
-		Start: txn.Timestamp(q.body.GetPriority()),
-		Claim: cmp.Or(q.body.GetRead().GetClaim(), q.body.GetScan().GetClaim(), q.body.GetReserve().GetClaim()),
-	}
+	q.priority = waitqueue.Priority{Start: txn.Timestamp(q.body.GetPriority()), Claim: claimOf(q.body)}
 	return q
+}
+
+// claimOf returns the claim of a request that can wait in a queue, or 0.
+func claimOf(request *pb.Request) uint64 {
+	return cmp.Or(
+		request.GetRead().GetClaim(), request.GetScan().GetClaim(), request.GetReserve().GetClaim(),
+		request.GetCommitOnePhase().GetClaim(), request.GetCommitNow().GetClaim(),
+		request.GetPrepareTxn().GetClaim(), request.GetPrepareNow().GetClaim(),
+	)
 }
 
 // writeObserver is a Receiver that is told of each write of its request, under the Router's lock. Before the first, it

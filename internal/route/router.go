@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/text/groupname"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn/commit"
 )
 
 // Call is one request to a group.
@@ -37,8 +38,16 @@ type Call struct {
 	// Keys are the keys that the request reads, which must never change. Without them, the Router copies its own from
 	// the request.
 	Keys []string
-	// OnHeld, if set, is called on another goroutine when the request is first held back behind other reads of its keys.
-	OnHeld func()
+	// Part replaces Keys for a commit. The Router does not retain it.
+	Part *commit.Part
+	// OnHeld may be nil.
+	OnHeld HoldObserver
+}
+
+// HoldObserver learns that a request waits in the Router, where no shard can see it.
+type HoldObserver interface {
+	// RequestHeld is called on another goroutine when the request is first held back behind others of its keys.
+	RequestHeld()
 }
 
 // Primary is a group's primary, as far as known.
@@ -181,7 +190,7 @@ func (r *Router) Primaries() []Primary {
 // response or an error; see Certain.
 //
 // Requests from one goroutine to one node arrive in order, except that requests that end a transaction may overtake
-// queued ones, reads of a key with many reads in flight may be overtaken, and a retry goes to the back of the queue.
+// queued ones, those for a key with many in flight may be overtaken, and a retry goes to the back of the queue.
 func (r *Router) Send(call Call, done func(*pb.Response, error)) Sent {
 	return r.submit(call, newRequest(call, r.sinceStart(call.Deadline), receiverFunc(done)))
 }
@@ -301,7 +310,7 @@ func (s Sent) Cancel() {
 	}
 }
 
-// Held returns how long a completed read was held back behind other reads of its keys.
+// Held returns how long a completed request was held back behind others of its keys.
 func (s Sent) Held() time.Duration { return time.Duration(s.request.heldFor) }
 
 // Withdraw cancels the request if no attempt can have had an effect, and then returns a Certain error, which done also

@@ -4,12 +4,18 @@ import "github.com/viewline/viewline/internal/omit"
 
 // The special cases of the Router. Each has a test that shows the harm without it.
 const (
-	// Which reads of a key are held back; see group.pick.
+	// Which requests for a key are held back; see group.pick.
 
 	// RuleLanes: a read without a priority is not held behind reads that wait for a turn.
 	RuleLanes omit.Rule = iota
 	// RuleLaneWithoutPriorityIsLimited: reads without a priority are held behind each other, although none is older.
 	RuleLaneWithoutPriorityIsLimited
+	// RuleCommitsHaveOwnLanes: a commit is not held behind reads, which may be waiting for it.
+	RuleCommitsHaveOwnLanes
+	// RuleFlowingLaneIsNotLimited: commits that share a key may use all slots while they do not wait at the shard.
+	RuleFlowingLaneIsNotLimited
+	// RuleWaitPrevails: a lane in which only some commits wait does not count as flowing.
+	RuleWaitPrevails
 
 	// Timestamps from the Router's own node; see LocalNode.
 
