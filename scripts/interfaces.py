@@ -35,7 +35,7 @@ OPTIONAL = """
     gateway.extraArgs={--timeout=5s} gateway.resources.limits.memory=4Gi backup.location=/backups/a backup.claim=disk
     backup.tokenSecret=reader backup.envSecret=s3 backup.serviceAccountName=role backup.podAnnotations.job=b
     backup.keepFull=2 backup.maxAge=3h backup.deadlineSeconds=60 backup.extraArgs={--rate=5}
-    backup.resources.limits.memory=5Gi restore.extraArgs={--at=1}
+    backup.resources.limits.memory=5Gi backup.caSecret=authority restore.extraArgs={--at=1}
 """
 # Each case has the chart's values before a change, and the change.
 CHART_CASES = [

@@ -11,10 +11,11 @@
 #   wire     Clients of the release and of this tree work with a cluster that has nodes of both, whichever is primary.
 #            Bounded adds sell exactly their stock while the primaries change.
 #   rolling  A rolling upgrade and a rollback, under load from clients of both. No transaction fails or is lost, the history is strictly
-#            serializable, and the replicas' states are equal. With the latest release, a third client has consistent reads.
+#            serializable, and the replicas' states are equal. From 38d56346 on, a third client has consistent reads.
 #            ROLLING_SECONDS repeats the restarts for that long.
 #   upgrade  The same, with `viewline upgrade` after all nodes were replaced. The release then refuses each directory whose format changed.
-#            A large transaction is refused until then, whichever release is primary. Afterwards the release's clients can read it.
+#            Up to 38d56346, a large transaction is refused until then, whichever release is primary. Afterwards the release's
+#            clients can read it.
 #   moves    Clients of the release work as before until `viewline upgrade --moves`, which their scans block without --force. Afterwards, while
 #            slots move, their transactions are correct, and their scans, watches and backups fail with an error that says to upgrade them.
 #   joined   Nodes of `start --join` with a token and hash tags are killed with a move unfinished, and then upgraded and rolled back under
@@ -37,7 +38,7 @@ apidiff=$PWD/bin/apidiff
 jobs=${JOBS:-$(($(getconf _NPROCESSORS_ONLN) + 1))}
 ports_each=9 # the most that a scenario needs
 
-latest=38d56346
+latest=ea3f11d2
 earlier=$(basename -s .tar.gz cluster/testdata/releases/*.tar.gz | grep -vx "$latest" | xargs)
 known="$earlier $latest"
 all_steps="api joined wire rolling upgrade moves backup python tables names chart"
@@ -57,6 +58,8 @@ for argument in "$@"; do
 done
 if [ ${#releases[@]} = 0 ]; then thorough=false; read -ra releases <<<"$known"; fi
 if [ ${#steps[@]} = 0 ]; then read -ra steps <<<"$all_steps"; fi
+
+is_at_least() { git merge-base --is-ancestor "$1" "$2"; } # is_at_least FIRST-RELEASE RELEASE
 
 stop() { # stops the background jobs of this shell
   local all
@@ -238,7 +241,7 @@ rolling() { # rolling RELEASE OLD-BINARY NEW-BINARY BACKEND [LOG]
   whole
   for binary in "$3" "$2"; do
     load "$2" "$3"
-    if [ "$1" = "$latest" ]; then VIEWLINE_TEST_CONSISTENT_READS=1 load "$3"; fi
+    if is_at_least 38d56346 "$1"; then VIEWLINE_TEST_CONSISTENT_READS=1 load "$3"; fi
     end=$((SECONDS + ${ROLLING_SECONDS:-0} / 2))
     while true; do
       for machine in 1 2 3; do replace "$binary" "$machine"; done
@@ -260,7 +263,7 @@ upgrade() { # upgrade RELEASE OLD-BINARY NEW-BINARY BACKEND
   for machine in 1 2 3; do start "$2" "$machine"; done
   whole
   load "$2" "$3"
-  old_limits
+  old_limits "$1"
   replace "$3" 1
   if [ "$before" != "$newest" ]; then
     if "$3" upgrade 2>"$directory/upgrade"; then exit 1; fi
@@ -268,7 +271,7 @@ upgrade() { # upgrade RELEASE OLD-BINARY NEW-BINARY BACKEND
     diff <(formats "$directory") - <<<"$before"
   fi
   for machine in 2 3; do replace "$3" "$machine"; done
-  old_limits
+  old_limits "$1"
   settled "$3" upgrade
   "$3" upgrade | grep 'nothing to do'
   for machine in 1 2 3; do replace "$3" "$machine"; done
@@ -284,7 +287,8 @@ upgrade() { # upgrade RELEASE OLD-BINARY NEW-BINARY BACKEND
   echo "a cluster of $1 was upgraded to the newest formats under load on $4"
 }
 
-old_limits() {
+old_limits() { # old_limits RELEASE
+  if is_at_least ea3f11d2 "$1"; then return; fi # its clusters have the new limits from the start
   if "$work/today-load" large 2>"$directory/refused"; then return 1; fi
   cat "$directory/refused"
   grep -q 'the limit is 10000.*viewline upgrade' "$directory/refused"
@@ -294,7 +298,7 @@ new_limits() { # new_limits RELEASE OLD-BINARY
   local at
   at=$("$work/today-load" large)
   "$2" get large/23999
-  if [ "$1" != "$latest" ]; then return; fi
+  if ! is_at_least 38d56346 "$1"; then return; fi
   test "$("$2" scan large/ | grep -c large/)" = 24000
   "$2" watch --from $((at - 1)) large/ >"$directory/changes" &
   timeout 60 bash -c 'until [ "$(grep -c large/ "$0")" = 24000 ]; do sleep 0.1; done' "$directory/changes"

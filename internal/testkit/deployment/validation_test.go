@@ -66,6 +66,7 @@ func TestKubernetesValuesKeepTheirMeaning(t *testing.T) {
 		{"c8f2caf8", optionalValues},
 		{"c8f2caf8", "gateway.caSecret=ca"},
 		{"38d56346", optionalValues + "," + backupValues},
+		{"ea3f11d2", s3Values + ",backup.caSecret=authority"},
 	} {
 		o.run(`git -C %s archive --prefix db/ -o $PWD/db.tgz %s:contrib/helm/viewline
 			helm install -n old db db.tgz --set image=viewline:1.0.0 --set '%s'`, *previous, release.commit, release.values)
