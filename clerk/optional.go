@@ -2,7 +2,7 @@ package clerk
 
 import (
 	"context"
-	"slices"
+	"math"
 	"time"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
@@ -19,27 +19,45 @@ func (r *reservations) whileResponsive(ctx context.Context, shards []txn.ShardID
 	if len(shards) == 0 {
 		return ctx, func() {}
 	}
-	timeout := r.silenceTimeout()
-	isSilent := func(shard txn.ShardID) bool { return !r.clerk.router.Responds(uint32(shard), timeout) }
 	limited, stop = context.WithCancel(ctx)
-	interval := min(timeout/4, timeouts.Blocked)
 	var check func()
 	check = func() {
+		left := r.untilSilent(shards)
 		switch {
 		case limited.Err() != nil:
-		case slices.ContainsFunc(shards, isSilent): // rule: LeaveSilentShard
+		case left <= 0: // rule: LeaveSilentShard
 			stop()
 		default:
-			r.clerk.env.AfterFunc(interval, check)
+			r.clerk.env.AfterFunc(checkDelay(left), check)
 		}
 	}
-	r.clerk.env.AfterFunc(interval, check)
+	r.clerk.env.AfterFunc(checkDelay(r.silenceTimeout(0)/4), check)
 	return limited, stop
 }
 
-// silenceTimeout returns how long a shard may be silent.
-func (r *reservations) silenceTimeout() time.Duration {
+// checkDelay returns the time until the next check. A shard can lose its primary at any moment.
+func checkDelay(left time.Duration) time.Duration {
+	return min(max(left, time.Millisecond), timeouts.Blocked)
+}
+
+// untilSilent returns the time after which the first of some shards counts as silent, unless it responds.
+func (r *reservations) untilSilent(shards []txn.ShardID) time.Duration {
+	left := time.Duration(math.MaxInt64)
+	for _, shard := range shards {
+		silence, hasPrimary := r.clerk.router.Silence(uint32(shard))
+		if !hasPrimary {
+			return 0
+		}
+		left = min(left, r.silenceTimeout(silence)-silence)
+	}
+	return left
+}
+
+// silenceTimeout returns how long a silence may last that began some time ago.
+func (r *reservations) silenceTimeout(ago time.Duration) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return time.Duration(r.turns.SilenceTimeout(r.moment()))
+	began := r.moment()
+	began.Now -= int64(ago)
+	return time.Duration(r.turns.SilenceTimeout(began))
 }

@@ -455,6 +455,7 @@ func TestRetryNeedsOnlyItsOwnKeys(t *testing.T) {
 			{name + ", shard hangs", timeWithoutAShard(pauseShard, waits, 0), 100, rules(clerk.RuleLeaveSilentShard)},
 			{name + ", shard hangs, short deadline", timeWithoutAShard(pauseShard, waits, 200*ms), 100, rules(
 				turns.RuleSilenceFollowsDeadline)},
+			{name + ", shard hangs during the wait", timeWithoutAShard(pauseShardLater, waits, 500*ms), 100, nil},
 		}...)
 	}
 	playTurnScenarios(t, append(scenarios,
@@ -464,6 +465,19 @@ func TestRetryNeedsOnlyItsOwnKeys(t *testing.T) {
 
 func killShard(s *turnStage)  { assert.NoError(s.t, s.cluster.Kill(2, 1)) }
 func pauseShard(s *turnStage) { assert.NoError(s.t, s.cluster.Pause(2, 1)) }
+
+// pauseShardLater lets the retry queue at the shard, which then responds to another request, and hangs beyond the
+// deadline.
+func pauseShardLater(s *turnStage) {
+	s.queueOlderCalls()
+	s.running.Go(func() {
+		time.Sleep(s.between(20*ms, 300*ms))
+		s.put(s.own, onShard(s.own, 2, "other"))
+		pauseShard(s)
+		time.Sleep(2 * timeouts.Unreachable)
+		assert.NoError(s.t, s.cluster.Resume(2, 1))
+	})
+}
 
 // followPointer reads the key a, and b only in the first run. A blind write makes the retry wait before it
 // runs. A call that is stuck is cancelled, which it cannot foresee as it can a deadline.

@@ -56,6 +56,8 @@ type group struct {
 	gateTicks bool // see Router.tick
 	// silentSince is when the group's oldest unanswered period began, or 0 if it is responding.
 	silentSince int64
+	// answeredAt is the time of the last response, if callers have been waiting for others ever since. Otherwise it is 0.
+	answeredAt int64
 	// servedAt is when a primary last served a request. servedBy has been doing so since servedSince.
 	servedAt, servedSince int64
 	servedBy              *node

@@ -397,6 +397,7 @@ func (r *Router) receive(n *node, frame *pb.SessionResponse) {
 			r.remove(q)
 			continue
 		}
+		q.group.answeredAt = n.heard
 		e := event{kind: eventResponse, address: n.address, anywhere: q.anywhere}
 		switch body := response.GetBody().(type) {
 		case *pb.Response_Error:

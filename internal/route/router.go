@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -255,6 +256,9 @@ func (r *Router) count(q *request, change int) {
 		r.calls, r.bytes = r.calls+change, r.bytes+change*q.size
 		q.group.calls, q.group.bytes = q.group.calls+change, q.group.bytes+change*q.size
 	}
+	if q.group.calls == 0 {
+		q.group.answeredAt = 0
+	}
 	if q.isLoad() {
 		q.group.gate.AddPending(change)
 	}
@@ -379,12 +383,19 @@ func (r *Router) Timeout(group uint32, bytes int) time.Duration {
 	return timeouts.RequestMin
 }
 
-// Responds reports whether a group has a primary that is not suspected, and has been silent for less than a limit.
-func (r *Router) Responds(group uint32, limit time.Duration) bool {
+// Silence returns for how long a group has answered none of its requests, and whether it has a primary that is not
+// suspected.
+func (r *Router) Silence(group uint32) (silence time.Duration, hasPrimary bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	g := r.groups[group]
-	return g != nil && g.hasPrimary() && (g.silentSince == 0 || r.now()-g.silentSince < int64(limit))
+	if g == nil {
+		return 0, false
+	}
+	if since := cmp.Or(g.answeredAt, g.silentSince); since != 0 {
+		silence = time.Duration(r.now() - since)
+	}
+	return silence, g.hasPrimary()
 }
 
 // Unreachable reports whether a group has left its requests unanswered for timeouts.Unreachable.

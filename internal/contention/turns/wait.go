@@ -10,8 +10,8 @@ const (
 	marginShare = 10
 	// A gain of time is small below a quarter of the wait, and smallGainMax.
 	smallGainMax = 100 * millisecond
-	// silencePercent is the share of a call's remaining time for which a shard may be silent. One that works responds
-	// to a blocked request within half of that time.
+	// silencePercent is the share of a call's time after a shard's last response for which that shard may be silent. One
+	// that works responds to a blocked request within half of that time.
 	silencePercent = 62
 )
 
@@ -89,7 +89,8 @@ func (c *Call) waitsAgain(isQueued bool, left int64) bool {
 // RefusedAt returns the shard at which a wait has used up the call's time, or 0.
 func (c *Call) RefusedAt() txn.ShardID { return c.history.refusedAt }
 
-// SilenceTimeout returns how long a retry waits for a silent shard that it may no longer need.
+// SilenceTimeout returns how long a retry waits for a shard that it may no longer need, and that has been silent
+// since a moment.
 func (c *Call) SilenceTimeout(at Moment) int64 {
 	timeout := int64(timeouts.Unreachable)
 	if at.Deadline != 0 { // rule: SilenceFollowsDeadline
