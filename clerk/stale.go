@@ -1,17 +1,16 @@
 package clerk
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/txn"
 )
-
-// timestampResolution bounds the error of a duration that is computed from two timestamps, which count milliseconds.
-const timestampResolution = 2 * time.Millisecond
 
 // staleTimestampTimeout is how long ViewAgo waits for the coordinator before it estimates the timestamp.
 const staleTimestampTimeout = 500 * time.Millisecond
@@ -23,6 +22,9 @@ const staleTimestampTimeout = 500 * time.Millisecond
 // After a shard or the coordinator loses its quorum, ViewAgo keeps working for about the age minus one second, even in
 // a new clerk. Without a coordinator primary, the age is measured by the clock of a coordinator replica, and users with
 // grants are served for only 10 seconds.
+//
+// The snapshot may be more recent than the age, especially after the coordinator's clock was set back. The wall clock
+// of the clerk's machine does not matter.
 //
 // If a replica has not applied enough of its log, the primary serves the read instead.
 //
@@ -45,35 +47,37 @@ func (c *Clerk) ViewAgo(ctx context.Context, age time.Duration, read func(*Snaps
 	return c.viewAt(ctx, began.Add(-age), snapshot, read)
 }
 
-// staleTimestamp returns the timestamp of age ago, computed from the clerk's last timestamp and the local time since.
-// It is never above that last timestamp, so it has been issued. If the coordinator does not respond, the timestamp is
-// estimated.
-func (c *Clerk) staleTimestamp(ctx context.Context, age time.Duration) (timestamp txn.Timestamp, estimated bool, err error) {
+// staleTimestamp returns the timestamp of age ago, computed from one that was requested since. It is never above that
+// one, so it has been issued. If the coordinator does not respond, the timestamp is estimated.
+func (c *Clerk) staleTimestamp(ctx context.Context, age time.Duration) (_ txn.Timestamp, estimated bool, err error) {
 	if c.closed.Load() {
 		return 0, false, ErrClosed
 	}
-	last, since := c.router.LastTimestamp()
-	switch {
-	case last == 0 || since > age:
-		estimate := c.router.EstimateTimestamp(c.env.Now().Add(timestampResolution - age))
-		if estimate != 0 && c.router.Unreachable(route.CoordinatorGroup) {
-			c.router.PrefetchTimestamp().Discard() // detects when the coordinator is back
-			return estimate, true, nil
+	moment := c.env.Now().Add(-age)
+	if past := c.router.PastTimestamp(moment); past != 0 {
+		if _, since := c.router.LastTimestamp(); since > age/2 {
+			c.router.PrefetchTimestamp().Discard() // for the next call
 		}
-		limited := ctx
-		if estimate != 0 {
-			var cancel context.CancelFunc
-			limited, cancel = env.WithTimeout(ctx, c.env, staleTimestampTimeout)
-			defer cancel()
-		}
-		if last, err = c.timestamp(limited); err != nil && limited.Err() != nil && ctx.Err() == nil {
-			return estimate, true, nil
-		} else if err != nil {
-			return 0, false, err
-		}
-		since = 0
-	case since > age/2:
-		c.router.PrefetchTimestamp().Discard() // for the next call
+		return past, false, nil
 	}
-	return max(last.Before(uint64(max(age-since-timestampResolution, 0).Milliseconds())), 1), false, nil
+	estimate := c.router.EstimateTimestamp(moment.Add(pace.Resolution))
+	if estimate != 0 && c.router.Unreachable(route.CoordinatorGroup) {
+		c.router.PrefetchTimestamp().Discard() // detects when the coordinator is back
+		return estimate, true, nil
+	}
+	limited := ctx
+	if estimate != 0 {
+		var cancel context.CancelFunc
+		limited, cancel = env.WithTimeout(ctx, c.env, staleTimestampTimeout)
+		defer cancel()
+	}
+	current, err := c.timestamp(limited)
+	switch {
+	case err == nil: // a higher timestamp of an earlier request may hide this one from PastTimestamp
+		return cmp.Or(c.router.PastTimestamp(moment), current), false, nil
+	case limited.Err() != nil && ctx.Err() == nil:
+		return estimate, true, nil
+	default:
+		return 0, false, err
+	}
 }

@@ -55,6 +55,9 @@ func encodeOperation(operation state.Operation) ([]byte, error) {
 		message.Version, message.Body = max(versionFor(o.Map), o.Format), &pb.CoordinatorOperation_Bootstrap{Bootstrap: mapMessage(o.Map)}
 	case state.RaiseMark:
 		message.Body = &pb.CoordinatorOperation_RaiseMark{RaiseMark: &pb.RaiseMark{Mark: uint64(o.Mark)}}
+	case markWithLag:
+		raise := &pb.RaiseMark{Mark: uint64(o.Mark), Lag: wire.Lag(o.lag)}
+		message.Body = &pb.CoordinatorOperation_RaiseMark{RaiseMark: raise}
 	case state.ChangeGroup:
 		message.Body = &pb.CoordinatorOperation_ChangeGroup{ChangeGroup: groupMessage(&o.Group)}
 	case state.RaiseFormat:
@@ -98,7 +101,11 @@ func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, 
 		}
 		return state.Bootstrap{Map: layout}, versionFor(layout), err
 	case *pb.CoordinatorOperation_RaiseMark:
-		return state.RaiseMark{Mark: txn.Timestamp(body.RaiseMark.GetMark())}, formatVersion, nil
+		raise := state.RaiseMark{Mark: txn.Timestamp(body.RaiseMark.GetMark())}
+		if lag := body.RaiseMark.GetLag(); lag != nil {
+			return markWithLag{RaiseMark: raise, lag: wire.ParseLag(lag)}, formatVersion, nil
+		}
+		return raise, formatVersion, nil
 	case *pb.CoordinatorOperation_ChangeGroup:
 		group := parseGroup(body.ChangeGroup)
 		return state.ChangeGroup{Group: group}, formatVersion, group.Validate()

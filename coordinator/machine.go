@@ -26,7 +26,7 @@ func (m machine) Apply(first replication.OpNumber, operations [][]byte) [][]byte
 			results[i] = tookEffect
 			operation, err := decodeOperation(encoded)
 			if err == nil {
-				err = s.state.Apply(operation)
+				err = s.apply(operation)
 			}
 			s.options.Trace.CoordinatorApplied(uint64(first)+uint64(i), encoded, err == nil)
 			if err != nil {
@@ -53,6 +53,9 @@ func (m machine) Snapshot() (_ replication.Snapshot, err error) {
 	shot := &snapshot{}
 	m.server.run.Step(func() {
 		shot.bytes, err = encodeCheckpoint(m.server.state, m.server.applied)
+		if err == nil {
+			shot.bytes, err = appendLag(shot.bytes, m.server.lag)
+		}
 	})
 	if err != nil {
 		return nil, fmt.Errorf("coordinator: snapshot: %w", err)
@@ -73,7 +76,14 @@ func (m machine) Restore(r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	m.server.run.Step(func() { m.server.setState(restored, applied) })
+	lag, err := decodeLag(bytes)
+	if err != nil {
+		return err
+	}
+	m.server.run.Step(func() {
+		m.server.lag = lag
+		m.server.setState(restored, applied)
+	})
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
@@ -18,6 +19,7 @@ import (
 type term struct {
 	view  replication.ViewNumber
 	began time.Time
+	pace  *pace.Tracker
 	// Each of these is set while an operation of its kind is in flight.
 	bootstrapping, raisingMark      bool
 	changingUser, recordingSettings bool
@@ -60,6 +62,7 @@ func (s *Server) onEvent(event replication.Event) {
 				s.time.Begin(mark, s.readClocks())
 			}
 			s.term = &term{view: event.View, began: s.run.Now(), memberChanges: map[uint32][]*waiter{}}
+			s.term.pace = pace.NewTracker(s.inheritedLag(last))
 			s.counts.terms++
 			s.options.Logger.Info("became the coordinator's primary", "view", event.View, "mark", uint64(mark))
 			s.run.Then(func() { s.options.Leads(event.View) })
@@ -156,19 +159,19 @@ func (s *Server) maintain() {
 
 // raiseMark proposes the next high-water mark if one is needed.
 func (s *Server) raiseMark(t *term, nowMillis uint64) {
-	mark, need := s.oracle.NeedMark(nowMillis)
+	raise, need := s.nextMark(t, nowMillis)
 	if !need || t.raisingMark {
 		return
 	}
 	t.raisingMark = true
 	proposed := s.run.Now()
-	s.propose(t, state.RaiseMark{Mark: mark}, func(applied bool) {
+	s.propose(t, raise, func(applied bool) {
 		t.raisingMark = false
 		t.waking = false
 		// The oracle may use the mark only when the group confirms that this operation took effect. A mark that was
 		// merely applied here may be that of a later primary.
 		if applied && s.term == t {
-			s.oracle.Raised(mark)
+			s.oracle.Raised(raise.Mark)
 			s.oracle.Replicated(uint64(s.run.Now().Sub(proposed).Milliseconds()))
 		}
 	})

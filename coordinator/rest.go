@@ -10,15 +10,13 @@ const (
 	restAfter = 2 * time.Second
 	// restRefreshInterval is how often a resting primary checks its clock and Options.MayRest.
 	restRefreshInterval = time.Second
-	// restSkewMillisMax is how far timestamps may be ahead of the clock at rest. Beyond that, only the mark tells the
-	// shards that a key may have expired.
-	restSkewMillisMax = 100
 )
 
-// shouldRest reports whether the primary may stop raising the high-water mark.
+// shouldRest reports whether the primary may stop raising the high-water mark. While timestamps are ahead of the
+// clock, only the mark tells the shards that a key may have expired.
 func (s *Server) shouldRest(t *term, nowMillis uint64) bool {
 	idle := t.serving && !t.raisingMark && s.run.Now().Sub(t.usedAt) >= restAfter
-	return idle && s.options.MayRest() && int64(nowMillis) <= s.options.Now().UnixMilli()+restSkewMillisMax
+	return idle && s.options.MayRest() && !s.isAheadOfClock(nowMillis)
 }
 
 // useMark records a request that needs a current high-water mark.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
@@ -107,6 +108,7 @@ func (s *Server) finishRound(t *term, err error) {
 // low, the others wait until it is raised, and then for another read barrier.
 func (s *Server) allocate(t *term, round []*waiter) []*waiter {
 	now := s.nowMillis()
+	steady := s.monotonicMicros()
 	for i, w := range round {
 		if w.read != nil {
 			w.response = w.read()
@@ -124,7 +126,10 @@ func (s *Server) allocate(t *term, round []*waiter) []*waiter {
 		switch {
 		case err == nil:
 			s.counts.timestamps += uint64(issued.Count)
-			w.response = &pb.Response{Body: &pb.Response_Timestamps{Timestamps: issued}}
+			// A shard-assigned timestamp may be an earlier one, and the counter may have overflowed into a later time.
+			reached := max(txn.TimestampAt(now), txn.Timestamp(issued.First+uint64(issued.Count)))
+			lag := t.pace.Observe(reached, steady)
+			w.response = &pb.Response{Lag: wire.Lag(lag), Body: &pb.Response_Timestamps{Timestamps: issued}}
 		case errors.Is(err, state.ErrMark):
 			s.counts.lowMarks++
 			t.serving = false
@@ -188,6 +193,14 @@ func (s *Server) readClocks() state.Reading {
 
 // nowMillis returns the time that timestamps follow while this replica is the primary.
 func (s *Server) nowMillis() uint64 { return s.time.Millis(s.readClocks()) }
+
+// aheadMillisMax is how far timestamps may be ahead of a clock, and still count as following it.
+const aheadMillisMax = 100
+
+// isAheadOfClock reports whether timestamps are ahead of this machine's clock.
+func (s *Server) isAheadOfClock(nowMillis uint64) bool {
+	return int64(nowMillis) > s.options.Now().UnixMilli()+aheadMillisMax
+}
 
 // ResetHistory makes the primary issue only timestamps above floor, the timestamp of a backup that is being restored.
 // If the primary's time is behind floor, it continues as if it had inherited a high-water mark there. The change is

@@ -180,6 +180,11 @@ func (c *call) send(response *pb.Response) {
 	if c.hotKey != nil {
 		response.HotKey = c.hotKey
 	}
+	if response.GetVerdict() != nil || response.GetSnapshot().GetTimestamp() != 0 {
+		if router, ok := c.server.options.Router.(lagSource); ok {
+			response.Lag = wire.Lag(router.Lag())
+		}
+	}
 	c.respond(response)
 }
 

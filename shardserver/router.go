@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -29,6 +30,10 @@ type Router interface {
 	// than once. done is called once, at the latest shortly after the deadline, and must not block.
 	Send(shard txn.ShardID, request *pb.Request, deadline time.Time, done func(*pb.Response, error))
 }
+
+// lagSource is a Router that knows how far timestamps have fallen behind real time. A clerk needs that with each
+// timestamp that a shard fetches for it.
+type lagSource interface{ Lag() pace.Lag }
 
 // OverRoute returns a Router that uses the process's route.Router.
 func OverRoute(router *route.Router) Router { return overRoute{router} }

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/access/forward"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/text/groupname"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -200,7 +201,9 @@ func (r *Router) applyUpdate(w *mapWatcher, update *pb.WatchMapResponse) error {
 	}
 	r.updatePrimaries(update.GetPrimaries())
 	r.raiseBound(txn.Timestamp(update.GetBound()))
-	r.clock.Store(new(w.clock.observe(update.GetClockMillis(), r.env.Now())))
+	clock := w.clock.observe(update.GetClockMillis(), r.env.Now())
+	clock.lag = wire.ParseLag(update.GetLag())
+	r.clock.Store(&clock)
 	return nil
 }
 

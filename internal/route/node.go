@@ -406,6 +406,9 @@ func (r *Router) receive(n *node, frame *pb.SessionResponse) {
 			e.kind, e.refusal = eventRejected, &Error{Code: pb.Code_CODE_INTERNAL, Message: "a response without a body"}
 		default:
 			q.response = response
+			if lag := response.GetLag(); lag != nil {
+				r.recordLag(wire.ParseLag(lag), 0)
+			}
 			if !q.anywhere {
 				q.group.noteServed(n, n.heard)
 			}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/text/groupname"
@@ -72,6 +73,7 @@ type Router struct {
 	current atomic.Pointer[Map]
 	bound   atomic.Uint64
 	last    atomic.Pointer[issued]
+	lag     atomic.Pointer[pace.Lag]
 	clock   atomic.Pointer[clockReading]
 	// timestampRTT is the round-trip time of a timestamp request.
 	timestampRTT MinRTT

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/wire"
@@ -42,13 +43,15 @@ func (r *Router) CommonTimestamp(ctx context.Context, id txn.TxnID, earlier txn.
 	}
 	common := txn.Timestamp(response.GetTimestamps().GetFirst())
 	r.raiseBound(common)
+	r.recordLag(wire.ParseLag(response.GetLag()), 0)
 	return common, nil
 }
 
-// issued is a timestamp and the time of its request.
+// issued is a timestamp, the time of its request, and the lag as of then.
 type issued struct {
 	timestamp txn.Timestamp
 	requested time.Time
+	lag       pace.Lag
 }
 
 // LastTimestamp returns the highest timestamp known to have been issued and an upper bound on its age, or 0 if there is
@@ -73,7 +76,7 @@ func (r *Router) TimestampRTT() time.Duration { return r.timestampRTT.At(r.env.N
 
 // ObserveTimestamp records a timestamp that was issued after the given time.
 func (r *Router) ObserveTimestamp(timestamp txn.Timestamp, since time.Time) {
-	next := &issued{timestamp: timestamp, requested: since}
+	next := &issued{timestamp: timestamp, requested: since, lag: r.Lag()}
 	for {
 		last := r.last.Load()
 		if last != nil && last.timestamp >= timestamp || r.last.CompareAndSwap(last, next) {
@@ -346,6 +349,7 @@ func newTimestampBatcher(r *Router) *batcher {
 		}
 		highest.Store(max(highest.Load(), last))
 		r.raiseBound(txn.Timestamp(last))
+		r.recordLag(wire.ParseLag(response.GetLag()), txn.Timestamp(last))
 		r.ObserveTimestamp(txn.Timestamp(last), mine.written)
 		r.timestampRTT.Add(r.env.Now(), r.env.Now().Sub(mine.written))
 		return first, nil
@@ -377,6 +381,7 @@ const clockDriftRatio = 1000
 type clockReading struct {
 	millis uint64
 	read   time.Time
+	lag    pace.Lag // that the replica has reported
 }
 
 func (c clockReading) millisAt(at time.Time) int64 {
@@ -405,7 +410,7 @@ func (s *streamClock) observe(millis uint64, received time.Time) clockReading {
 }
 
 // EstimateTimestamp returns the timestamp of a point in time by the clock of a coordinator replica, which need not have a primary.
-// The estimate may not have been issued. It is 0 if no clock is known, or if it would exceed Bound.
+// The estimate may not have been issued. It is 0 if no clock is known, or if that clock has passed Bound.
 func (r *Router) EstimateTimestamp(at time.Time) txn.Timestamp {
 	clock := r.clock.Load()
 	if clock == nil || clock.millis == 0 {
@@ -415,5 +420,5 @@ func (r *Router) EstimateTimestamp(at time.Time) txn.Timestamp {
 	if uint64(millis) > r.Bound().Millis() {
 		return 0
 	}
-	return txn.TimestampAt(uint64(millis))
+	return clock.lag.Correct(txn.TimestampAt(uint64(millis)))
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/placement"
@@ -183,6 +184,14 @@ func (r *lazyRouter) Bound() txn.Timestamp {
 		return router.Bound()
 	}
 	return 0
+}
+
+// Lag returns how far timestamps have fallen behind real time, or no lag before the coordinator was reached.
+func (r *lazyRouter) Lag() pace.Lag {
+	if router := r.connected(); router != nil {
+		return router.Lag()
+	}
+	return pace.Lag{}
 }
 
 // RefreshBound raises the bound and returns it.

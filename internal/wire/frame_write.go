@@ -190,7 +190,7 @@ func (w *writer) onePhase(commit *pb.CommitOnePhaseRequest) {
 }
 
 func (w *writer) response(response *pb.Response) {
-	if hasUnknown(response) {
+	if hasUnknown(response) || response.GetLag() != nil {
 		w.generated(response)
 		return
 	}

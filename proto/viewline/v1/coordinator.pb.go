@@ -255,7 +255,8 @@ type WatchMapResponse struct {
 	NotMember   bool   `protobuf:"varint,7,opt,name=not_member,json=notMember,proto3" json:"not_member,omitempty"` // the responding replica is not a member of that group; connect to a member
 	// The responding replica's clock, in milliseconds since the Unix epoch. A client uses it to estimate a past timestamp
 	// while the coordinator has no primary. 0: an older server, or timestamps are far ahead of this clock.
-	ClockMillis   uint64 `protobuf:"varint,8,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"`
+	ClockMillis   uint64        `protobuf:"varint,8,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"`
+	Lag           *TimestampLag `protobuf:"bytes,9,opt,name=lag,proto3" json:"lag,omitempty"` // of the high-water mark; it corrects the estimate
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,6 +345,13 @@ func (x *WatchMapResponse) GetClockMillis() uint64 {
 		return x.ClockMillis
 	}
 	return 0
+}
+
+func (x *WatchMapResponse) GetLag() *TimestampLag {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
 }
 
 type Member struct {
@@ -680,6 +688,61 @@ func (x *TimestampsRequest) GetCount() uint32 {
 	return 0
 }
 
+// TimestampLag says that timestamps have fallen behind real time, as they do while they are ahead of the clocks. A past
+// timestamp that was computed by subtracting an age must be raised by `millis`, but not above `until`. The message is
+// absent if timestamps have kept pace, and up to release 1.3.0.
+type TimestampLag struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Until         uint64                 `protobuf:"varint,1,opt,name=until,proto3" json:"until,omitempty"`   // later timestamps have kept pace
+	Millis        uint32                 `protobuf:"varint,2,opt,name=millis,proto3" json:"millis,omitempty"` // the largest value if the delay is unknown
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimestampLag) Reset() {
+	*x = TimestampLag{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimestampLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimestampLag) ProtoMessage() {}
+
+func (x *TimestampLag) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimestampLag.ProtoReflect.Descriptor instead.
+func (*TimestampLag) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *TimestampLag) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *TimestampLag) GetMillis() uint32 {
+	if x != nil {
+		return x.Millis
+	}
+	return 0
+}
+
 type TimestampsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	First         uint64                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"` // first, first+1 ... first+count-1 are reserved for the caller
@@ -690,7 +753,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[7]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +765,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[7]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +778,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{7}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -744,7 +807,7 @@ type CommonTimestampRequest struct {
 
 func (x *CommonTimestampRequest) Reset() {
 	*x = CommonTimestampRequest{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[8]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +819,7 @@ func (x *CommonTimestampRequest) String() string {
 func (*CommonTimestampRequest) ProtoMessage() {}
 
 func (x *CommonTimestampRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[8]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +832,7 @@ func (x *CommonTimestampRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommonTimestampRequest.ProtoReflect.Descriptor instead.
 func (*CommonTimestampRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{8}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CommonTimestampRequest) GetId() *TxnID {
@@ -795,7 +858,7 @@ type WhoServesRequest struct {
 
 func (x *WhoServesRequest) Reset() {
 	*x = WhoServesRequest{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[9]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +870,7 @@ func (x *WhoServesRequest) String() string {
 func (*WhoServesRequest) ProtoMessage() {}
 
 func (x *WhoServesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[9]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +883,7 @@ func (x *WhoServesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoServesRequest.ProtoReflect.Descriptor instead.
 func (*WhoServesRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{9}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WhoServesRequest) GetOids() [][]byte {
@@ -842,7 +905,7 @@ type WhoServesResponse struct {
 
 func (x *WhoServesResponse) Reset() {
 	*x = WhoServesResponse{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[10]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +917,7 @@ func (x *WhoServesResponse) String() string {
 func (*WhoServesResponse) ProtoMessage() {}
 
 func (x *WhoServesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[10]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +930,7 @@ func (x *WhoServesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoServesResponse.ProtoReflect.Descriptor instead.
 func (*WhoServesResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{10}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WhoServesResponse) GetMapVersion() uint64 {
@@ -909,7 +972,7 @@ type ReportPrimaryRequest struct {
 
 func (x *ReportPrimaryRequest) Reset() {
 	*x = ReportPrimaryRequest{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[11]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +984,7 @@ func (x *ReportPrimaryRequest) String() string {
 func (*ReportPrimaryRequest) ProtoMessage() {}
 
 func (x *ReportPrimaryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[11]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +997,7 @@ func (x *ReportPrimaryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportPrimaryRequest.ProtoReflect.Descriptor instead.
 func (*ReportPrimaryRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{11}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReportPrimaryRequest) GetPrimary() *Primary {
@@ -959,7 +1022,7 @@ type ReportPrimaryResponse struct {
 
 func (x *ReportPrimaryResponse) Reset() {
 	*x = ReportPrimaryResponse{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[12]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1034,7 @@ func (x *ReportPrimaryResponse) String() string {
 func (*ReportPrimaryResponse) ProtoMessage() {}
 
 func (x *ReportPrimaryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[12]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1047,7 @@ func (x *ReportPrimaryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportPrimaryResponse.ProtoReflect.Descriptor instead.
 func (*ReportPrimaryResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{12}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{13}
 }
 
 type BoundRequest struct {
@@ -995,7 +1058,7 @@ type BoundRequest struct {
 
 func (x *BoundRequest) Reset() {
 	*x = BoundRequest{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[13]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1070,7 @@ func (x *BoundRequest) String() string {
 func (*BoundRequest) ProtoMessage() {}
 
 func (x *BoundRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[13]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1083,7 @@ func (x *BoundRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BoundRequest.ProtoReflect.Descriptor instead.
 func (*BoundRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{13}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{14}
 }
 
 type BoundResponse struct {
@@ -1032,7 +1095,7 @@ type BoundResponse struct {
 
 func (x *BoundResponse) Reset() {
 	*x = BoundResponse{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[14]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +1107,7 @@ func (x *BoundResponse) String() string {
 func (*BoundResponse) ProtoMessage() {}
 
 func (x *BoundResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[14]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1120,7 @@ func (x *BoundResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BoundResponse.ProtoReflect.Descriptor instead.
 func (*BoundResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{14}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BoundResponse) GetBound() uint64 {
@@ -1078,7 +1141,7 @@ type UserGrant struct {
 
 func (x *UserGrant) Reset() {
 	*x = UserGrant{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[15]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1153,7 @@ func (x *UserGrant) String() string {
 func (*UserGrant) ProtoMessage() {}
 
 func (x *UserGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[15]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1166,7 @@ func (x *UserGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserGrant.ProtoReflect.Descriptor instead.
 func (*UserGrant) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{15}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UserGrant) GetRight() UserRight {
@@ -1130,7 +1193,7 @@ type UserToken struct {
 
 func (x *UserToken) Reset() {
 	*x = UserToken{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[16]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1205,7 @@ func (x *UserToken) String() string {
 func (*UserToken) ProtoMessage() {}
 
 func (x *UserToken) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[16]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1218,7 @@ func (x *UserToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserToken.ProtoReflect.Descriptor instead.
 func (*UserToken) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{16}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UserToken) GetHash() []byte {
@@ -1183,7 +1246,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[17]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1258,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[17]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1271,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{17}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *User) GetName() string {
@@ -1242,7 +1305,7 @@ type UsersRequest struct {
 
 func (x *UsersRequest) Reset() {
 	*x = UsersRequest{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[18]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1254,7 +1317,7 @@ func (x *UsersRequest) String() string {
 func (*UsersRequest) ProtoMessage() {}
 
 func (x *UsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[18]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1267,7 +1330,7 @@ func (x *UsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsersRequest.ProtoReflect.Descriptor instead.
 func (*UsersRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{18}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UsersRequest) GetHave() uint64 {
@@ -1287,7 +1350,7 @@ type UsersResponse struct {
 
 func (x *UsersResponse) Reset() {
 	*x = UsersResponse{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[19]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1362,7 @@ func (x *UsersResponse) String() string {
 func (*UsersResponse) ProtoMessage() {}
 
 func (x *UsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[19]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1375,7 @@ func (x *UsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsersResponse.ProtoReflect.Descriptor instead.
 func (*UsersResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{19}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UsersResponse) GetVersion() uint64 {
@@ -1343,7 +1406,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[20]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1355,7 +1418,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[20]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1368,7 +1431,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{20}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ChangeUserRequest) GetSeen() uint64 {
@@ -1401,7 +1464,7 @@ type ChangeUserResponse struct {
 
 func (x *ChangeUserResponse) Reset() {
 	*x = ChangeUserResponse{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[21]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1476,7 @@ func (x *ChangeUserResponse) String() string {
 func (*ChangeUserResponse) ProtoMessage() {}
 
 func (x *ChangeUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[21]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1489,7 @@ func (x *ChangeUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserResponse.ProtoReflect.Descriptor instead.
 func (*ChangeUserResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{21}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChangeUserResponse) GetVersion() uint64 {
@@ -1447,7 +1510,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[22]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1522,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[22]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1535,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{22}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Setting) GetKey() string {
@@ -1501,7 +1564,7 @@ type GroupSettings struct {
 
 func (x *GroupSettings) Reset() {
 	*x = GroupSettings{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[23]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +1576,7 @@ func (x *GroupSettings) String() string {
 func (*GroupSettings) ProtoMessage() {}
 
 func (x *GroupSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[23]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +1589,7 @@ func (x *GroupSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSettings.ProtoReflect.Descriptor instead.
 func (*GroupSettings) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{23}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GroupSettings) GetGroup() uint32 {
@@ -1553,7 +1616,7 @@ type SettingsRequest struct {
 
 func (x *SettingsRequest) Reset() {
 	*x = SettingsRequest{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[24]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1628,7 @@ func (x *SettingsRequest) String() string {
 func (*SettingsRequest) ProtoMessage() {}
 
 func (x *SettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[24]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1641,7 @@ func (x *SettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingsRequest.ProtoReflect.Descriptor instead.
 func (*SettingsRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{24}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SettingsRequest) GetGroup() uint32 {
@@ -1598,7 +1661,7 @@ type SettingsResponse struct {
 
 func (x *SettingsResponse) Reset() {
 	*x = SettingsResponse{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[25]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1610,7 +1673,7 @@ func (x *SettingsResponse) String() string {
 func (*SettingsResponse) ProtoMessage() {}
 
 func (x *SettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[25]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1623,7 +1686,7 @@ func (x *SettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingsResponse.ProtoReflect.Descriptor instead.
 func (*SettingsResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{25}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SettingsResponse) GetSupported() bool {
@@ -1654,7 +1717,7 @@ type SlotMove struct {
 
 func (x *SlotMove) Reset() {
 	*x = SlotMove{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[26]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1729,7 @@ func (x *SlotMove) String() string {
 func (*SlotMove) ProtoMessage() {}
 
 func (x *SlotMove) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[26]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1742,7 @@ func (x *SlotMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotMove.ProtoReflect.Descriptor instead.
 func (*SlotMove) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{26}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SlotMove) GetNumber() uint64 {
@@ -1731,7 +1794,7 @@ type MoveState struct {
 
 func (x *MoveState) Reset() {
 	*x = MoveState{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[27]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +1806,7 @@ func (x *MoveState) String() string {
 func (*MoveState) ProtoMessage() {}
 
 func (x *MoveState) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[27]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +1819,7 @@ func (x *MoveState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveState.ProtoReflect.Descriptor instead.
 func (*MoveState) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{27}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MoveState) GetVersion() uint64 {
@@ -1803,7 +1866,7 @@ type MovesRequest struct {
 
 func (x *MovesRequest) Reset() {
 	*x = MovesRequest{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[28]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +1878,7 @@ func (x *MovesRequest) String() string {
 func (*MovesRequest) ProtoMessage() {}
 
 func (x *MovesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[28]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +1891,7 @@ func (x *MovesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovesRequest.ProtoReflect.Descriptor instead.
 func (*MovesRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{28}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{29}
 }
 
 type MovesResponse struct {
@@ -1848,7 +1911,7 @@ type MovesResponse struct {
 
 func (x *MovesResponse) Reset() {
 	*x = MovesResponse{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[29]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1860,7 +1923,7 @@ func (x *MovesResponse) String() string {
 func (*MovesResponse) ProtoMessage() {}
 
 func (x *MovesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[29]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1873,7 +1936,7 @@ func (x *MovesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovesResponse.ProtoReflect.Descriptor instead.
 func (*MovesResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{29}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MovesResponse) GetEnabled() bool {
@@ -1950,7 +2013,7 @@ type ShardSize struct {
 
 func (x *ShardSize) Reset() {
 	*x = ShardSize{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[30]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2025,7 @@ func (x *ShardSize) String() string {
 func (*ShardSize) ProtoMessage() {}
 
 func (x *ShardSize) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[30]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2038,7 @@ func (x *ShardSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSize.ProtoReflect.Descriptor instead.
 func (*ShardSize) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{30}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ShardSize) GetShard() uint32 {
@@ -2018,7 +2081,7 @@ type ChangeSlotsRequest struct {
 
 func (x *ChangeSlotsRequest) Reset() {
 	*x = ChangeSlotsRequest{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[31]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2093,7 @@ func (x *ChangeSlotsRequest) String() string {
 func (*ChangeSlotsRequest) ProtoMessage() {}
 
 func (x *ChangeSlotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[31]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2106,7 @@ func (x *ChangeSlotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSlotsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeSlotsRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{31}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ChangeSlotsRequest) GetSeen() uint64 {
@@ -2099,7 +2162,7 @@ type RemoveUnusedShard struct {
 
 func (x *RemoveUnusedShard) Reset() {
 	*x = RemoveUnusedShard{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[32]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2111,7 +2174,7 @@ func (x *RemoveUnusedShard) String() string {
 func (*RemoveUnusedShard) ProtoMessage() {}
 
 func (x *RemoveUnusedShard) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[32]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2124,7 +2187,7 @@ func (x *RemoveUnusedShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveUnusedShard.ProtoReflect.Descriptor instead.
 func (*RemoveUnusedShard) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{32}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RemoveUnusedShard) GetSeen() uint64 {
@@ -2154,7 +2217,7 @@ type DecideMove struct {
 
 func (x *DecideMove) Reset() {
 	*x = DecideMove{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[33]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2229,7 @@ func (x *DecideMove) String() string {
 func (*DecideMove) ProtoMessage() {}
 
 func (x *DecideMove) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[33]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2242,7 @@ func (x *DecideMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideMove.ProtoReflect.Descriptor instead.
 func (*DecideMove) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{33}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DecideMove) GetNumber() uint64 {
@@ -2235,7 +2298,7 @@ type CoordinatorOperation struct {
 
 func (x *CoordinatorOperation) Reset() {
 	*x = CoordinatorOperation{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[34]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2310,7 @@ func (x *CoordinatorOperation) String() string {
 func (*CoordinatorOperation) ProtoMessage() {}
 
 func (x *CoordinatorOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[34]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2323,7 @@ func (x *CoordinatorOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorOperation.ProtoReflect.Descriptor instead.
 func (*CoordinatorOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{34}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CoordinatorOperation) GetVersion() uint32 {
@@ -2471,7 +2534,7 @@ type RaiseLogFormat struct {
 
 func (x *RaiseLogFormat) Reset() {
 	*x = RaiseLogFormat{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[35]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2546,7 @@ func (x *RaiseLogFormat) String() string {
 func (*RaiseLogFormat) ProtoMessage() {}
 
 func (x *RaiseLogFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[35]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,20 +2559,21 @@ func (x *RaiseLogFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLogFormat.ProtoReflect.Descriptor instead.
 func (*RaiseLogFormat) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{35}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{36}
 }
 
 // RaiseMark raises the high-water mark of timestamps. The primary of that view may issue timestamps up to it.
 type RaiseMark struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mark          uint64                 `protobuf:"varint,1,opt,name=mark,proto3" json:"mark,omitempty"`
+	Lag           *TimestampLag          `protobuf:"bytes,2,opt,name=lag,proto3" json:"lag,omitempty"` // not part of the state that replicas compare
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RaiseMark) Reset() {
 	*x = RaiseMark{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[36]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2521,7 +2585,7 @@ func (x *RaiseMark) String() string {
 func (*RaiseMark) ProtoMessage() {}
 
 func (x *RaiseMark) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[36]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,7 +2598,7 @@ func (x *RaiseMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMark.ProtoReflect.Descriptor instead.
 func (*RaiseMark) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{36}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RaiseMark) GetMark() uint64 {
@@ -2542,6 +2606,13 @@ func (x *RaiseMark) GetMark() uint64 {
 		return x.Mark
 	}
 	return 0
+}
+
+func (x *RaiseMark) GetLag() *TimestampLag {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
 }
 
 // CoordinatorCheckpoint is the coordinator's whole replicated state.
@@ -2555,13 +2626,14 @@ type CoordinatorCheckpoint struct {
 	Settings      []*GroupSettings       `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"` // since version 6; ascending by group
 	Roster        *Roster                `protobuf:"bytes,10,opt,name=roster,proto3" json:"roster,omitempty"`    // since version 7; absent until a node has registered
 	Moves         *MoveState             `protobuf:"bytes,20,opt,name=moves,proto3" json:"moves,omitempty"`      // since version 8
+	Lag           *TimestampLag          `protobuf:"bytes,21,opt,name=lag,proto3" json:"lag,omitempty"`          // of the RaiseMark that set `mark`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CoordinatorCheckpoint) Reset() {
 	*x = CoordinatorCheckpoint{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[37]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2645,7 @@ func (x *CoordinatorCheckpoint) String() string {
 func (*CoordinatorCheckpoint) ProtoMessage() {}
 
 func (x *CoordinatorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[37]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2658,7 @@ func (x *CoordinatorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorCheckpoint.ProtoReflect.Descriptor instead.
 func (*CoordinatorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{37}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CoordinatorCheckpoint) GetVersion() uint32 {
@@ -2645,6 +2717,13 @@ func (x *CoordinatorCheckpoint) GetMoves() *MoveState {
 	return nil
 }
 
+func (x *CoordinatorCheckpoint) GetLag() *TimestampLag {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
+}
+
 var File_viewline_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_coordinator_proto_rawDesc = "" +
@@ -2654,7 +2733,7 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12\x1c\n" +
 	"\tplacement\x18\x03 \x01(\bR\tplacement\x12\x12\n" +
-	"\x04tags\x18\x04 \x01(\bR\x04tags\"\xc8\x02\n" +
+	"\x04tags\x18\x04 \x01(\bR\x04tags\"\xf5\x02\n" +
 	"\x10WatchMapResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12'\n" +
 	"\x03map\x18\x02 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x122\n" +
@@ -2664,7 +2743,8 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\vcoordinator\x18\x06 \x01(\v2\x12.viewline.v1.GroupR\vcoordinator\x12\x1d\n" +
 	"\n" +
 	"not_member\x18\a \x01(\bR\tnotMember\x12!\n" +
-	"\fclock_millis\x18\b \x01(\x04R\vclockMillis\"V\n" +
+	"\fclock_millis\x18\b \x01(\x04R\vclockMillis\x12+\n" +
+	"\x03lag\x18\t \x01(\v2\x19.viewline.v1.TimestampLagR\x03lag\"V\n" +
 	"\x06Member\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x18\n" +
@@ -2688,7 +2768,10 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\areplica\x18\x04 \x01(\rR\areplica\x12\x18\n" +
 	"\aaddress\x18\x05 \x01(\tR\aaddress\")\n" +
 	"\x11TimestampsRequest\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\rR\x05count\"@\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\"<\n" +
+	"\fTimestampLag\x12\x14\n" +
+	"\x05until\x18\x01 \x01(\x04R\x05until\x12\x16\n" +
+	"\x06millis\x18\x02 \x01(\rR\x06millis\"@\n" +
 	"\x12TimestampsResponse\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\"V\n" +
@@ -2807,9 +2890,10 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\bend_move\x18\x18 \x01(\x04H\x00R\aendMove\x12P\n" +
 	"\x13remove_unused_shard\x18\x19 \x01(\v2\x1e.viewline.v1.RemoveUnusedShardH\x00R\x11removeUnusedShardB\x06\n" +
 	"\x04body\"\x10\n" +
-	"\x0eRaiseLogFormat\"\x1f\n" +
+	"\x0eRaiseLogFormat\"L\n" +
 	"\tRaiseMark\x12\x12\n" +
-	"\x04mark\x18\x01 \x01(\x04R\x04mark\"\xcd\x02\n" +
+	"\x04mark\x18\x01 \x01(\x04R\x04mark\x12+\n" +
+	"\x03lag\x18\x02 \x01(\v2\x19.viewline.v1.TimestampLagR\x03lag\"\xfa\x02\n" +
 	"\x15CoordinatorCheckpoint\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\x04R\x04mark\x12'\n" +
@@ -2819,7 +2903,8 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\bsettings\x18\x06 \x03(\v2\x1a.viewline.v1.GroupSettingsR\bsettings\x12+\n" +
 	"\x06roster\x18\n" +
 	" \x01(\v2\x13.viewline.v1.RosterR\x06roster\x12,\n" +
-	"\x05moves\x18\x14 \x01(\v2\x16.viewline.v1.MoveStateR\x05moves*c\n" +
+	"\x05moves\x18\x14 \x01(\v2\x16.viewline.v1.MoveStateR\x05moves\x12+\n" +
+	"\x03lag\x18\x15 \x01(\v2\x19.viewline.v1.TimestampLagR\x03lag*c\n" +
 	"\tTechnique\x12\x19\n" +
 	"\x15TECHNIQUE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTECHNIQUE_HASH\x10\x01\x12\x13\n" +
@@ -2851,7 +2936,7 @@ func file_viewline_v1_coordinator_proto_rawDescGZIP() []byte {
 }
 
 var file_viewline_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_viewline_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_viewline_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_viewline_v1_coordinator_proto_goTypes = []any{
 	(Technique)(0),                 // 0: viewline.v1.Technique
 	(UserRight)(0),                 // 1: viewline.v1.UserRight
@@ -2863,92 +2948,96 @@ var file_viewline_v1_coordinator_proto_goTypes = []any{
 	(*ShardMap)(nil),               // 7: viewline.v1.ShardMap
 	(*Primary)(nil),                // 8: viewline.v1.Primary
 	(*TimestampsRequest)(nil),      // 9: viewline.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),     // 10: viewline.v1.TimestampsResponse
-	(*CommonTimestampRequest)(nil), // 11: viewline.v1.CommonTimestampRequest
-	(*WhoServesRequest)(nil),       // 12: viewline.v1.WhoServesRequest
-	(*WhoServesResponse)(nil),      // 13: viewline.v1.WhoServesResponse
-	(*ReportPrimaryRequest)(nil),   // 14: viewline.v1.ReportPrimaryRequest
-	(*ReportPrimaryResponse)(nil),  // 15: viewline.v1.ReportPrimaryResponse
-	(*BoundRequest)(nil),           // 16: viewline.v1.BoundRequest
-	(*BoundResponse)(nil),          // 17: viewline.v1.BoundResponse
-	(*UserGrant)(nil),              // 18: viewline.v1.UserGrant
-	(*UserToken)(nil),              // 19: viewline.v1.UserToken
-	(*User)(nil),                   // 20: viewline.v1.User
-	(*UsersRequest)(nil),           // 21: viewline.v1.UsersRequest
-	(*UsersResponse)(nil),          // 22: viewline.v1.UsersResponse
-	(*ChangeUserRequest)(nil),      // 23: viewline.v1.ChangeUserRequest
-	(*ChangeUserResponse)(nil),     // 24: viewline.v1.ChangeUserResponse
-	(*Setting)(nil),                // 25: viewline.v1.Setting
-	(*GroupSettings)(nil),          // 26: viewline.v1.GroupSettings
-	(*SettingsRequest)(nil),        // 27: viewline.v1.SettingsRequest
-	(*SettingsResponse)(nil),       // 28: viewline.v1.SettingsResponse
-	(*SlotMove)(nil),               // 29: viewline.v1.SlotMove
-	(*MoveState)(nil),              // 30: viewline.v1.MoveState
-	(*MovesRequest)(nil),           // 31: viewline.v1.MovesRequest
-	(*MovesResponse)(nil),          // 32: viewline.v1.MovesResponse
-	(*ShardSize)(nil),              // 33: viewline.v1.ShardSize
-	(*ChangeSlotsRequest)(nil),     // 34: viewline.v1.ChangeSlotsRequest
-	(*RemoveUnusedShard)(nil),      // 35: viewline.v1.RemoveUnusedShard
-	(*DecideMove)(nil),             // 36: viewline.v1.DecideMove
-	(*CoordinatorOperation)(nil),   // 37: viewline.v1.CoordinatorOperation
-	(*RaiseLogFormat)(nil),         // 38: viewline.v1.RaiseLogFormat
-	(*RaiseMark)(nil),              // 39: viewline.v1.RaiseMark
-	(*CoordinatorCheckpoint)(nil),  // 40: viewline.v1.CoordinatorCheckpoint
-	(*Placement)(nil),              // 41: viewline.v1.Placement
-	(*TxnID)(nil),                  // 42: viewline.v1.TxnID
-	(*RosterChange)(nil),           // 43: viewline.v1.RosterChange
-	(*Roster)(nil),                 // 44: viewline.v1.Roster
+	(*TimestampLag)(nil),           // 10: viewline.v1.TimestampLag
+	(*TimestampsResponse)(nil),     // 11: viewline.v1.TimestampsResponse
+	(*CommonTimestampRequest)(nil), // 12: viewline.v1.CommonTimestampRequest
+	(*WhoServesRequest)(nil),       // 13: viewline.v1.WhoServesRequest
+	(*WhoServesResponse)(nil),      // 14: viewline.v1.WhoServesResponse
+	(*ReportPrimaryRequest)(nil),   // 15: viewline.v1.ReportPrimaryRequest
+	(*ReportPrimaryResponse)(nil),  // 16: viewline.v1.ReportPrimaryResponse
+	(*BoundRequest)(nil),           // 17: viewline.v1.BoundRequest
+	(*BoundResponse)(nil),          // 18: viewline.v1.BoundResponse
+	(*UserGrant)(nil),              // 19: viewline.v1.UserGrant
+	(*UserToken)(nil),              // 20: viewline.v1.UserToken
+	(*User)(nil),                   // 21: viewline.v1.User
+	(*UsersRequest)(nil),           // 22: viewline.v1.UsersRequest
+	(*UsersResponse)(nil),          // 23: viewline.v1.UsersResponse
+	(*ChangeUserRequest)(nil),      // 24: viewline.v1.ChangeUserRequest
+	(*ChangeUserResponse)(nil),     // 25: viewline.v1.ChangeUserResponse
+	(*Setting)(nil),                // 26: viewline.v1.Setting
+	(*GroupSettings)(nil),          // 27: viewline.v1.GroupSettings
+	(*SettingsRequest)(nil),        // 28: viewline.v1.SettingsRequest
+	(*SettingsResponse)(nil),       // 29: viewline.v1.SettingsResponse
+	(*SlotMove)(nil),               // 30: viewline.v1.SlotMove
+	(*MoveState)(nil),              // 31: viewline.v1.MoveState
+	(*MovesRequest)(nil),           // 32: viewline.v1.MovesRequest
+	(*MovesResponse)(nil),          // 33: viewline.v1.MovesResponse
+	(*ShardSize)(nil),              // 34: viewline.v1.ShardSize
+	(*ChangeSlotsRequest)(nil),     // 35: viewline.v1.ChangeSlotsRequest
+	(*RemoveUnusedShard)(nil),      // 36: viewline.v1.RemoveUnusedShard
+	(*DecideMove)(nil),             // 37: viewline.v1.DecideMove
+	(*CoordinatorOperation)(nil),   // 38: viewline.v1.CoordinatorOperation
+	(*RaiseLogFormat)(nil),         // 39: viewline.v1.RaiseLogFormat
+	(*RaiseMark)(nil),              // 40: viewline.v1.RaiseMark
+	(*CoordinatorCheckpoint)(nil),  // 41: viewline.v1.CoordinatorCheckpoint
+	(*Placement)(nil),              // 42: viewline.v1.Placement
+	(*TxnID)(nil),                  // 43: viewline.v1.TxnID
+	(*RosterChange)(nil),           // 44: viewline.v1.RosterChange
+	(*Roster)(nil),                 // 45: viewline.v1.Roster
 }
 var file_viewline_v1_coordinator_proto_depIdxs = []int32{
 	7,  // 0: viewline.v1.WatchMapResponse.map:type_name -> viewline.v1.ShardMap
 	8,  // 1: viewline.v1.WatchMapResponse.primaries:type_name -> viewline.v1.Primary
 	6,  // 2: viewline.v1.WatchMapResponse.coordinator:type_name -> viewline.v1.Group
-	5,  // 3: viewline.v1.Group.members:type_name -> viewline.v1.Member
-	0,  // 4: viewline.v1.ShardMap.technique:type_name -> viewline.v1.Technique
-	6,  // 5: viewline.v1.ShardMap.coordinator:type_name -> viewline.v1.Group
-	6,  // 6: viewline.v1.ShardMap.shards:type_name -> viewline.v1.Group
-	41, // 7: viewline.v1.ShardMap.placement:type_name -> viewline.v1.Placement
-	42, // 8: viewline.v1.CommonTimestampRequest.id:type_name -> viewline.v1.TxnID
-	6,  // 9: viewline.v1.WhoServesResponse.groups:type_name -> viewline.v1.Group
-	8,  // 10: viewline.v1.WhoServesResponse.primaries:type_name -> viewline.v1.Primary
-	8,  // 11: viewline.v1.ReportPrimaryRequest.primary:type_name -> viewline.v1.Primary
-	6,  // 12: viewline.v1.ReportPrimaryRequest.group:type_name -> viewline.v1.Group
-	1,  // 13: viewline.v1.UserGrant.right:type_name -> viewline.v1.UserRight
-	18, // 14: viewline.v1.User.grants:type_name -> viewline.v1.UserGrant
-	19, // 15: viewline.v1.User.tokens:type_name -> viewline.v1.UserToken
-	20, // 16: viewline.v1.UsersResponse.users:type_name -> viewline.v1.User
-	20, // 17: viewline.v1.ChangeUserRequest.user:type_name -> viewline.v1.User
-	25, // 18: viewline.v1.GroupSettings.settings:type_name -> viewline.v1.Setting
-	26, // 19: viewline.v1.SettingsResponse.recorded:type_name -> viewline.v1.GroupSettings
-	2,  // 20: viewline.v1.SlotMove.decision:type_name -> viewline.v1.MoveDecision
-	29, // 21: viewline.v1.MoveState.current:type_name -> viewline.v1.SlotMove
-	7,  // 22: viewline.v1.MovesResponse.map:type_name -> viewline.v1.ShardMap
-	30, // 23: viewline.v1.MovesResponse.state:type_name -> viewline.v1.MoveState
-	33, // 24: viewline.v1.MovesResponse.sizes:type_name -> viewline.v1.ShardSize
-	41, // 25: viewline.v1.ChangeSlotsRequest.placement:type_name -> viewline.v1.Placement
-	7,  // 26: viewline.v1.CoordinatorOperation.bootstrap:type_name -> viewline.v1.ShardMap
-	39, // 27: viewline.v1.CoordinatorOperation.raise_mark:type_name -> viewline.v1.RaiseMark
-	6,  // 28: viewline.v1.CoordinatorOperation.change_group:type_name -> viewline.v1.Group
-	23, // 29: viewline.v1.CoordinatorOperation.change_user:type_name -> viewline.v1.ChangeUserRequest
-	38, // 30: viewline.v1.CoordinatorOperation.raise_format:type_name -> viewline.v1.RaiseLogFormat
-	26, // 31: viewline.v1.CoordinatorOperation.record_settings:type_name -> viewline.v1.GroupSettings
-	43, // 32: viewline.v1.CoordinatorOperation.change_roster:type_name -> viewline.v1.RosterChange
-	34, // 33: viewline.v1.CoordinatorOperation.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
-	29, // 34: viewline.v1.CoordinatorOperation.begin_move:type_name -> viewline.v1.SlotMove
-	36, // 35: viewline.v1.CoordinatorOperation.decide_move:type_name -> viewline.v1.DecideMove
-	35, // 36: viewline.v1.CoordinatorOperation.remove_unused_shard:type_name -> viewline.v1.RemoveUnusedShard
-	7,  // 37: viewline.v1.CoordinatorCheckpoint.map:type_name -> viewline.v1.ShardMap
-	22, // 38: viewline.v1.CoordinatorCheckpoint.users:type_name -> viewline.v1.UsersResponse
-	26, // 39: viewline.v1.CoordinatorCheckpoint.settings:type_name -> viewline.v1.GroupSettings
-	44, // 40: viewline.v1.CoordinatorCheckpoint.roster:type_name -> viewline.v1.Roster
-	30, // 41: viewline.v1.CoordinatorCheckpoint.moves:type_name -> viewline.v1.MoveState
-	3,  // 42: viewline.v1.MapService.WatchMap:input_type -> viewline.v1.WatchMapRequest
-	4,  // 43: viewline.v1.MapService.WatchMap:output_type -> viewline.v1.WatchMapResponse
-	43, // [43:44] is the sub-list for method output_type
-	42, // [42:43] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	10, // 3: viewline.v1.WatchMapResponse.lag:type_name -> viewline.v1.TimestampLag
+	5,  // 4: viewline.v1.Group.members:type_name -> viewline.v1.Member
+	0,  // 5: viewline.v1.ShardMap.technique:type_name -> viewline.v1.Technique
+	6,  // 6: viewline.v1.ShardMap.coordinator:type_name -> viewline.v1.Group
+	6,  // 7: viewline.v1.ShardMap.shards:type_name -> viewline.v1.Group
+	42, // 8: viewline.v1.ShardMap.placement:type_name -> viewline.v1.Placement
+	43, // 9: viewline.v1.CommonTimestampRequest.id:type_name -> viewline.v1.TxnID
+	6,  // 10: viewline.v1.WhoServesResponse.groups:type_name -> viewline.v1.Group
+	8,  // 11: viewline.v1.WhoServesResponse.primaries:type_name -> viewline.v1.Primary
+	8,  // 12: viewline.v1.ReportPrimaryRequest.primary:type_name -> viewline.v1.Primary
+	6,  // 13: viewline.v1.ReportPrimaryRequest.group:type_name -> viewline.v1.Group
+	1,  // 14: viewline.v1.UserGrant.right:type_name -> viewline.v1.UserRight
+	19, // 15: viewline.v1.User.grants:type_name -> viewline.v1.UserGrant
+	20, // 16: viewline.v1.User.tokens:type_name -> viewline.v1.UserToken
+	21, // 17: viewline.v1.UsersResponse.users:type_name -> viewline.v1.User
+	21, // 18: viewline.v1.ChangeUserRequest.user:type_name -> viewline.v1.User
+	26, // 19: viewline.v1.GroupSettings.settings:type_name -> viewline.v1.Setting
+	27, // 20: viewline.v1.SettingsResponse.recorded:type_name -> viewline.v1.GroupSettings
+	2,  // 21: viewline.v1.SlotMove.decision:type_name -> viewline.v1.MoveDecision
+	30, // 22: viewline.v1.MoveState.current:type_name -> viewline.v1.SlotMove
+	7,  // 23: viewline.v1.MovesResponse.map:type_name -> viewline.v1.ShardMap
+	31, // 24: viewline.v1.MovesResponse.state:type_name -> viewline.v1.MoveState
+	34, // 25: viewline.v1.MovesResponse.sizes:type_name -> viewline.v1.ShardSize
+	42, // 26: viewline.v1.ChangeSlotsRequest.placement:type_name -> viewline.v1.Placement
+	7,  // 27: viewline.v1.CoordinatorOperation.bootstrap:type_name -> viewline.v1.ShardMap
+	40, // 28: viewline.v1.CoordinatorOperation.raise_mark:type_name -> viewline.v1.RaiseMark
+	6,  // 29: viewline.v1.CoordinatorOperation.change_group:type_name -> viewline.v1.Group
+	24, // 30: viewline.v1.CoordinatorOperation.change_user:type_name -> viewline.v1.ChangeUserRequest
+	39, // 31: viewline.v1.CoordinatorOperation.raise_format:type_name -> viewline.v1.RaiseLogFormat
+	27, // 32: viewline.v1.CoordinatorOperation.record_settings:type_name -> viewline.v1.GroupSettings
+	44, // 33: viewline.v1.CoordinatorOperation.change_roster:type_name -> viewline.v1.RosterChange
+	35, // 34: viewline.v1.CoordinatorOperation.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
+	30, // 35: viewline.v1.CoordinatorOperation.begin_move:type_name -> viewline.v1.SlotMove
+	37, // 36: viewline.v1.CoordinatorOperation.decide_move:type_name -> viewline.v1.DecideMove
+	36, // 37: viewline.v1.CoordinatorOperation.remove_unused_shard:type_name -> viewline.v1.RemoveUnusedShard
+	10, // 38: viewline.v1.RaiseMark.lag:type_name -> viewline.v1.TimestampLag
+	7,  // 39: viewline.v1.CoordinatorCheckpoint.map:type_name -> viewline.v1.ShardMap
+	23, // 40: viewline.v1.CoordinatorCheckpoint.users:type_name -> viewline.v1.UsersResponse
+	27, // 41: viewline.v1.CoordinatorCheckpoint.settings:type_name -> viewline.v1.GroupSettings
+	45, // 42: viewline.v1.CoordinatorCheckpoint.roster:type_name -> viewline.v1.Roster
+	31, // 43: viewline.v1.CoordinatorCheckpoint.moves:type_name -> viewline.v1.MoveState
+	10, // 44: viewline.v1.CoordinatorCheckpoint.lag:type_name -> viewline.v1.TimestampLag
+	3,  // 45: viewline.v1.MapService.WatchMap:input_type -> viewline.v1.WatchMapRequest
+	4,  // 46: viewline.v1.MapService.WatchMap:output_type -> viewline.v1.WatchMapResponse
+	46, // [46:47] is the sub-list for method output_type
+	45, // [45:46] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_coordinator_proto_init() }
@@ -2958,8 +3047,8 @@ func file_viewline_v1_coordinator_proto_init() {
 	}
 	file_viewline_v1_nodes_proto_init()
 	file_viewline_v1_types_proto_init()
-	file_viewline_v1_coordinator_proto_msgTypes[18].OneofWrappers = []any{}
-	file_viewline_v1_coordinator_proto_msgTypes[34].OneofWrappers = []any{
+	file_viewline_v1_coordinator_proto_msgTypes[19].OneofWrappers = []any{}
+	file_viewline_v1_coordinator_proto_msgTypes[35].OneofWrappers = []any{
 		(*CoordinatorOperation_Bootstrap)(nil),
 		(*CoordinatorOperation_RaiseMark)(nil),
 		(*CoordinatorOperation_ChangeGroup)(nil),
@@ -2979,7 +3068,7 @@ func file_viewline_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_coordinator_proto_rawDesc), len(file_viewline_v1_coordinator_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -835,10 +835,11 @@ type Response struct {
 	Reserved bool          `protobuf:"varint,4,opt,name=reserved,proto3" json:"reserved,omitempty"` // the shard holds a reservation for the request's claim
 	// A read or reserve request with a priority has waited for an older transaction, and has no result. The client renews its
 	// reservations at other shards and sends the request again.
-	Blocked         bool   `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
-	QueuedMicros    uint32 `protobuf:"varint,6,opt,name=queued_micros,json=queuedMicros,proto3" json:"queued_micros,omitempty"`          // how long the request was in the shard's wait queues
-	HotKey          []byte `protobuf:"bytes,7,opt,name=hot_key,json=hotKey,proto3" json:"hot_key,omitempty"`                             // the key that still blocked the request after queue_millis
-	AwaitedDecision bool   `protobuf:"varint,8,opt,name=awaited_decision,json=awaitedDecision,proto3" json:"awaited_decision,omitempty"` // the request has waited for another transaction, so its latency is no measure of load
+	Blocked         bool          `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	QueuedMicros    uint32        `protobuf:"varint,6,opt,name=queued_micros,json=queuedMicros,proto3" json:"queued_micros,omitempty"`          // how long the request was in the shard's wait queues
+	HotKey          []byte        `protobuf:"bytes,7,opt,name=hot_key,json=hotKey,proto3" json:"hot_key,omitempty"`                             // the key that still blocked the request after queue_millis
+	AwaitedDecision bool          `protobuf:"varint,8,opt,name=awaited_decision,json=awaitedDecision,proto3" json:"awaited_decision,omitempty"` // the request has waited for another transaction, so its latency is no measure of load
+	Lag             *TimestampLag `protobuf:"bytes,9,opt,name=lag,proto3" json:"lag,omitempty"`                                                 // with `timestamps`, and with a verdict or snapshot whose timestamp the shard may have fetched
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Response_Error
@@ -945,6 +946,13 @@ func (x *Response) GetAwaitedDecision() bool {
 		return x.AwaitedDecision
 	}
 	return false
+}
+
+func (x *Response) GetLag() *TimestampLag {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
 }
 
 func (x *Response) GetBody() isResponse_Body {
@@ -1358,7 +1366,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\vjoin_tokens\x18+ \x01(\v2\x1e.viewline.v1.JoinTokensRequestH\x00R\n" +
 	"joinTokens\x128\n" +
 	"\bjoin_key\x18, \x01(\v2\x1b.viewline.v1.JoinKeyRequestH\x00R\ajoinKeyB\x06\n" +
-	"\x04body\"\xd9\v\n" +
+	"\x04body\"\x86\f\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12\x1a\n" +
@@ -1366,7 +1374,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\ablocked\x18\x05 \x01(\bR\ablocked\x12#\n" +
 	"\rqueued_micros\x18\x06 \x01(\rR\fqueuedMicros\x12\x17\n" +
 	"\ahot_key\x18\a \x01(\fR\x06hotKey\x12)\n" +
-	"\x10awaited_decision\x18\b \x01(\bR\x0fawaitedDecision\x12*\n" +
+	"\x10awaited_decision\x18\b \x01(\bR\x0fawaitedDecision\x12+\n" +
+	"\x03lag\x18\t \x01(\v2\x19.viewline.v1.TimestampLagR\x03lag\x12*\n" +
 	"\x05error\x18\x02 \x01(\v2\x12.viewline.v1.ErrorH\x00R\x05error\x12/\n" +
 	"\x04read\x18\n" +
 	" \x01(\v2\x19.viewline.v1.ReadResponseH\x00R\x04read\x12;\n" +
@@ -1449,27 +1458,28 @@ var file_viewline_v1_session_proto_goTypes = []any{
 	(*JoinTokensRequest)(nil),      // 33: viewline.v1.JoinTokensRequest
 	(*JoinKeyRequest)(nil),         // 34: viewline.v1.JoinKeyRequest
 	(*ReadResponse)(nil),           // 35: viewline.v1.ReadResponse
-	(*Error)(nil),                  // 36: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 37: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 38: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 39: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 40: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 41: viewline.v1.WatchResponse
-	(*ReserveResponse)(nil),        // 42: viewline.v1.ReserveResponse
-	(*TermsResponse)(nil),          // 43: viewline.v1.TermsResponse
-	(*TimestampsResponse)(nil),     // 44: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 45: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 46: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 47: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 48: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 49: viewline.v1.ChangeUserResponse
-	(*SettingsResponse)(nil),       // 50: viewline.v1.SettingsResponse
-	(*HeartbeatResponse)(nil),      // 51: viewline.v1.HeartbeatResponse
-	(*NodesResponse)(nil),          // 52: viewline.v1.NodesResponse
-	(*MoveResponse)(nil),           // 53: viewline.v1.MoveResponse
-	(*MovesResponse)(nil),          // 54: viewline.v1.MovesResponse
-	(*SampleResponse)(nil),         // 55: viewline.v1.SampleResponse
-	(*JoinTokensResponse)(nil),     // 56: viewline.v1.JoinTokensResponse
+	(*TimestampLag)(nil),           // 36: viewline.v1.TimestampLag
+	(*Error)(nil),                  // 37: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 38: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 39: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 40: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 41: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 42: viewline.v1.WatchResponse
+	(*ReserveResponse)(nil),        // 43: viewline.v1.ReserveResponse
+	(*TermsResponse)(nil),          // 44: viewline.v1.TermsResponse
+	(*TimestampsResponse)(nil),     // 45: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 46: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 47: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 48: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 49: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 50: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 51: viewline.v1.SettingsResponse
+	(*HeartbeatResponse)(nil),      // 52: viewline.v1.HeartbeatResponse
+	(*NodesResponse)(nil),          // 53: viewline.v1.NodesResponse
+	(*MoveResponse)(nil),           // 54: viewline.v1.MoveResponse
+	(*MovesResponse)(nil),          // 55: viewline.v1.MovesResponse
+	(*SampleResponse)(nil),         // 56: viewline.v1.SampleResponse
+	(*JoinTokensResponse)(nil),     // 57: viewline.v1.JoinTokensResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
@@ -1508,35 +1518,36 @@ var file_viewline_v1_session_proto_depIdxs = []int32{
 	33, // 33: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
 	34, // 34: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
 	35, // 35: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	36, // 36: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	35, // 37: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	37, // 38: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	38, // 39: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	39, // 40: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	40, // 41: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	41, // 42: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	42, // 43: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
-	43, // 44: viewline.v1.Response.terms:type_name -> viewline.v1.TermsResponse
-	44, // 45: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	45, // 46: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	46, // 47: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	47, // 48: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	48, // 49: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	49, // 50: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	50, // 51: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
-	51, // 52: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
-	52, // 53: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
-	53, // 54: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
-	54, // 55: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
-	55, // 56: viewline.v1.Response.sample:type_name -> viewline.v1.SampleResponse
-	56, // 57: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
-	0,  // 58: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 59: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	59, // [59:60] is the sub-list for method output_type
-	58, // [58:59] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	36, // 36: viewline.v1.Response.lag:type_name -> viewline.v1.TimestampLag
+	37, // 37: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	35, // 38: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	38, // 39: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	39, // 40: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	40, // 41: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	41, // 42: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	42, // 43: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	43, // 44: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
+	44, // 45: viewline.v1.Response.terms:type_name -> viewline.v1.TermsResponse
+	45, // 46: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	46, // 47: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	47, // 48: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	48, // 49: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	49, // 50: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	50, // 51: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	51, // 52: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	52, // 53: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
+	53, // 54: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
+	54, // 55: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
+	55, // 56: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
+	56, // 57: viewline.v1.Response.sample:type_name -> viewline.v1.SampleResponse
+	57, // 58: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
+	0,  // 59: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 60: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	60, // [60:61] is the sub-list for method output_type
+	59, // [59:60] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
