@@ -56,7 +56,7 @@ func encodeOperation(operation state.Operation) ([]byte, error) {
 	case state.RaiseMark:
 		message.Body = &pb.CoordinatorOperation_RaiseMark{RaiseMark: &pb.RaiseMark{Mark: uint64(o.Mark)}}
 	case markWithLag:
-		raise := &pb.RaiseMark{Mark: uint64(o.Mark), Lag: wire.Lag(o.lag)}
+		raise := &pb.RaiseMark{Mark: uint64(o.Mark), Lag: o.lag.message()}
 		message.Body = &pb.CoordinatorOperation_RaiseMark{RaiseMark: raise}
 	case state.ChangeGroup:
 		message.Body = &pb.CoordinatorOperation_ChangeGroup{ChangeGroup: groupMessage(&o.Group)}
@@ -103,7 +103,7 @@ func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, 
 	case *pb.CoordinatorOperation_RaiseMark:
 		raise := state.RaiseMark{Mark: txn.Timestamp(body.RaiseMark.GetMark())}
 		if lag := body.RaiseMark.GetLag(); lag != nil {
-			return markWithLag{RaiseMark: raise, lag: wire.ParseLag(lag)}, formatVersion, nil
+			return markWithLag{RaiseMark: raise, lag: parseMarkLag(lag)}, formatVersion, nil
 		}
 		return raise, formatVersion, nil
 	case *pb.CoordinatorOperation_ChangeGroup:

@@ -75,6 +75,18 @@ func TestTheLagOutlastsAFailover(t *testing.T) {
 	}
 }
 
+func TestTheClockIsSetBackBetweenTwoPrimaries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newLagFixture(t)
+		f.issue(f.members[0], 2*time.Second)
+		f.members[0].tell(false, 2)
+		time.Sleep(5 * time.Second)
+		f.offset.Store(int64(-time.Minute))
+		f.elect(f.members[1], false)
+		f.issue(f.members[1], 2*time.Second)
+	})
+}
+
 func TestCorrectClocksCauseNoLag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newLagFixture(t)

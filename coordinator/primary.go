@@ -19,7 +19,9 @@ import (
 type term struct {
 	view  replication.ViewNumber
 	began time.Time
-	pace  *pace.Tracker
+	// pace continues from inheritedLag. It is nil until the wait for the inherited high-water mark has ended.
+	pace         *pace.Tracker
+	inheritedLag markLag
 	// Each of these is set while an operation of its kind is in flight.
 	bootstrapping, raisingMark      bool
 	changingUser, recordingSettings bool
@@ -62,7 +64,7 @@ func (s *Server) onEvent(event replication.Event) {
 				s.time.Begin(mark, s.readClocks())
 			}
 			s.term = &term{view: event.View, began: s.run.Now(), memberChanges: map[uint32][]*waiter{}}
-			s.term.pace = pace.NewTracker(s.inheritedLag(last))
+			s.term.inheritedLag = s.inheritedLag(last)
 			s.counts.terms++
 			s.options.Logger.Info("became the coordinator's primary", "view", event.View, "mark", uint64(mark))
 			s.run.Then(func() { s.options.Leads(event.View) })

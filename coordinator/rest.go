@@ -16,7 +16,7 @@ const (
 // clock, only the mark tells the shards that a key may have expired.
 func (s *Server) shouldRest(t *term, nowMillis uint64) bool {
 	idle := t.serving && !t.raisingMark && s.run.Now().Sub(t.usedAt) >= restAfter
-	return idle && s.options.MayRest() && !s.isAheadOfClock(nowMillis)
+	return idle && s.options.MayRest() && int64(nowMillis) <= s.options.Now().UnixMilli()+aheadMillisMax
 }
 
 // useMark records a request that needs a current high-water mark.

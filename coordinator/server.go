@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/coordinator/state"
-	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/service"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -30,7 +29,7 @@ type Server struct {
 	common    *state.Common
 	time      state.Time
 	clocks    clocks
-	lag       pace.Lag // replicated with the high-water mark
+	lag       markLag
 	primaries state.Primaries
 	// nodeCounts are those of the failure detector.
 	nodeCounts nodeCounts

@@ -128,7 +128,7 @@ func (s *Server) allocate(t *term, round []*waiter) []*waiter {
 			s.counts.timestamps += uint64(issued.Count)
 			// A shard-assigned timestamp may be an earlier one, and the counter may have overflowed into a later time.
 			reached := max(txn.TimestampAt(now), txn.Timestamp(issued.First+uint64(issued.Count)))
-			lag := t.pace.Observe(reached, steady)
+			lag := s.observePace(t, reached, steady)
 			w.response = &pb.Response{Lag: wire.Lag(lag), Body: &pb.Response_Timestamps{Timestamps: issued}}
 		case errors.Is(err, state.ErrMark):
 			s.counts.lowMarks++
@@ -196,11 +196,6 @@ func (s *Server) nowMillis() uint64 { return s.time.Millis(s.readClocks()) }
 
 // aheadMillisMax is how far timestamps may be ahead of a clock, and still count as following it.
 const aheadMillisMax = 100
-
-// isAheadOfClock reports whether timestamps are ahead of this machine's clock.
-func (s *Server) isAheadOfClock(nowMillis uint64) bool {
-	return int64(nowMillis) > s.options.Now().UnixMilli()+aheadMillisMax
-}
 
 // ResetHistory makes the primary issue only timestamps above floor, the timestamp of a backup that is being restored.
 // If the primary's time is behind floor, it continues as if it had inherited a high-water mark there. The change is

@@ -152,7 +152,7 @@ func (s *Server) nextUpdate(seen *watcherState, heartbeat bool) (*pb.WatchMapRes
 	}
 	update := &pb.WatchMapResponse{
 		Cluster: s.options.Cluster[:], Bound: uint64(s.state.Mark()), CoordinatorPrimary: s.primary.Address, NotMember: s.membership.removed,
-		ClockMillis: s.clockForWatchers(), Lag: wire.Lag(s.lag),
+		ClockMillis: s.clockForWatchers(), Lag: wire.Lag(s.lag.after(0)),
 	}
 	changed := heartbeat || update.Bound != seen.bound || s.primary != seen.primary || s.membership != seen.membership
 	if s.membership.group != nil && s.membership != seen.membership {

@@ -693,8 +693,9 @@ func (x *TimestampsRequest) GetCount() uint32 {
 // absent if timestamps have kept pace, and up to release 1.3.0.
 type TimestampLag struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Until         uint64                 `protobuf:"varint,1,opt,name=until,proto3" json:"until,omitempty"`   // later timestamps have kept pace
-	Millis        uint32                 `protobuf:"varint,2,opt,name=millis,proto3" json:"millis,omitempty"` // the largest value if the delay is unknown
+	Until         uint64                 `protobuf:"varint,1,opt,name=until,proto3" json:"until,omitempty"`                                // later timestamps have kept pace
+	Millis        uint32                 `protobuf:"varint,2,opt,name=millis,proto3" json:"millis,omitempty"`                              // the largest value if the delay is unknown
+	AheadMillis   uint32                 `protobuf:"varint,3,opt,name=ahead_millis,json=aheadMillis,proto3" json:"ahead_millis,omitempty"` // only in the log and in checkpoints: how far timestamps were ahead of the clocks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -739,6 +740,13 @@ func (x *TimestampLag) GetUntil() uint64 {
 func (x *TimestampLag) GetMillis() uint32 {
 	if x != nil {
 		return x.Millis
+	}
+	return 0
+}
+
+func (x *TimestampLag) GetAheadMillis() uint32 {
+	if x != nil {
+		return x.AheadMillis
 	}
 	return 0
 }
@@ -2768,10 +2776,11 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\areplica\x18\x04 \x01(\rR\areplica\x12\x18\n" +
 	"\aaddress\x18\x05 \x01(\tR\aaddress\")\n" +
 	"\x11TimestampsRequest\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\rR\x05count\"<\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\"_\n" +
 	"\fTimestampLag\x12\x14\n" +
 	"\x05until\x18\x01 \x01(\x04R\x05until\x12\x16\n" +
-	"\x06millis\x18\x02 \x01(\rR\x06millis\"@\n" +
+	"\x06millis\x18\x02 \x01(\rR\x06millis\x12!\n" +
+	"\fahead_millis\x18\x03 \x01(\rR\vaheadMillis\"@\n" +
 	"\x12TimestampsResponse\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\"V\n" +
