@@ -109,11 +109,18 @@ func TestRulesOfConsistentReads(t *testing.T) {
 		{"advance", clerk.RuleAdvanceKeepsReads, intentSeesOneState},
 		{"read ahead", clerk.RuleAdvanceDropsReadAhead, readAheadSeesOneState},
 		{"open scan", clerk.RuleScanFollowsSnapshot, openScanSeesOneState},
-		{"shared", clerk.RuleSharedSnapshotStays, snapshotSeesTheSameState},
+		{"shared get", clerk.RuleAdvanceKeepsSharedReads, snapshotSeesTheSameState(getsA)},
+		{"shared scan", clerk.RuleAdvanceKeepsSharedReads, snapshotSeesTheSameState(scansA)},
+		{"shared open scan", clerk.RuleScanFollowsSnapshot, openSnapshotScanSeesOneState},
+		{"timestamp", clerk.RuleKnownTimestampStays, timestampDescribesTheRun},
 		{"condition", clerk.RuleConditionsAreValidated, conditionStillGuards},
 		{"slow", clerk.RuleConsistentRetryTakesTurns, commitsOnChangingKeys},
 		{"late", clerk.RuleTurnAdvancesSnapshot, commitsOnChangingKeys},
-		{"slow scan", clerk.RuleScanTakesTurn, commitsOnGrowingRange},
+		{"slow scan", clerk.RuleConsistentRetryTakesTurns, commitsOnGrowingRange},
+		{"moving scan", clerk.RuleConsistentRetryTakesTurns, commitsOnMovingRange(0, 0)},
+		{"late page", clerk.RuleTurnAdvancesSnapshot, commitsOnMovingRange(300, 0)},
+		{"late scan", clerk.RuleTurnAdvancesSnapshot, commitsOnMovingRange(0, 40)},
+		{"busy snapshot", clerk.RuleConsistentRetryTakesTurns, commitsAfterABusySnapshot},
 		{"snapshot first", clerk.RuleSharedSnapshotFollowsTurn, snapshotFirstNeedsOneRetry},
 		{"hot key", clerk.RuleHotKeysTakeTurns, hotKeyWastesFewRuns},
 		{"linear", clerk.RuleAdvancesAreLimited, advancesStop},
@@ -195,12 +202,65 @@ func openScanSeesOneState(s *readerStage) bool {
 	return fmt.Sprint(seen) == "[1 k/1=1 k/2=1 k/3=1 2 k/3=1 k/2=2 k/1=1]"
 }
 
-func snapshotSeesTheSameState(s *readerStage) (holds bool) {
-	s.update(func(tx *clerk.Txn, _ int) {
-		snapshot, err := tx.Snapshot(s.Context())
+func (s *readerStage) snapshot(tx *clerk.Txn) *clerk.Snapshot {
+	snapshot, err := tx.Snapshot(s.Context())
+	require.NoError(s, err)
+	return snapshot
+}
+
+// sum adds the numbers in a range.
+func (s *readerStage) sum(from clerk.Reader, prefix string) (sum int) {
+	for object, err := range from.Scan(s.Context(), clerk.Prefix(prefix), clerk.ScanOptions{}) {
 		require.NoError(s, err)
-		s.bump("a", "b")
-		holds = s.number(snapshot.GetMulti, "a") == s.number(tx.GetMultiForUpdate, "b")
+		sum += number(clerk.Value{Present: true, Bytes: object.Value})
+	}
+	return sum
+}
+
+func getsA(s *readerStage, snapshot *clerk.Snapshot) int  { return s.number(snapshot.GetMulti, "a") }
+func scansA(s *readerStage, snapshot *clerk.Snapshot) int { return s.sum(snapshot, "a") }
+
+// snapshotSeesTheSameState reads through Txn.Snapshot after one change, and before another.
+func snapshotSeesTheSameState(readA func(*readerStage, *clerk.Snapshot) int) func(*readerStage) bool {
+	return func(s *readerStage) (holds bool) {
+		s.update(func(tx *clerk.Txn, _ int) {
+			snapshot := s.snapshot(tx)
+			s.bump("a", "b", "c")
+			require.Equal(s, 1, s.number(tx.GetMultiForUpdate, "b"), "the view advances")
+			require.Equal(s, 1, readA(s, snapshot), "the snapshot follows")
+			s.bump("a", "c")
+			holds = s.number(tx.GetMultiForUpdate, "c") == 1
+		})
+		return holds
+	}
+}
+
+func openSnapshotScanSeesOneState(s *readerStage) bool {
+	var seen []string
+	s.bump("k/1", "k/3")
+	s.update(func(tx *clerk.Txn, _ int) {
+		change := sync.OnceFunc(func() {
+			s.bump("k/2", "count")
+			seen = append(seen, fmt.Sprint(s.number(tx.GetMultiForUpdate, "count")))
+		})
+		for object, err := range s.snapshot(tx).Scan(s.Context(), clerk.Prefix("k/"), clerk.ScanOptions{Limit: 2}) {
+			require.NoError(s, err)
+			change()
+			seen = append(seen, object.OID)
+		}
+	})
+	return fmt.Sprint(seen) == "[1 k/1 k/2]"
+}
+
+func timestampDescribesTheRun(s *readerStage) (holds bool) {
+	s.update(func(tx *clerk.Txn, _ int) {
+		at := s.snapshot(tx).Timestamp()
+		s.bump("a")
+		seen := s.number(tx.GetMultiForUpdate, "a")
+		require.NoError(s, s.other.ViewAt(s.Context(), at, func(then *clerk.Snapshot) error {
+			holds = seen == s.number(then.GetMulti, "a")
+			return nil
+		}))
 	})
 	return holds
 }
@@ -248,6 +308,45 @@ func commitsOnGrowingRange(s *readerStage) bool {
 	}) < readerRunsMax
 }
 
+// commitsOnMovingRange has a slow function that scans another range in each run. Some constant keys precede its hot
+// key, and the function first scans some other ranges, each of which has just changed.
+func commitsOnMovingRange(constants, earlierScans int) func(*readerStage) bool {
+	return func(s *readerStage) bool {
+		for run := 1; run < readerRunsMax && constants > 0; run++ {
+			s.bump(coldKeys(fmt.Sprint(run), constants)...)
+		}
+		return s.update(func(tx *clerk.Txn, run int) {
+			prefix := fmt.Sprintf("cold/%d/", run)
+			defer s.keepBumping(prefix + "hot")()
+			s.number(tx.GetMulti, "constant")
+			for i := range earlierScans {
+				other := fmt.Sprintf("other/%d/%d/", run, i)
+				s.bump(other)
+				s.sum(tx, other)
+			}
+			time.Sleep(30 * time.Millisecond)
+			s.sum(tx, prefix)
+			time.Sleep(30 * time.Millisecond)
+			s.write(tx, "result")
+			_, _ = tx.Commit(s.Context()) // before the writer stops; Update gets the result
+		}) <= 4
+	}
+}
+
+// commitsAfterABusySnapshot reads a busy key through Txn.Snapshot, and then another hot key in each run.
+func commitsAfterABusySnapshot(s *readerStage) bool {
+	keys := numberedKeys(readerRunsMax)
+	return s.update(func(tx *clerk.Txn, run int) {
+		defer s.keepBumping(keys[run])()
+		defer s.keepBumping("a")()
+		getsA(s, s.snapshot(tx))
+		time.Sleep(30 * time.Millisecond)
+		s.number(tx.GetMulti, keys[run])
+		s.write(tx, keys[run])
+		_, _ = tx.Commit(s.Context()) // before the writers stop; Update gets the result
+	}) <= 4
+}
+
 // runsOnHotKey returns the runs per call of eight callers that increment one key.
 func (s *readerStage) runsOnHotKey(first func(*clerk.Txn)) float64 {
 	const callers, calls = 8, 8
@@ -285,8 +384,7 @@ func snapshotFirstNeedsOneRetry(s *readerStage) bool {
 	})
 	time.Sleep(20 * time.Millisecond)
 	return s.update(func(tx *clerk.Txn, _ int) {
-		_, err := tx.Snapshot(s.Context())
-		require.NoError(s, err)
+		s.snapshot(tx).Timestamp()
 		s.number(tx.GetMulti, "hot")
 		s.write(tx, "hot")
 	}) == 2
@@ -340,6 +438,29 @@ func TestConsistentRunWithoutWritesIsOrderedAtItsSnapshot(t *testing.T) {
 			}
 		}
 		require.Zero(t, s.counter("txn_read_only")+s.counter("commits_queued"))
+	})
+}
+
+func TestSnapshotOfAConsistentRunMayHaveItsOwnGoroutine(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		keys := numberedKeys(8)
+		var last *clerk.Snapshot
+		s.update(func(tx *clerk.Txn, _ int) {
+			var readers sync.WaitGroup
+			defer readers.Wait()
+			for _, key := range keys {
+				snapshot := s.snapshot(tx)
+				last = snapshot
+				readers.Go(func() {
+					assert.Zero(t, s.number(snapshot.GetMulti, "constant")+s.sum(snapshot, "constant"))
+				})
+				s.bump(key)
+				require.Equal(t, 1, s.number(tx.GetMultiForUpdate, key))
+			}
+		})
+		s.bump(keys...)
+		require.Equal(t, len(keys), s.sum(last, "k/"), "the snapshot outlives its run")
 	})
 }
 

@@ -19,7 +19,8 @@ import (
 
 // Commit commits the transaction and returns its timestamp, which is its position in the serial order. See Update for
 // the errors. After an *AbortedError without a Cause, the caller may retry with a new transaction. A transaction
-// without reads and writes commits at timestamp zero.
+// without reads and writes commits at timestamp zero. One that has read nothing does not abort because of a reader: it
+// waits for its turn instead.
 //
 // Commit returns the first *txn.LimitError of Put, Delete or Get, and ErrConcurrentUse if several goroutines used the
 // transaction at once. In both cases the transaction has no effect.
@@ -33,6 +34,9 @@ func (t *Txn) Commit(ctx context.Context) (txn.Timestamp, error) {
 	t.done, t.commitCalled = true, true
 	t.reportSnapshots()
 	scans := t.scans // a refresh replaces them
+	if t.call == nil {
+		defer t.leaveQueues()
+	}
 	t.committed, t.result = t.commitDespiteRenewals(ctx)
 	if t.result != nil {
 		t.reportView(scans)
@@ -58,7 +62,7 @@ func (t *Txn) commitWith(ctx context.Context, guess foldGuess) (txn.Timestamp, e
 		return 0, err
 	}
 	t.fold(&all, guess)
-	call, outcome, err := t.runCommit(ctx, all)
+	call, outcome, err := t.runCommitPastReaders(ctx, all)
 	if err != nil {
 		return 0, err
 	}
@@ -239,6 +243,8 @@ type commitCall struct {
 	latency             *commitLatency
 	firstSent, lastSent time.Time
 	shardAssigned       bool
+	// transitMax is the shards' limit for the transit of an attempt, or 0 if none was announced.
+	transitMax time.Duration
 
 	mu             sync.Mutex // guards all that follows
 	machine        *commit.Machine
@@ -258,6 +264,8 @@ type commitCall struct {
 	done           bool            // the machine has nothing left to send
 	attemptSent    time.Time       // when the last attempt began
 	transit        time.Duration   // the longest time that an attempt needed to reach its shards; see recordTransit
+	attemptTransit time.Duration   // that of the last attempt
+	bytes          int             // of an attempt; set with transit
 	awaitsPrepares bool            // see awaitTransit
 
 	// The initial storage of shards and prepares.
@@ -541,12 +549,13 @@ func failureEvent(send commit.Send, err error) commit.Failed {
 func (call *commitCall) addSizeHints(prepare *pb.PrepareTxnRequest) {
 	whole, slowest := call.workBytes, time.Duration(0)
 	for _, part := range call.parts {
-		bytes := requestBytes(&txn.Transaction{Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions})
+		bytes := partBytes(&part)
 		whole += bytes
 		prepare.Deletes = prepare.Deletes || slices.ContainsFunc(part.Writes, func(w txn.WriteEntry) bool { return w.Kind == txn.Delete })
 		slowest = max(slowest, call.clerk.router.Timeout(uint32(part.Shard), bytes))
 	}
 	slowest += transitAllowance(call.transit)
+	prepare.TransitMillis = uint32(transitAllowance(call.transit).Milliseconds())
 	prepare.WholeBytes, prepare.PatienceMillis = uint64(whole), uint32(slowest.Milliseconds())
 }
 

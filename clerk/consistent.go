@@ -3,6 +3,7 @@ package clerk
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -19,14 +20,15 @@ import (
 // read, whose values the function never sees. If those are newer than the snapshot, the run advances it.
 //
 // Invariant: all values that the function has seen are those at runView.at. The snapshot therefore advances only if
-// none of them has changed. Otherwise the run continues in the past, and fails at its commit if it writes.
+// none of them has changed. Otherwise the run continues in the past, and fails at its commit if it writes. The
+// invariant includes the values from Txn.Snapshot; see sharedView.
 
 const (
-	// Each advance repeats the reads of its run: the gets in one round, and each scan in another. After advancesMax
-	// rounds, turns no longer advance the snapshot. The retry takes those turns together.
+	// Each advance repeats the reads of its run: the gets count as one round, and each scan as another. After
+	// advancesMax rounds, the turns of a first run no longer advance the snapshot. The retry takes those turns together.
 	advancesMax = 16
-	// conflictKeysMax is the number of keys of its conflicts that a call remembers.
-	conflictKeysMax = 64
+	// expiriesMax is the number of runs that may outlast the history before their call fails. One may be a stall.
+	expiriesMax = 2
 	// readAheadTimeout limits a snapshot read of keys that the function may not need.
 	readAheadTimeout = time.Second
 )
@@ -34,14 +36,16 @@ const (
 // runView is the snapshot of one run.
 type runView struct {
 	isEnabled bool
-	// isPinned is set once a read has changed, and isShared once Txn.Snapshot has returned the snapshot.
-	isPinned, isShared bool
-	advances           int           // in rounds
-	at                 txn.Timestamp // 0 before the first read
-	// retry is what the run's first turn can use from the previous run, and conflicts are the keys on which earlier
-	// runs have failed. Txn.local has only values of the snapshot.
-	retry     *localValues
-	conflicts []string
+	// isPinned is set once the snapshot cannot advance. changedKey is then the read that has changed, if one has.
+	isPinned   bool
+	changedKey string
+	advances   int           // in rounds
+	at         txn.Timestamp // 0 before the first read
+	// expiry is the ErrSnapshotTooOld that has ended the run, or nil.
+	expiry error
+	// retry is what the run's first turn can use from the previous run. Txn.local has only values of the snapshot.
+	retry  *localValues
+	shared *sharedView // nil until Txn.Snapshot is called
 }
 
 // beginView adapts a new run to consistent reads.
@@ -54,15 +58,19 @@ func (u *updateCall) beginView(t *Txn, isRetry bool) {
 	}
 	if isRetry {
 		t.view.retry = new(t.local)
-		t.view.conflicts = u.conflictKeys
 	}
 	t.local = localValues{previous: t.local.previous} // rule: OnlySnapshotValues
 }
 
-func (u *updateCall) rememberConflict(verdict txn.Verdict) {
-	if u.clerk.options.ConsistentReads {
-		keys := slices.Concat(verdict.OIDs, u.conflictKeys)
-		u.conflictKeys = keys[:min(len(keys), conflictKeysMax)]
+// countExpiry ends a call whose runs keep outlasting the history, by giving its conflict a Cause.
+func (u *updateCall) countExpiry(view *runView, conflict *AbortedError) {
+	if view.expiry == nil {
+		return
+	}
+	u.expiries++
+	if u.expiries >= expiriesMax { // rule: ExpiriesAreLimited
+		conflict.Cause = fmt.Errorf("the function takes longer than the history: %w", view.expiry)
+		conflict.Last = nil
 	}
 }
 
@@ -110,7 +118,7 @@ func (t *Txn) readConsistently(ctx context.Context, oids []string, intent readIn
 		if !errors.Is(err, ErrSnapshotTooOld) {
 			return err
 		}
-		if err := t.replaceSnapshot(ctx, oids[0]); err != nil {
+		if err := t.replaceSnapshot(ctx, err); err != nil {
 			return err
 		}
 	}
@@ -130,7 +138,7 @@ func (t *Txn) expectsConflict(oids []string, intent readIntent) bool {
 	if t.reservations() == nil {
 		return false
 	}
-	if intent == writeIntent || t.local.previous.writes != nil { // rule: ConsistentRetryTakesTurns
+	if intent == writeIntent || t.isRetry() { // rule: ConsistentRetryTakesTurns
 		return true
 	}
 	return len(oids) <= turns.ProfiledKeysMax && slices.ContainsFunc(oids, func(oid string) bool {
@@ -177,33 +185,17 @@ func (t *Txn) readSnapshotAhead(ctx context.Context, oids []string) {
 	t.local.knownAt = t.clerk.env.Now()
 }
 
-// openScan prepares the snapshot for a scan. If an earlier run has failed on a key of the range, an ordinary scan
-// reserves its first page beforehand.
-func (t *Txn) openScan(ctx context.Context, within Range, options ScanOptions) error {
-	if t.reservations() != nil && slices.ContainsFunc(t.view.conflicts, within.Contains) { // rule: ScanTakesTurn
-		turn := t.clerk.newScanMerger(ctx, nil, t.reservations(), within, options)
-		defer turn.stop()
-		if _, err := turn.next(ctx); err != nil {
-			return err
-		}
-		if err := t.advanceForTurn(ctx, t.beginAuxiliary()); err != nil {
-			return err
-		}
-	}
-	return t.openView(ctx)
-}
-
 func (t *Txn) advanceForTurn(ctx context.Context, turn *Txn) error {
-	if t.view.at != 0 && t.view.advances >= advancesMax { // rule: TurnAdvancesSnapshot, AdvancesAreLimited
+	if t.view.at != 0 && !t.isRetry() && t.view.advances >= advancesMax { // rule: AdvancesAreLimited
 		return nil
 	}
 	t.view.advances += 1 + len(t.scans)
-	return t.advance(ctx, turn)
+	return t.advance(ctx, turn) // rule: TurnAdvancesSnapshot
 }
 
 // advance moves the snapshot to a timestamp after the reads of an auxiliary transaction, or pins it.
 func (t *Txn) advance(ctx context.Context, after *Txn) error {
-	if t.view.isPinned || t.view.isShared { // rule: SharedSnapshotStays
+	if t.view.isPinned {
 		return nil
 	}
 	after.dropUnusableTimestamps()
@@ -212,8 +204,12 @@ func (t *Txn) advance(ctx context.Context, after *Txn) error {
 		return err
 	}
 	changed, err := t.findChangedRead(ctx, to)
+	if changed == "" && err == nil && t.view.shared != nil { // rule: AdvanceKeepsSharedReads
+		changed, err = t.view.shared.findChangedRead(ctx, to)
+	}
 	if changed != "" || errors.Is(err, ErrSnapshotTooOld) { // rule: AdvanceKeepsReads
 		t.view.isPinned = true
+		t.view.changedKey = changed
 		return nil
 	}
 	if err != nil {
@@ -226,50 +222,16 @@ func (t *Txn) advance(ctx context.Context, after *Txn) error {
 	return nil
 }
 
-// replaceSnapshot is called when a shard no longer has the snapshot for a read of a key. If the snapshot cannot
-// advance, the run ends with a conflict.
-func (t *Txn) replaceSnapshot(ctx context.Context, oid string) error {
+// replaceSnapshot is called with the error of a shard that no longer has the snapshot. If the snapshot cannot advance,
+// the run ends with a conflict.
+func (t *Txn) replaceSnapshot(ctx context.Context, tooOld error) error {
 	expired := t.view.at
 	if err := t.advance(ctx, t.beginAuxiliary()); err != nil || t.view.at != expired {
 		return err
 	}
-	t.staleKey = oid
+	t.view.expiry = tooOld
+	t.staleKey = t.view.changedKey
 	return t.poison(t.staleError())
-}
-
-// followView continues a scan at the run's snapshot, if that has advanced.
-func (s *txnScan) followView(ctx context.Context) {
-	t := s.txn
-	if s.shards.timestamp == t.view.at { // rule: ScanFollowsSnapshot
-		return
-	}
-	rest := s.within
-	switch {
-	case !s.recorded:
-	case s.read.reverse:
-		rest.To = s.read.covers.From
-	default:
-		rest.From = s.read.covers.To
-	}
-	s.shards.stop()
-	s.shards = t.clerk.newScanMerger(ctx, t.snapshotAt(t.view.at), t.reservations(), rest, s.shards.options)
-	s.ahead = nil
-}
-
-// fetchAhead gets the next result of the shards, unless the scan has it.
-func (s *txnScan) fetchAhead(ctx context.Context) (err error) {
-	for {
-		s.followView(ctx)
-		if s.ahead == nil && !s.shards.ended {
-			s.ahead, err = s.shards.next(ctx)
-		}
-		if !s.txn.view.isEnabled || !errors.Is(err, ErrSnapshotTooOld) {
-			return err
-		}
-		if err = s.txn.replaceSnapshot(ctx, max(s.within.From, "\x00")); err != nil {
-			return err
-		}
-	}
 }
 
 // reportView passes what the function has seen to Hooks.Viewed, for a run that Hooks.Committed does not report.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/text/keytext"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -102,7 +103,8 @@ type AbortedError struct {
 	// Attempt is the last attempt, or zero if no attempt was sent.
 	Attempt txn.Attempt
 	// Verdict is the rejection that aborted the transaction; its Reason, OIDs and Other describe the conflict. It is
-	// zero if the clerk stopped before any shard rejected the transaction.
+	// zero if the clerk stopped before any shard rejected the transaction. txn.ConflictWithPrepared with keys, but
+	// without Other, means that the transaction had to yield them to a call of Update whose turn it was.
 	Verdict txn.Verdict
 	// Cause is why the transaction was not retried: the context's error, ErrClosed, ErrUnavailable if no timestamp was
 	// available, or an error that every retry would get too. It is nil after a plain conflict.
@@ -133,7 +135,9 @@ const keysInErrorMax = 5
 // verdictText formats the reason, the first keys, the conflicting transaction and the shard of a rejection, as far as
 // they are known.
 func verdictText(v txn.Verdict) (text string) {
-	if v.Reason != txn.ReasonNone {
+	if callopt.IsReserved(v) {
+		text = "another transaction has a reservation"
+	} else if v.Reason != txn.ReasonNone {
 		text = v.Reason.String()
 	}
 	if len(v.OIDs) > 0 {

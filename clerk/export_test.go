@@ -15,16 +15,21 @@ const (
 	RuleStaleRunIsRetried      = ruleStaleRunIsRetried
 	RuleCheckToleratesRenewals = ruleCheckToleratesRenewals
 
+	RuleExpiriesAreLimited         = ruleExpiriesAreLimited
+	RuleTransitIsLimited           = ruleTransitIsLimited
+	RuleBlindCommitIsRepeated      = ruleBlindCommitIsRepeated
+	RuleRetriedScanHasNewTimestamp = ruleRetriedScanHasNewTimestamp
+
 	RuleSnapshotIsFresh           = ruleSnapshotIsFresh
 	RuleOnlySnapshotValues        = ruleOnlySnapshotValues
 	RuleAdvanceKeepsReads         = ruleAdvanceKeepsReads
 	RuleAdvanceDropsReadAhead     = ruleAdvanceDropsReadAhead
 	RuleScanFollowsSnapshot       = ruleScanFollowsSnapshot
-	RuleSharedSnapshotStays       = ruleSharedSnapshotStays
+	RuleAdvanceKeepsSharedReads   = ruleAdvanceKeepsSharedReads
+	RuleKnownTimestampStays       = ruleKnownTimestampStays
 	RuleConditionsAreValidated    = ruleConditionsAreValidated
 	RuleConsistentRetryTakesTurns = ruleConsistentRetryTakesTurns
 	RuleHotKeysTakeTurns          = ruleHotKeysTakeTurns
-	RuleScanTakesTurn             = ruleScanTakesTurn
 	RuleSharedSnapshotFollowsTurn = ruleSharedSnapshotFollowsTurn
 	RuleTurnAdvancesSnapshot      = ruleTurnAdvancesSnapshot
 	RuleAdvancesAreLimited        = ruleAdvancesAreLimited

@@ -2,9 +2,9 @@ package clerk
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
@@ -14,8 +14,8 @@ import (
 
 // The reads of a run may show a state that never existed, such as a cycle of parent pointers. A function could follow
 // that forever without sending a request. So a read fails once the run cannot commit: its context has ended, or a check
-// has found that an earlier read is stale. Only runs that repeat reads are checked, because the limits of a transaction
-// end the others.
+// has found that an earlier read is stale. A run is checked only while it makes no progress, because the limits of a
+// transaction end the others.
 
 const (
 	// firstCheckRepeats is the number of repeated reads before the first check of a fast loop. It then doubles.
@@ -25,19 +25,28 @@ const (
 	clockRepeats  = 32
 	// checkSpacing times the duration of a check is the least interval that follows it.
 	checkSpacing = 10
+	// concurrentChecks is the number of scans that a check repeats at once.
+	concurrentChecks = 32
 )
 
 // checkSchedule decides when the reads of a run are checked. Its times count from the start of the run.
 type checkSchedule struct {
-	keys    int // of the transaction, at its last read
-	repeats int
-	next    time.Duration
+	keys, scans int // of the transaction, at its last read
+	repeats     int // the reads since the last progress
+	next        time.Duration
+	// ranges has the index of the first scan of each range. It is built only up to indexed, because most runs never
+	// need it.
+	ranges  map[Range]int
+	indexed int
 }
 
-// isDue is called before each read. The previous read was a repeat if it has added no key to the transaction.
-func (s *checkSchedule) isDue(keys int, age func() time.Duration) bool {
-	if keys != s.keys {
-		s.keys = keys
+// isDue is called before each read. A run makes progress when it adds a key to the transaction, or scans a new range.
+func (s *checkSchedule) isDue(keys int, scans []*rangeRead, age func() time.Duration) bool {
+	hasProgressed := keys != s.keys || (len(scans) > s.scans && s.endsWithNewRange(scans))
+	s.keys = keys
+	s.scans = len(scans)
+	if hasProgressed {
+		s.repeats = 0
 		return false
 	}
 	s.repeats++
@@ -45,6 +54,20 @@ func (s *checkSchedule) isDue(keys int, age func() time.Duration) bool {
 		return true
 	}
 	return s.repeats%clockRepeats == 0 && age() >= max(s.next, checkInterval)
+}
+
+// endsWithNewRange reports whether the last scan is the first of its range.
+func (s *checkSchedule) endsWithNewRange(scans []*rangeRead) bool {
+	if s.ranges == nil {
+		s.ranges = map[Range]int{}
+	}
+	for ; s.indexed < len(scans); s.indexed++ {
+		if _, known := s.ranges[scans[s.indexed].covers]; !known {
+			s.ranges[scans[s.indexed].covers] = s.indexed
+		}
+	}
+	last := len(scans) - 1
+	return s.ranges[scans[last].covers] == last
 }
 
 func (s *checkSchedule) recordCheck(began, ended time.Duration) {
@@ -59,7 +82,7 @@ func (t *Txn) isGuarded() bool { return t.call == nil || !t.call.reservations.is
 // guardRead is called before a read. It returns an error if the transaction cannot commit.
 func (t *Txn) guardRead(ctx context.Context) error {
 	err := t.checkAlive(ctx)
-	if err != nil || !t.isGuarded() || t.view.isEnabled || !t.checks.isDue(t.keys+t.scannedKeys(), t.age) {
+	if err != nil || !t.isGuarded() || t.view.isEnabled || !t.checks.isDue(t.keys+t.scannedKeys(), t.scans, t.age) {
 		return err
 	}
 	began := t.age()
@@ -87,15 +110,19 @@ func (t *Txn) checkAlive(ctx context.Context) error {
 	return t.staleError()
 }
 
-// staleError returns the conflict that a check has found, or nil.
+// staleError returns the conflict that has ended the run before its commit, or nil.
 func (t *Txn) staleError() error {
-	if t.staleKey == "" {
+	switch {
+	case t.staleKey != "":
+		return &AbortedError{Last: t.view.expiry, Verdict: txn.Verdict{
+			Status: txn.StatusRefused, Reason: txn.StaleRead, OIDs: []string{t.staleKey},
+			Shard: t.clerk.router.Map().Locate(t.staleKey),
+		}}
+	case t.view.expiry != nil:
+		return &AbortedError{Last: t.view.expiry, Verdict: txn.Verdict{Status: txn.StatusRefused, Reason: txn.TooOld}}
+	default:
 		return nil
 	}
-	return &AbortedError{Verdict: txn.Verdict{
-		Status: txn.StatusRefused, Reason: txn.StaleRead, OIDs: []string{t.staleKey},
-		Shard: t.clerk.router.Map().Locate(t.staleKey),
-	}}
 }
 
 // findStaleRead returns a key that differs between the transaction's reads and a new snapshot. It returns "" if there
@@ -120,44 +147,73 @@ func (t *Txn) findStaleRead(ctx context.Context) string {
 
 // findChangedRead returns a key that differs between the transaction's reads and a snapshot, or "".
 func (t *Txn) findChangedRead(ctx context.Context, at txn.Timestamp) (oid string, err error) {
-	oid, err = t.findStaleKey(ctx, at, t.footprint().reads)
-	for i := 0; oid == "" && err == nil && i < len(t.scans); i++ {
-		oid, err = t.findStaleInScan(ctx, at, t.scans[i])
+	t.reservations().renew()
+	oid, err = t.findChangedKey(ctx, at, t.footprint().reads, t.hasChanged)
+	if oid != "" || err != nil {
+		return oid, err
+	}
+	return t.findChangedScan(ctx, at, t.scans)
+}
+
+// hasChanged compares a value with the one that the transaction has read.
+func (t *Txn) hasChanged(after readValue) bool {
+	oid := after.entry.OID
+	before, _ := t.reads.get(oid)
+	isEqual := before.present == after.present && bytes.Equal(before.value, after.value)
+	if isEqual && (!t.view.isEnabled || before.entry.Print == after.entry.Print) {
+		return false
+	}
+	_, tolerant := t.tolerant.keys[oid]
+	return !tolerant || !t.isRenewal(oid, before.value, after.value)
+}
+
+// findChangedKey reads keys from a snapshot, and returns one whose value has changed, or "".
+func (t *Txn) findChangedKey(
+	ctx context.Context, at txn.Timestamp, oids []string, hasChanged func(readValue) bool,
+) (changed string, err error) {
+	err = t.readSnapshot(ctx, at, oids, func(after readValue) {
+		if changed == "" && hasChanged(after) {
+			changed = after.entry.OID
+		}
+	})
+	if half := len(oids) / 2; half > 0 && errors.Is(err, txn.ErrLimit) { // the values exceed one response
+		if changed, err = t.findChangedKey(ctx, at, oids[:half], hasChanged); changed != "" || err != nil {
+			return changed, err
+		}
+		return t.findChangedKey(ctx, at, oids[half:], hasChanged)
+	}
+	return changed, err
+}
+
+// findChangedScan repeats scans on a snapshot, and returns a key that differs, or "".
+func (t *Txn) findChangedScan(ctx context.Context, at txn.Timestamp, scans []*rangeRead) (oid string, err error) {
+	for batch := range slices.Chunk(scans, concurrentChecks) {
+		t.reservations().renew()
+		repeated := make([]*scanMerger, len(batch))
+		for i, scan := range batch {
+			options := ScanOptions{KeysOnly: scan.namesOnly, Reverse: scan.reverse, Limit: len(scan.found) + 1}
+			repeated[i] = t.clerk.newScanMerger(ctx, t.snapshotAt(at), nil, scan.covers, options)
+		}
+		for i, current := range repeated {
+			if oid == "" && err == nil {
+				oid, err = t.findStaleInScan(ctx, batch[i], current)
+			}
+			current.stop()
+		}
+		if oid != "" || err != nil {
+			break
+		}
 	}
 	return oid, err
 }
 
-func (t *Txn) findStaleKey(ctx context.Context, at txn.Timestamp, oids []string) (stale string, err error) {
-	err = t.readSnapshot(ctx, at, oids, func(after readValue) {
-		oid := after.entry.OID
-		before, _ := t.reads.get(oid)
-		isEqual := before.present == after.present && bytes.Equal(before.value, after.value)
-		if isEqual && (!t.view.isEnabled || before.entry.Print == after.entry.Print) {
-			return
-		}
-		if _, tolerant := t.tolerant.keys[oid]; !tolerant || !t.isRenewal(oid, before.value, after.value) {
-			stale = cmp.Or(stale, oid)
-		}
-	})
-	if half := len(oids) / 2; half > 0 && errors.Is(err, txn.ErrLimit) { // the values exceed one response
-		if stale, err = t.findStaleKey(ctx, at, oids[:half]); stale != "" || err != nil {
-			return stale, err
-		}
-		return t.findStaleKey(ctx, at, oids[half:])
-	}
-	return stale, err
-}
-
-func (t *Txn) findStaleInScan(ctx context.Context, at txn.Timestamp, scan *rangeRead) (string, error) {
-	options := ScanOptions{KeysOnly: scan.namesOnly, Reverse: scan.reverse, Limit: len(scan.found) + 1}
-	current := t.clerk.newScanMerger(ctx, t.snapshotAt(at), nil, scan.covers, options)
-	defer current.stop()
+func (t *Txn) findStaleInScan(ctx context.Context, scan *rangeRead, current *scanMerger) (string, error) {
 	for _, before := range scan.found {
 		after, err := current.next(ctx)
 		switch {
 		case err != nil:
 			return "", err
-		case after == nil || options.compare(before.oid, after.OID) < 0:
+		case after == nil || current.options.compare(before.oid, after.OID) < 0:
 			return before.oid, nil
 		case before.oid != after.OID:
 			return after.OID, nil

@@ -77,7 +77,8 @@ type Options struct {
 	//
 	// A transaction that reads and writes needs one more round trip, and hot keys have a lower throughput. CacheBytes
 	// has no effect, because only a shard knows whether a cached value is current. If a run outlasts the shards'
-	// history and one of its reads has changed, it fails with a conflict.
+	// history and one of its reads has changed, it fails with a conflict. The second time, Update returns
+	// ErrSnapshotTooOld.
 	ConsistentReads bool
 	// Hooks are called after each transaction.
 	Hooks Hooks

@@ -140,6 +140,9 @@ func (r *reservations) annotateLocked(request *pb.Request) *pb.Request {
 	if flags.LastWait {
 		request.RunFlags |= wire.RunLastWait
 	}
+	if flags.KeepsTurn {
+		request.RunFlags |= wire.RunKeepsTurn
+	}
 	if flags.LimitsWait {
 		request.QueueMillis = wire.QueueMillis(time.Duration(flags.WaitMax))
 	}

@@ -33,7 +33,7 @@ type footprint struct {
 func (t *Txn) footprint() footprint {
 	f := footprint{reads: make([]string, 0, t.reads.len()), writes: make(map[string]bool, t.writes.len())}
 	f.waitsByReading = t.reads.len() > 0 && len(t.conditions) == 0
-	if t.view.isShared { // the retry needs its turn before it chooses a snapshot; rule: SharedSnapshotFollowsTurn
+	if t.view.shared != nil { // the retry needs its turn before it chooses a snapshot; rule: SharedSnapshotFollowsTurn
 		f.waitsByReading = false
 	}
 	for oid := range t.reads.all {
@@ -45,6 +45,10 @@ func (t *Txn) footprint() footprint {
 	}
 	return f
 }
+
+// isRetry reports whether the run follows one that a shard has rejected. Such a run takes no shortcut that could cost it
+// its turn.
+func (t *Txn) isRetry() bool { return t.local.previous.writes != nil }
 
 // expectedWrites returns pb.ReadRequest.ExpectedWrites for some keys. A retry expects the writes of the previous run.
 // In a first run the shard guesses.

@@ -34,6 +34,15 @@ const (
 	// ruleCheckToleratesRenewals: a renewal that the commit would tolerate does not end a run.
 	ruleCheckToleratesRenewals
 
+	// Only a conflict is retried without limit. The scenarios are in cluster_progress_test.go.
+
+	// ruleExpiriesAreLimited: a call ends when a second run outlasts the history.
+	ruleExpiriesAreLimited
+	// ruleTransitIsLimited: a commit ends when an announced attempt takes longer than the shards grant.
+	ruleTransitIsLimited
+	// ruleBlindCommitIsRepeated: a commit that has read nothing has no conflict with a reader.
+	ruleBlindCommitIsRepeated
+
 	// Consistent reads. Their scenarios are in cluster_consistent_test.go.
 
 	// ruleSnapshotIsFresh: the snapshot of a run is issued after the run has begun.
@@ -46,13 +55,15 @@ const (
 	ruleAdvanceDropsReadAhead
 	// ruleScanFollowsSnapshot: a scan in progress continues at the advanced snapshot.
 	ruleScanFollowsSnapshot
-	// ruleSharedSnapshotStays: a snapshot that Txn.Snapshot has returned does not advance.
-	ruleSharedSnapshotStays
+	// ruleAdvanceKeepsSharedReads: the snapshot advances only if no read through Txn.Snapshot has changed.
+	ruleAdvanceKeepsSharedReads
+	// ruleKnownTimestampStays: a snapshot whose timestamp the function has seen does not advance.
+	ruleKnownTimestampStays
 	// ruleConditionsAreValidated: a run with a condition is validated, even if it writes nothing.
 	ruleConditionsAreValidated
 	// ruleTurnAdvancesSnapshot: a turn advances the snapshot, so that a function can read a hot key late.
 	ruleTurnAdvancesSnapshot
-	// ruleAdvancesAreLimited: the reads of a run are linear in its keys.
+	// ruleAdvancesAreLimited: the reads of a first run are linear in its keys.
 	ruleAdvancesAreLimited
 	// ruleSnapshotIsReadAhead: a retry reads the keys of the previous run from its snapshot in one round.
 	ruleSnapshotIsReadAhead
@@ -84,14 +95,14 @@ const (
 	// ruleLeaveSilentShard: a retry stops waiting for a shard of the previous run that is silent.
 	ruleLeaveSilentShard
 
-	// A consistent run that cannot afford to lose keeps the order of age.
+	// A call that cannot afford to lose keeps the order of age.
 
-	// ruleConsistentRetryTakesTurns: a retry takes its turn before it reads from a snapshot.
+	// ruleRetriedScanHasNewTimestamp: a retry that has scanned uses no early timestamp, which a shard may refuse.
+	ruleRetriedScanHasNewTimestamp
+	// ruleConsistentRetryTakesTurns: a retry takes its turn at every key and range that it reads from a snapshot.
 	ruleConsistentRetryTakesTurns
 	// ruleHotKeysTakeTurns: so does a first run, at a contended key that calls usually write.
 	ruleHotKeysTakeTurns
-	// ruleScanTakesTurn: so does a scan of a range in which the call has had a conflict.
-	ruleScanTakesTurn
 	// ruleSharedSnapshotFollowsTurn: the retry of a run that has called Txn.Snapshot begins with its turn.
 	ruleSharedSnapshotFollowsTurn
 )

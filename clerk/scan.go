@@ -71,10 +71,14 @@ func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) 
 			yield(Object{}, err)
 			return
 		}
+		if s.shared != nil {
+			s.shared.scan(ctx, s, within, options, yield)
+			return
+		}
 		m := s.clerk.newScanMerger(ctx, s, nil, within, options)
 		defer m.stop()
 		if s.clerk.options.Hooks.Viewed != nil {
-			defer s.recordScan(m, options)
+			defer func() { s.recordScan(m.covered(), m.reads, options) }()
 		}
 		for {
 			found, err := m.next(ctx)
@@ -90,13 +94,14 @@ func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) 
 }
 
 // recordScan keeps the results of a scan for Hooks.Viewed.
-func (s *Snapshot) recordScan(m *scanMerger, options ScanOptions) {
+func (s *Snapshot) recordScan(covered []Range, reads []Read, options ScanOptions) {
 	if !options.KeysOnly && options.ChangedSince == 0 {
-		s.ranges, s.reads = append(s.ranges, m.covered()...), append(s.reads, m.reads...)
+		s.ranges = append(s.ranges, covered...)
+		s.reads = append(s.reads, reads...)
 		return
 	}
-	s.keyRanges = append(s.keyRanges, m.covered()...)
-	for _, read := range m.reads {
+	s.keyRanges = append(s.keyRanges, covered...)
+	for _, read := range reads {
 		s.keys = append(s.keys, read.OID)
 	}
 }
@@ -171,6 +176,11 @@ type pageResult struct {
 type scanResult struct {
 	Object
 	fingerprint uint64 // of the value
+}
+
+// asRead converts the result to the form that Hooks report.
+func (r *scanResult) asRead() Read {
+	return Read{OID: r.OID, Version: r.Version, Value: Value{Present: true, Bytes: r.Value}}
 }
 
 func (c *Clerk) newScanMerger(ctx context.Context, at *Snapshot, reserved *reservations, within Range, options ScanOptions) *scanMerger {
@@ -269,7 +279,7 @@ func (m *scanMerger) next(ctx context.Context) (*scanResult, error) {
 	first.found, m.last = first.found[1:], object.OID
 	m.wanted--
 	if m.clerk.options.Hooks.Viewed != nil && m.timestamp != 0 {
-		m.reads = append(m.reads, Read{OID: object.OID, Version: object.Version, Value: Value{Present: true, Bytes: object.Value}})
+		m.reads = append(m.reads, object.asRead())
 	}
 	return object, nil
 }

@@ -1,6 +1,7 @@
 package clerk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,8 @@ type Snapshot struct {
 	watch *stopwatch
 	// timestamp is 0 until the read of a snapshot from viewKeys.
 	timestamp txn.Timestamp
+	// shared is set for Txn.Snapshot with consistent reads. The timestamp then follows that of the run.
+	shared    *sharedView
 	anywhere  bool   // any replica may serve the reads; see ViewAgo
 	admitted  bool   // the call has sent a request to a shard
 	estimated bool   // the timestamp may not have been issued
@@ -64,7 +67,9 @@ func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*
 // Snapshot returns a current snapshot whose reads are not validated at commit and so cause no conflicts. Use it for
 // data that may change before the commit, such as a list of candidates. It does not see the transaction's own writes,
 // and precedes the transaction in the serial order. With Options.ConsistentReads, it has the same state as the
-// transaction's other reads, which then stay at that state. So call GetForUpdate for hot keys beforehand.
+// transaction's other reads. That state can advance, to a hot key's newest value or because the history ends, only
+// until a key changes that either has read, or Snapshot.Timestamp is called. So call GetForUpdate for hot keys
+// beforehand.
 func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if err := t.enter(); err != nil {
 		return nil, err
@@ -79,8 +84,14 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 		return nil, err
 	}
 	s := &Snapshot{clerk: t.clerk, watch: t.watch(), timestamp: timestamp, admitted: t.admitted}
+	if t.view.isEnabled {
+		s.shared = t.shareView()
+	}
 	if t.clerk.options.Hooks.Viewed != nil {
-		t.snapshots = append(t.snapshots, func() { s.report(began) })
+		t.snapshots = append(t.snapshots, func() {
+			s.timestamp = cmp.Or(t.view.at, s.timestamp)
+			s.report(began)
+		})
 	}
 	return s, nil
 }
@@ -89,7 +100,6 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 func (t *Txn) snapshotTimestamp(ctx context.Context) (timestamp txn.Timestamp, began time.Time, err error) {
 	if t.view.isEnabled {
 		err = t.openView(ctx)
-		t.view.isShared = err == nil
 		return t.view.at, t.began, err
 	}
 	t.snapshotted = true
@@ -128,7 +138,12 @@ func (s *Snapshot) report(began time.Time) {
 }
 
 // Timestamp returns the snapshot's position in the serial order.
-func (s *Snapshot) Timestamp() txn.Timestamp { return s.timestamp }
+func (s *Snapshot) Timestamp() txn.Timestamp {
+	if s.shared != nil {
+		return s.shared.timestamp()
+	}
+	return s.timestamp
+}
 
 // Get returns the value of a key in the snapshot, or ErrNotFound. The value must not be modified.
 func (s *Snapshot) Get(ctx context.Context, oid string) ([]byte, error) {
@@ -182,6 +197,13 @@ func (s *Snapshot) Objects(ctx context.Context, oids ...string) (map[string]Obje
 }
 
 func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid string, value *pb.Value)) error {
+	if s.shared != nil {
+		return s.shared.fetch(ctx, s, oids, take)
+	}
+	return s.fetchAtTimestamp(ctx, oids, take)
+}
+
+func (s *Snapshot) fetchAtTimestamp(ctx context.Context, oids []string, take func(oid string, value *pb.Value)) error {
 	defer s.watch.start(stageReads).end()
 	if !s.admitted && !s.anywhere {
 		if err := s.clerk.admitRead(ctx, oids); err != nil {

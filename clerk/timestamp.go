@@ -106,6 +106,10 @@ func chooseTimestamp(s timestampState) timestampSource {
 // supplyTimestamp passes the machine a timestamp for its next attempt, or cancels it.
 func (call *commitCall) supplyTimestamp(ctx context.Context, t *Txn) {
 	transit := call.awaitTransit(ctx)
+	if err := call.checkTransit(); err != nil {
+		call.cancel(&call.permanentErr, err)
+		return
+	}
 	source := chooseTimestamp(call.timestampState(t, transit))
 	if source == sourceRestart {
 		call.restarting = true
@@ -143,6 +147,7 @@ func (call *commitCall) timestampState(t *Txn, transit time.Duration) timestampS
 	}
 	onDemand := !call.prefetched && !call.lastSent.IsZero()
 	call.attemptSent = now
+	call.attemptTransit = 0
 	if call.prefetched && transit == 0 && call.offered > call.machine.Attempt().TS {
 		t.piggybacked = call.offered
 	}
@@ -258,11 +263,17 @@ func (t *Txn) prefetchTimestamp() {
 // Such a timestamp predates the call of Commit. The caller cannot observe this, because the shards reject it if a
 // later transaction has written one of the keys that this one reads, scans or writes. That check does not cover
 // expiry, conditions or snapshots, so a transaction with any of these needs a new timestamp.
+//
+// So does a retry that has scanned. A shard may refuse an early timestamp for a range whose keys expire, or are many.
+// The other shards would have passed on their turns by then, in every run.
 func (t *Txn) dropUnusableTimestamps() {
 	if t.piggybacked == 0 && !t.prefetch.requested() {
 		return
 	}
 	now, plain := t.clerk.env.Now(), len(t.conditions) == 0 && !t.snapshotted && !t.expires() && t.scansAreGuards()
+	if len(t.scans) > 0 && t.isRetry() { // rule: RetriedScanHasNewTimestamp
+		plain = false
+	}
 	if !plain || now.Sub(t.prefetch.sent) > prefetchAgeMax {
 		t.prefetch.discard()
 	}

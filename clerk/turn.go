@@ -220,6 +220,35 @@ func (r *reservations) isGranted() bool {
 	return r.turns.IsGranted()
 }
 
+// isStrict is turns.Call.IsStrict.
+func (r *reservations) isStrict() bool {
+	if r == nil {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.turns.IsStrict()
+}
+
+// overlongRun is turns.Call.OverlongRun.
+func (r *reservations) overlongRun() time.Duration {
+	if r == nil {
+		return 0
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Duration(r.turns.OverlongRun(r.now()))
+}
+
+// recordTransit notes how long a commit has needed to reach a shard.
+func (r *reservations) recordTransit(transit time.Duration) {
+	if r != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.turns.CommitArrived(int64(transit))
+	}
+}
+
 // beginWait is called before a retry waits for its turn.
 func (r *reservations) beginWait() {
 	r.mu.Lock()

@@ -20,7 +20,7 @@ import (
 // consistent only if it commits.
 //
 // Every read fails with ErrUnavailable once its context or that of Update has ended, even if it needs no request. If a
-// transaction keeps repeating reads, the clerk checks periodically whether they are still valid. Once they are not,
+// transaction only repeats reads, the clerk checks periodically whether they are still valid. Once they are not,
 // every read and Commit return an *AbortedError, and Update retries the function.
 //
 // A Txn must be used by one goroutine at a time. A concurrent call returns ErrConcurrentUse, and so does Commit
@@ -487,6 +487,7 @@ func (t *Txn) enter() error {
 		t.concurrent.Store(true)
 		return ErrConcurrentUse
 	}
+	t.view.shared.lock()
 	if t.done {
 		t.leave()
 		return ErrTxnDone
@@ -494,7 +495,10 @@ func (t *Txn) enter() error {
 	return nil
 }
 
-func (t *Txn) leave() { t.busy.Store(false) }
+func (t *Txn) leave() {
+	t.view.shared.unlock()
+	t.busy.Store(false)
+}
 
 // Abort ends the transaction without effect. It sends no request, because writes are buffered until Commit.
 func (t *Txn) Abort() {

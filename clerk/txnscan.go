@@ -2,6 +2,7 @@ package clerk
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"math"
 	"strings"
@@ -55,7 +56,7 @@ func (t *Txn) Scan(ctx context.Context, within Range, options ScanOptions) iter.
 			yield(Object{}, err)
 			return
 		}
-		defer func() { s.shards.stop() }() // followView may replace it
+		defer s.stop()
 		for n := 0; options.Limit == 0 || n < options.Limit; n++ {
 			object, err := s.next(ctx)
 			if err != nil {
@@ -71,14 +72,9 @@ func (t *Txn) Scan(ctx context.Context, within Range, options ScanOptions) iter.
 
 // txnScan merges the transaction's own writes into the results of the shards.
 type txnScan struct {
-	txn         *Txn
-	within      Range
-	shards      *scanMerger
-	ahead       *scanResult      // the next result of the shards, or nil if not fetched yet
+	rangeReader
 	writes      []txn.WriteEntry // the transaction's remaining writes, in scan order
 	laterWrites map[string][]txn.WriteEntry
-	read        *rangeRead
-	recorded    bool          // read is in txn.scans
 	tolerant    bool          // of renewals; see refresh.go
 	now         txn.Timestamp // 0 until expiryOf needs it
 }
@@ -107,8 +103,8 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		}
 	}
 	t.bytes += size
-	s := &txnScan{txn: t, within: within, writes: t.writesIn(within, options)}
-	s.read = &rangeRead{layout: t.clerk.router.Map(), namesOnly: options.KeysOnly, reverse: options.Reverse}
+	s := &txnScan{rangeReader: newRangeReader(t, &t.scans, within, options), writes: t.writesIn(within, options)}
+	s.takesTurns = t.view.isEnabled && t.isRetry() // rule: ConsistentRetryTakesTurns
 	s.tolerant = t.noteTolerance(ctx)
 	for _, write := range s.writes {
 		if later := t.laterWrites[write.OID]; later != nil {
@@ -123,13 +119,13 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	}
 	options.ChangedSince = 0
 	if t.view.isEnabled {
-		if err := t.openScan(ctx, within, options); err != nil {
+		if err := t.openView(ctx); err != nil {
 			return nil, err
 		}
 	} else if t.locks == nil {
 		t.prefetchTimestamp()
 	}
-	s.shards = t.clerk.newScanMerger(ctx, t.snapshotAt(t.view.at), t.reservations(), within, options)
+	s.start(ctx, within, options)
 	return s, nil
 }
 
@@ -151,7 +147,14 @@ func (s *txnScan) next(ctx context.Context) (*Object, error) {
 		return nil, err
 	}
 	for {
-		if err := s.fetchAhead(ctx); err != nil {
+		err := s.fetchAhead(ctx)
+		for s.txn.view.isEnabled && errors.Is(err, ErrSnapshotTooOld) {
+			if err := s.txn.replaceSnapshot(ctx, err); err != nil {
+				return nil, err
+			}
+			err = s.fetchAhead(ctx)
+		}
+		if err != nil {
 			return nil, err
 		}
 		found, own := s.ahead, len(s.writes) > 0
@@ -229,29 +232,10 @@ func (s *txnScan) recordRead(found *scanResult) error {
 	}
 	s.read.found = append(s.read.found, key)
 	if hooks := &t.clerk.options.Hooks; hooks.Committed != nil || (hooks.Viewed != nil && t.view.isEnabled) {
-		s.read.reads = append(s.read.reads, Read{OID: found.OID, Version: found.Version, Value: Value{Present: true, Bytes: found.Value}})
+		s.read.reads = append(s.read.reads, found.asRead())
 	}
 	s.coverTo(found.OID)
 	return nil
-}
-
-func (s *txnScan) coverTo(oid string) {
-	part := s.within
-	if s.shards.options.Reverse {
-		part.From = oid
-	} else {
-		part.To = txn.Successor(oid)
-	}
-	s.cover(part)
-}
-
-// cover records the part of the range that has been scanned.
-func (s *txnScan) cover(part Range) {
-	s.read.covers = part
-	if !isEmpty(part) && !s.recorded {
-		s.recorded = true
-		s.txn.scans = append(s.txn.scans, s.read)
-	}
 }
 
 // scansForHooks adds the scans to the reads that Hooks report.

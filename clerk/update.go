@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/contention/locktable"
 	"github.com/viewline/viewline/internal/env"
@@ -25,8 +26,8 @@ const selfConflictRuns = 2
 // until the transaction commits or ctx ends. The function may therefore run several times and must not have side
 // effects. In a run that does not commit, its reads may be stale, mutually inconsistent, or written by a transaction
 // that does not commit either. Calls that use the same hot keys take turns, mostly the oldest first. A run that
-// takes much longer than is usual for its keys loses its turn. Later retries get longer ones, so it is not starved.
-// A function that only reads a busy key can need four runs.
+// takes much longer than is usual for its keys loses its turn. Later retries get longer ones, so it is not starved:
+// a call ends within four runs, under the conditions in docs/guide/TRANSACTIONS.md#progress.
 //
 // Options.ConsistentReads gives every run a consistent state. With or without it, a transaction that writes nothing is
 // not logged, and never has an unknown outcome.
@@ -47,6 +48,8 @@ const selfConflictRuns = 2
 //   - ErrCondition, ErrUnfit or ErrBounds: a condition or an atomic operation failed. The transaction had no effect.
 //     A failed condition takes precedence, also over an ErrUnfit or ErrBounds that the function returns. Of several
 //     failed conditions, or several operations that fail at the commit, the error describes the lowest key.
+//   - an ErrAborted that wraps a *txn.LimitError or ErrSnapshotTooOld: the commit or the function is too slow for the
+//     shards' history, and every retry would be too.
 //   - ErrOutcomeUnknown: call Outcome with the Attempt of the *UnknownError.
 //   - an error from before the commit, such as ErrUnavailable.
 //
@@ -55,13 +58,25 @@ const selfConflictRuns = 2
 func (c *Clerk) Update(ctx context.Context, update func(*Txn) error) error {
 	u := c.newUpdateCall(ctx)
 	err := u.run(ctx, update)
-	if u.ownConflicts >= selfConflictRuns && ranOutOfTime(ctx, err) {
-		err = fmt.Errorf("%w; the last %d conflicts were with this clerk's own writes: "+
-			"if the function writes through the Clerk, use its Txn instead", err, u.ownConflicts)
+	if ranOutOfTime(ctx, err) {
+		err = u.explainConflicts(err)
 	}
 	u.reservations.recordCall(ctx, err)
 	c.reportTiming(u.watch)
 	c.logIfSlow(ctx, u.trace, u.watch, err)
+	return err
+}
+
+// explainConflicts adds the likely causes of its retries to the error of a call that has run out of time.
+func (u *updateCall) explainConflicts(err error) error {
+	if u.overlongRun > 0 {
+		err = fmt.Errorf("%w; a run took %v, but the longest turn at a busy key is %v: shorten or split the function",
+			err, u.overlongRun.Round(time.Millisecond), timeouts.ReservationMax)
+	}
+	if u.ownConflicts >= selfConflictRuns {
+		err = fmt.Errorf("%w; the last %d conflicts were with this clerk's own writes: "+
+			"if the function writes through the Clerk, use its Txn instead", err, u.ownConflicts)
+	}
 	return err
 }
 
@@ -95,9 +110,11 @@ type updateCall struct {
 	// rejected describes the last run that a shard has rejected.
 	rejected footprint
 	// backoffMax limits backoff.
-	backoffMax   time.Duration
-	lockAge      locktable.Age // see beginLocking
-	conflictKeys []string      // see runView.conflicts
+	backoffMax time.Duration
+	lockAge    locktable.Age // see beginLocking
+	expiries   int           // see countExpiry
+	// overlongRun is the duration of the last run that has failed, if no turn could have covered it.
+	overlongRun time.Duration
 }
 
 func (c *Clerk) newUpdateCall(ctx context.Context) *updateCall {
@@ -119,7 +136,8 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 	var previous *AbortedError
 	local := localValues{cache: u.clerk.cache}
 	for {
-		conflict, err := u.begin(local, previous != nil).run(ctx, update)
+		t := u.begin(local, previous != nil)
+		conflict, err := t.run(ctx, update)
 		u.trace.recordRun(conflict)
 		if conflict == nil {
 			return withConflict(ctx, previous, err)
@@ -129,13 +147,16 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 			u.ownConflicts = 0
 		}
 		u.watch.recordFailedRun()
-		err = u.awaitRetry(ctx)
-		conflict.Cause = cmp.Or(ctxerr.Cause(ctx), err)
+		u.overlongRun = t.reservations().overlongRun()
+		u.countExpiry(&t.view, conflict)
+		if conflict.Cause == nil {
+			err = u.awaitRetry(ctx)
+			conflict.Cause = cmp.Or(ctxerr.Cause(ctx), err)
+		}
 		if conflict.Cause != nil {
 			return conflict
 		}
 		previous, local = conflict, u.retryValues()
-		u.rememberConflict(conflict.Verdict)
 		u.reservations.beginRetry(u.newest != nil || !u.rejected.waitsByReading)
 		u.reservations.resumeFunction()
 	}
@@ -284,6 +305,7 @@ func (t *Txn) validateReads(ctx context.Context, failure error) (fault, err erro
 	if !t.busy.CompareAndSwap(false, true) {
 		return nil, ErrConcurrentUse
 	}
+	t.view.shared.lock()
 	defer t.leave()
 	if t.concurrent.Load() {
 		return nil, ErrConcurrentUse
@@ -298,8 +320,8 @@ func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
 	t.dropUnusableTimestamps()
 	check.takeTimestampsOf(t)
 	// The commit of a transaction may have read outside its snapshot, and conditions refer to the present.
-	if !t.commitCalled && len(t.conditions) == 0 && t.staleKey == "" {
-		check.view = t.view
+	if !t.commitCalled && len(t.conditions) == 0 && t.staleError() == nil {
+		check.view = runView{isEnabled: t.view.isEnabled, at: t.view.at}
 	}
 	t.keepForRetry(nil) // the result of this commit supersedes an earlier rejection
 	t.reservations().recordEarlyEnd()
@@ -322,7 +344,7 @@ func unvalidatedError(failure, why error) error {
 
 // needsValidation reports whether the function's error may be caused by inconsistent reads, or a false condition.
 func (t *Txn) needsValidation(ctx context.Context, failure error) bool {
-	if t.reads.len()+len(t.scans) == 0 && len(t.checksBefore(failure)) == 0 && t.staleKey == "" {
+	if t.reads.len()+len(t.scans) == 0 && len(t.checksBefore(failure)) == 0 && t.staleError() == nil {
 		return false
 	}
 	if ctxerr.Caused(ctx, failure) {

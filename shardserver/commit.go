@@ -49,6 +49,7 @@ func (c *call) parsePrepare(request *pb.PrepareTxnRequest, shardAssigned bool) (
 	p.noDependencies = request.GetNoDependencies()
 	p.hints.bytes = request.GetWholeBytes()
 	p.hints.timeout = time.Duration(request.GetPatienceMillis()) * time.Millisecond
+	p.hints.transit = time.Duration(request.GetTransitMillis()) * time.Millisecond
 	return p, p.parse(request.GetTransaction(), prepareOperation, shardAssigned)
 }
 

@@ -95,6 +95,7 @@ func runOf(request *pb.Request) waitqueue.Run {
 	return waitqueue.Run{
 		Optimistic:   request.GetRunFlags()&wire.RunOptimistic != 0,
 		LastWait:     request.GetRunFlags()&wire.RunLastWait != 0,
+		KeepsTurn:    request.GetRunFlags()&wire.RunKeepsTurn != 0,
 		WroteNothing: request.GetRunFlags()&wire.RunWroteNothing != 0,
 		Urgent:       txn.Timestamp(request.GetPriority()) == callopt.RenewalPriority,
 	}
@@ -429,6 +430,7 @@ func (p *prepareCall) queueBlocker() waitqueue.Blocker {
 // reads, so it counts as timeouts.ReservationMin older.
 func (p *prepareCall) enqueue() {
 	s := p.server
+	hadReservation := s.queues.Get(waitqueue.ID{Stream: p.caller.Session, Claim: p.claim}) != nil
 	if !p.identify() {
 		p.owner.Priority.Start = max(p.txn.TS, s.primary.MaxObserved().Before(uint64(timeouts.PriorityWindow.Milliseconds())))
 	}
@@ -439,8 +441,10 @@ func (p *prepareCall) enqueue() {
 			p.owner.ID.Claim = claimFor(p.txn)
 		}
 	}
-	// If another shard rejects the transaction, its retry needs the inferred priority and the ranges here too.
-	if p.reservation() != nil || !p.onePhase && (p.owner.Kind == waitqueue.Inferred || len(p.txn.Ranges) > 0) {
+	// If another shard rejects the transaction, its retry needs the inferred priority and the ranges here too. An old
+	// call changes its priority with each commit, and must not lose its turn by that.
+	if hadReservation || p.reservation() != nil ||
+		(!p.onePhase && (p.owner.Kind == waitqueue.Inferred || len(p.txn.Ranges) > 0)) {
 		p.reserve()
 	}
 	if !s.queues.Empty() {
@@ -468,6 +472,7 @@ func (p *prepareCall) reserve() {
 	}
 	p.reserved = true
 	if own := p.open(); own != nil {
+		own.ArrivesBy = time.Time{}
 		p.server.queues.Declare(own, p.txn)
 	}
 }
@@ -478,6 +483,8 @@ func (p *prepareCall) leaveQueues() {
 	case own == nil:
 	case p.onePhase:
 		p.server.queues.Release(own)
+	case p.run.KeepsTurn:
+		p.renew()
 	default:
 		p.server.queues.Suspend(own, p.txn.Attempt)
 		p.renew()
@@ -497,7 +504,7 @@ func (p *prepareCall) reserveForRetry(reason txn.Reason, response *pb.Response) 
 				q.EndRun(own)
 			}
 		}
-	case !reason.Retimeable() && p.onePhase:
+	case !reason.Retimeable() && p.onePhase && !p.run.KeepsTurn: // the clerk validates the reads of a false condition
 		q.Release(p.reservation())
 	}
 	response.Reserved = p.renew()
@@ -596,6 +603,7 @@ func (r *reserveCall) begin() {
 	case r.action == pb.ReserveAction_RESERVE_ACTION_WAIT:
 		r.reopen()
 	default:
+		own.ArrivesBy = r.server.loop.Now().Add(r.transit)
 		r.server.queues.Describe(own, r.run)
 	}
 	r.finish()
@@ -615,6 +623,9 @@ func (r *reserveCall) finish() {
 		}
 	}
 	response := &pb.Response{Body: &pb.Response_Reserve{Reserve: &pb.ReserveResponse{}}}
+	if r.transit > 0 {
+		response.GetReserve().TransitMillisMax = uint32(r.server.options.ThresholdLag.Milliseconds())
+	}
 	switch {
 	case !blocker.Found():
 	case r.isOverdue():

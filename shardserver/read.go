@@ -222,6 +222,11 @@ func (r *readCall) bindTerm() {
 			r.await(writer, timeouts.Blocked, r.bindTerm)
 			return
 		}
+		if s.loop.Now().Before(writer.Reservation.ArrivesBy) { // the clerk retries, as for an undecided writer
+			s.counters.readsReturned++
+			r.failf(pb.Code_CODE_DEADLINE, "the read is blocked by a commit that is arriving over a slow link")
+			return
+		}
 	}
 	r.maxObserved = s.primary.MaxObserved()
 	if r.kind == asOf { // rule: ReadTimestampFirst
@@ -605,6 +610,7 @@ func (r *readCall) readNewestPage(waited bool) {
 	}
 	page, writers := s.primary.ScanNewest(*r.scan)
 	if len(writers) > 0 && !waited {
+		r.reserveRange(page.Covers) // or new writers could prepare during the wait, and the page would miss them
 		r.awaitNewest(writers, s.options.ReadWait, func() { r.readNewestPage(true) })
 		return
 	}

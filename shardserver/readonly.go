@@ -24,7 +24,9 @@ func (p *prepareCall) commitReadOnly() {
 	verdict, writers := s.primary.ValidateReadOnly(p.txn, p.prefetched)
 	switch {
 	case verdict.Status == txn.StatusCommitted:
-		s.queues.Release(p.reservation())
+		if !p.run.KeepsTurn {
+			s.queues.Release(p.reservation())
+		}
 		p.confirmReadOnly(verdict)
 	case verdict.Status == txn.StatusUnknown || (len(writers) > 0 && !p.awaitedDecisions):
 		p.awaitWritersOfReads(writers)
@@ -39,14 +41,14 @@ func (p *prepareCall) commitReadOnly() {
 	s.queues.resume()
 }
 
-// awaitWritersOfReads suspends the commit. Later writes no longer affect it, so it passes on its turn, and only keeps
-// its position for a retry.
+// awaitWritersOfReads suspends the commit. Later writes no longer affect it, so it usually passes on its turn, and only
+// keeps its position for a retry.
 func (p *prepareCall) awaitWritersOfReads(writers []txn.Attempt) {
 	if !p.awaitedDecisions {
 		p.awaitedDecisions = true
 		p.prefetched = false
 		p.reserve()
-		if own := p.reservation(); own != nil {
+		if own := p.reservation(); own != nil && !p.run.KeepsTurn {
 			p.server.queues.Suspend(own, p.txn.Attempt)
 		}
 	}

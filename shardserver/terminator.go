@@ -60,6 +60,8 @@ type prepareInfo struct {
 	// clerk sends both in PrepareTxn. Without them, bytes is the size of this shard's part.
 	bytes   uint64
 	timeout time.Duration
+	// transit is how long the other parts may need over a slow link, if the clerk has measured that.
+	transit time.Duration
 }
 
 func newTerminator(s *Server) *terminator {
@@ -75,7 +77,7 @@ func newTerminator(s *Server) *terminator {
 // recordHints stores the clerk's hints for an attempt that is about to be proposed, if they extend its timeouts.
 func (t *terminator) recordHints(attempt txn.Attempt, hints prepareInfo) {
 	hints.bytes = min(hints.bytes, txn.TxnBytesMax)
-	if perMiB(hints.bytes, earlyPerMiB) > 0 || hints.timeout > t.server.options.InDoubtAge {
+	if perMiB(hints.bytes, earlyPerMiB) > 0 || hints.timeout > t.server.options.InDoubtAge || hints.transit > 0 {
 		t.hints[attempt] = hints
 		t.scheduleScan()
 	}
@@ -181,7 +183,9 @@ func (t *terminator) mayTerminateEarly(now time.Time, attempt txn.Attempt) bool 
 	since, expedited := t.expedited[attempt]
 	waited := t.server.options.TerminateEarlyAfter // the request waited this long before it called expedite
 	needs := (waited + perMiB(t.prepared[attempt].bytes, earlyPerMiB)) << min(attempt.Number-1, earlyDoublingsMax)
-	return expedited && now.Sub(since)+waited >= needs
+	info := t.prepared[attempt]
+	hasArrived := now.Sub(info.firstSeen) >= info.transit
+	return expedited && hasArrived && now.Sub(since)+waited >= needs
 }
 
 // due returns the transactions that are in doubt or expedited. Those whose termination has failed before come last.

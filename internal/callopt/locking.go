@@ -78,3 +78,9 @@ func BackoffOf(ctx context.Context) time.Duration {
 		return first
 	}
 }
+
+// IsReserved reports whether a transaction had to yield a key to the reservation or the lock of another one. The wire
+// format has no reason for that. A real conflict with a prepared transaction names that transaction.
+func IsReserved(v txn.Verdict) bool {
+	return v.Reason == txn.ConflictWithPrepared && v.Other == txn.Attempt{} && len(v.OIDs) > 0
+}

@@ -61,6 +61,7 @@ const (
 	prepareClaim          protowire.Number = 4
 	preparePrefetched     protowire.Number = 5
 	prepareNoDependencies protowire.Number = 6
+	prepareTransitMillis  protowire.Number = 7
 	prepareDeletes        protowire.Number = 15
 	onePhaseTransaction   protowire.Number = 1
 	onePhaseClaim         protowire.Number = 2
@@ -237,6 +238,7 @@ func readPrepare(body *Fields, prepare *pb.PrepareTxnRequest) {
 		Transaction: wrapEncoded(body.Bytes(prepareTransaction)), WholeBytes: body.Number(prepareWholeBytes),
 		PatienceMillis: body.Number32(preparePatienceMillis), Claim: body.Number(prepareClaim), Prefetched: body.boolean(preparePrefetched),
 		NoDependencies: body.boolean(prepareNoDependencies), Deletes: body.boolean(prepareDeletes),
+		TransitMillis: body.Number32(prepareTransitMillis),
 	}
 }
 

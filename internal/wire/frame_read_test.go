@@ -17,7 +17,7 @@ func frameOf(transaction *pb.Transaction) *pb.SessionRequest {
 			Mode: 1, Oids: [][]byte{[]byte("a")}, Claim: 7, WriteIntent: true,
 		}}},
 		{Id: 2, Group: 2, RemainingMillis: 300, Body: &pb.Request_PrepareTxn{PrepareTxn: &pb.PrepareTxnRequest{
-			Transaction: transaction, WholeBytes: 5, PatienceMillis: 6, Deletes: true,
+			Transaction: transaction, WholeBytes: 5, PatienceMillis: 6, TransitMillis: 7, Deletes: true,
 		}}},
 		{Id: 3, Body: &pb.Request_CommitOnePhase{CommitOnePhase: &pb.CommitOnePhaseRequest{Transaction: transaction}}},
 		{Id: 4, Body: &pb.Request_CommitOnePhase{CommitOnePhase: &pb.CommitOnePhaseRequest{}}},

@@ -173,6 +173,7 @@ func (w *writer) snapshot(snapshot *pb.SnapshotRequest) {
 func (w *writer) prepare(prepare *pb.PrepareTxnRequest) {
 	w.unknown(prepare)
 	w.number(prepareDeletes, protowire.EncodeBool(prepare.GetDeletes()))
+	w.number(prepareTransitMillis, uint64(prepare.GetTransitMillis()))
 	w.number(prepareNoDependencies, protowire.EncodeBool(prepare.GetNoDependencies()))
 	w.number(preparePrefetched, protowire.EncodeBool(prepare.GetPrefetched()))
 	w.number(prepareClaim, prepare.GetClaim())

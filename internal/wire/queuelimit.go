@@ -23,4 +23,5 @@ const (
 	RunOptimistic = 1 << iota
 	RunLastWait
 	RunWroteNothing
+	RunKeepsTurn
 )

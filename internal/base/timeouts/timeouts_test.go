@@ -18,6 +18,7 @@ func TestRelations(t *testing.T) {
 		"a shard that uses half of a request's time can wait in full":          {Blocked, RequestMin / 2},
 		"the renewal of a lease goes first after one blocked response":         {callopt.RenewalDelay - 1, Blocked},
 		"a shard accepts the priority of the oldest remote call":               {AgeMax + Stall, PriorityWindow},
+		"a shard accepts the priority of a retry for a whole turn":             {RetryAgeMax + ReservationMax + Stall, PriorityWindow},
 		"a turn can last for the longest reservation":                          {ReservationMax, PriorityWindow},
 		"a request that times out can suspect its node":                        {Suspect, RequestMin},
 		"one lost request does not make a group unreachable":                   {RequestMin, Unreachable},

@@ -25,6 +25,7 @@ const (
 	millisecond    = int64(1e6)
 	reservationMax = int64(timeouts.ReservationMax)
 	ageMax         = int64(timeouts.AgeMax)
+	retryAgeMax    = int64(timeouts.RetryAgeMax)
 )
 
 // Options describes a call.
@@ -100,7 +101,7 @@ func (c *Call) Begin(options Options) {
 	c.options = options
 	c.priority = options.Began
 	c.priority -= options.Age // rule: RemoteCallKeepsItsAge
-	c.limitAge(options.Began)
+	c.limitAge(options.Began, ageMax)
 	c.run.began = options.Began
 	c.history.keys = c.history.firstKeys[:0]
 	c.coverRun(options.FirstRun) // rule: TurnCoversRemoteRun
@@ -118,11 +119,9 @@ func (c *Call) IgnoresDeadline() bool {
 // PriorityTime returns the time that decides the call's place in the queues.
 func (c *Call) PriorityTime() int64 { return c.priority }
 
-// limitAge keeps the priority plausible for new reservations. Existing ones would lose their place if it changed.
-func (c *Call) limitAge(now int64) {
-	if len(c.held) == 0 { // rule: AgeIsBounded
-		c.priority = max(c.priority, now-ageMax)
-	}
+// limitAge keeps the priority plausible for new reservations. Existing ones lose their place if it changes.
+func (c *Call) limitAge(now, most int64) {
+	c.priority = max(c.priority, now-most) // rule: AgeIsBounded
 }
 
 // Held returns the call's reservations. The result is valid until the next event.
@@ -177,7 +176,7 @@ func (c *Call) renew(ageMin, now int64) (shards []txn.ShardID) {
 // attempt to commit.
 func (c *Call) BeginCommit(writes []txn.WriteEntry, now int64) (isFirst bool) {
 	c.leaveFunction(now)
-	c.limitAge(now)
+	c.limitAge(now, retryAgeMax) // a rejection makes the reservations of the retry, whichever ones the shards still have
 	isFirst = !c.run.isCommitting
 	if isFirst {
 		c.addRun(now-c.run.began, writes)
@@ -188,8 +187,14 @@ func (c *Call) BeginCommit(writes []txn.WriteEntry, now int64) (isFirst bool) {
 	return isFirst
 }
 
-// Committed notes a commit, which ends the reservations at its shards.
+// Committed notes a commit, which ends the reservations at its shards, except with Flags.KeepsTurn.
 func (c *Call) Committed(shards []txn.ShardID) {
+	if c.IsStrict() {
+		for _, shard := range shards {
+			c.Reserved(shard, false, c.run.began)
+		}
+		return
+	}
 	c.held = slices.DeleteFunc(c.held, func(r Reservation) bool { return slices.Contains(shards, r.Shard) })
 }
 
@@ -209,3 +214,8 @@ func (c *Call) BeginRetry(hasTurn bool, now int64) {
 }
 
 func (c *Call) isRetry() bool { return c.retries > 0 }
+
+// IsStrict reports whether the call has used up its optimistic runs. It then gives up nothing for the sake of others.
+func (c *Call) IsStrict() bool {
+	return c.retries >= optimisticRuns // rule: OptimismEnds
+}

@@ -26,6 +26,9 @@ type Flags struct {
 	Optimistic bool
 	// LastWait promises that the run waits at no other shard.
 	LastWait bool
+	// KeepsTurn asks the shard not to pass on the turn when it accepts its part of a commit. Another shard may need a
+	// further attempt. The driver releases the reservations instead.
+	KeepsTurn bool
 	// If LimitsWait is set, the request waits for at most WaitMax, which may be negative.
 	LimitsWait bool
 	WaitMax    int64
@@ -35,8 +38,8 @@ type Flags struct {
 
 // Request notes that a request is about to be sent, and returns its flags.
 func (c *Call) Request(isRead bool, at Moment) Flags {
-	flags := Flags{ReserveAll: c.isRetry()}
-	flags.Extension = min(c.turnLength(at), reservationMax)                       // rule: TimeoutCoversTurn
+	flags := Flags{ReserveAll: c.isRetry(), KeepsTurn: c.IsStrict()}
+	flags.Extension = min(c.turnLength(at)+2*c.history.transit, reservationMax)   // rule: TimeoutCoversTurn
 	if c.options.IsRenewal && at.Now-c.PriorityTime() >= c.options.RenewalDelay { // rule: LateRenewalGoesFirst
 		flags.Place = PlaceFirst
 	}

@@ -38,6 +38,8 @@ type callRecord struct {
 	lastRun, lastTrips           int64
 	writes                       []txn.WriteEntry
 	longestRun, secondLongestRun int64
+	// transit is the longest time that a commit has needed to reach a shard.
+	transit int64
 	// readTrip is the time of the last read, without its wait.
 	readTrip int64
 	// clerkWork is the estimate of allKeys, if the call's own keys have none.
@@ -105,6 +107,23 @@ func (c *Call) coverRun(took int64) {
 	}
 	c.history.secondLongestRun = max(c.history.secondLongestRun, min(c.history.longestRun, took))
 	c.history.longestRun = max(c.history.longestRun, took)
+}
+
+// CommitArrived notes how long a slow link has delayed a commit. The call's reservations must outlast that too, unless
+// no timeout could.
+func (c *Call) CommitArrived(transit int64) {
+	if transit < reservationMax {
+		c.history.transit = max(c.history.transit, transit)
+	}
+}
+
+// OverlongRun is called after a run has failed. It returns its duration with the commit if no turn could have covered
+// that, and otherwise 0.
+func (c *Call) OverlongRun(now int64) int64 {
+	if took := now - c.run.began; took >= reservationMax {
+		return took
+	}
+	return 0
 }
 
 // FunctionFailed notes that a run has returned an error, before its reads are validated.

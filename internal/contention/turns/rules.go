@@ -65,7 +65,8 @@ const (
 	RuleTriesEnd
 	// RuleRetryWaits: a retry waits even if it holds other keys.
 	RuleRetryWaits
-	// RuleOptimismEnds: a later run blocks the writers of all its keys, so that a reader does not starve.
+	// RuleOptimismEnds: a later run blocks the writers of all its keys until its commit is decided, so that a reader
+	// does not starve.
 	RuleOptimismEnds
 	// RuleOptimismNeedsWrites: so does the retry of a run that has failed before its writes.
 	RuleOptimismNeedsWrites

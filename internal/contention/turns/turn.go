@@ -25,7 +25,9 @@ const (
 // first, to withdraw the promise of Flags.LastWait.
 func (c *Call) BeginRound(keys []string, shards []txn.ShardID, isIntent bool, at Moment) (renew []txn.ShardID) {
 	c.leaveFunction(at.Now)
-	c.limitAge(at.Now)
+	if len(c.held) == 0 {
+		c.limitAge(at.Now, ageMax)
+	}
 	c.history.wait = 0
 	c.addKeys(keys)
 	if isIntent {

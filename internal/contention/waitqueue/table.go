@@ -107,6 +107,8 @@ type Reservation struct {
 	Cascaded bool
 	// Unfinished is for the table's user too: the wait that the transaction's next request continues, or nil.
 	Unfinished *WaitTime
+	// ArrivesBy is for the table's user too: the end of the transit of a commit that the client has announced.
+	ArrivesBy time.Time
 
 	owner   Owner
 	queues  []*queue

@@ -25,6 +25,8 @@ type Run struct {
 	LastWait bool
 	// Urgent is set if the run never waits for a younger transaction.
 	Urgent bool
+	// KeepsTurn is set if the run uses its keys until its client releases them, and not only until its commit request.
+	KeepsTurn bool
 	// WroteNothing is set if the run has ended without writes.
 	WroteNothing bool
 }

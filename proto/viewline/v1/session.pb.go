@@ -183,6 +183,8 @@ type Request struct {
 	//	2: the run does not expect to wait at another shard, so it may pass waiting transactions, which then wait for it.
 	//	   If that changes, the client renews the reservation without this flag.
 	//	4: in a release, the run has ended without writes.
+	//	8: the run keeps its reservation after the shard has accepted a prepare, or a commit without writes. The client
+	//	   releases it.
 	RunFlags uint32 `protobuf:"varint,9,opt,name=run_flags,json=runFlags,proto3" json:"run_flags,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//

@@ -1176,6 +1176,9 @@ type PrepareTxnRequest struct {
 	Prefetched     bool   `protobuf:"varint,5,opt,name=prefetched,proto3" json:"prefetched,omitempty"` // see CommitOnePhaseRequest
 	// The attempt waits for the decisions of undecided writers, instead of depending on them. For benchmarks; not logged.
 	NoDependencies bool `protobuf:"varint,6,opt,name=no_dependencies,json=noDependencies,proto3" json:"no_dependencies,omitempty"`
+	// The transit time that the clerk has announced for this attempt; see ReserveRequest. The shard does not terminate
+	// the attempt early within that time. Not logged.
+	TransitMillis uint32 `protobuf:"varint,7,opt,name=transit_millis,json=transitMillis,proto3" json:"transit_millis,omitempty"`
 	// Some part of the transaction deletes a key, so it may exceed the shard's memory limit slightly. Not logged.
 	Deletes       bool `protobuf:"varint,15,opt,name=deletes,proto3" json:"deletes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1252,6 +1255,13 @@ func (x *PrepareTxnRequest) GetNoDependencies() bool {
 		return x.NoDependencies
 	}
 	return false
+}
+
+func (x *PrepareTxnRequest) GetTransitMillis() uint32 {
+	if x != nil {
+		return x.TransitMillis
+	}
+	return 0
 }
 
 func (x *PrepareTxnRequest) GetDeletes() bool {
@@ -1399,9 +1409,11 @@ func (x *ReserveRequest) GetTransitMillis() uint32 {
 }
 
 type ReserveResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The shard's limit for transit_millis, if the request had that field. Older servers send 0.
+	TransitMillisMax uint32 `protobuf:"varint,1,opt,name=transit_millis_max,json=transitMillisMax,proto3" json:"transit_millis_max,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ReserveResponse) Reset() {
@@ -1432,6 +1444,13 @@ func (x *ReserveResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ReserveResponse.ProtoReflect.Descriptor instead.
 func (*ReserveResponse) Descriptor() ([]byte, []int) {
 	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ReserveResponse) GetTransitMillisMax() uint32 {
+	if x != nil {
+		return x.TransitMillisMax
+	}
+	return 0
 }
 
 // LockRequest takes locks for the two-phase locking of `viewline bench`, and then reads. Without keys, it releases all
@@ -4076,7 +4095,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\bTermSpan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x13\n" +
-	"\x05up_to\x18\x03 \x01(\x04R\x04upTo\"\x92\x02\n" +
+	"\x05up_to\x18\x03 \x01(\x04R\x04upTo\"\xb9\x02\n" +
 	"\x11PrepareTxnRequest\x12:\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x18.viewline.v1.TransactionR\vtransaction\x12\x1f\n" +
 	"\vwhole_bytes\x18\x02 \x01(\x04R\n" +
@@ -4086,7 +4105,8 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\n" +
 	"prefetched\x18\x05 \x01(\bR\n" +
 	"prefetched\x12'\n" +
-	"\x0fno_dependencies\x18\x06 \x01(\bR\x0enoDependencies\x12\x18\n" +
+	"\x0fno_dependencies\x18\x06 \x01(\bR\x0enoDependencies\x12%\n" +
+	"\x0etransit_millis\x18\a \x01(\rR\rtransitMillis\x12\x18\n" +
 	"\adeletes\x18\x0f \x01(\bR\adeletes\"\xa5\x01\n" +
 	"\x15CommitOnePhaseRequest\x12:\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x18.viewline.v1.TransactionR\vtransaction\x12\x14\n" +
@@ -4098,8 +4118,9 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x0eReserveRequest\x12\x14\n" +
 	"\x05claim\x18\x01 \x01(\x04R\x05claim\x122\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1a.viewline.v1.ReserveActionR\x06action\x12%\n" +
-	"\x0etransit_millis\x18\x03 \x01(\rR\rtransitMillis\"\x11\n" +
-	"\x0fReserveResponse\"\xb5\x01\n" +
+	"\x0etransit_millis\x18\x03 \x01(\rR\rtransitMillis\"?\n" +
+	"\x0fReserveResponse\x12,\n" +
+	"\x12transit_millis_max\x18\x01 \x01(\rR\x10transitMillisMax\"\xb5\x01\n" +
 	"\vLockRequest\x12\x14\n" +
 	"\x05claim\x18\x01 \x01(\x04R\x05claim\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x1a\n" +

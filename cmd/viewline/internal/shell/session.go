@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
 )
@@ -109,7 +110,7 @@ func (s *session) why(context.Context, *statement) error {
 		return s.print(s.lastFailure.Error())
 	}
 	verdict := aborted.Verdict
-	lines := []string{"reason: " + explain(verdict.Reason), fmt.Sprintf("shard: %d", verdict.Shard)}
+	lines := []string{"reason: " + explain(verdict), fmt.Sprintf("shard: %d", verdict.Shard)}
 	for _, key := range verdict.OIDs {
 		lines = append(lines, "key: "+s.KeyFormat.Display(key))
 	}
@@ -119,8 +120,11 @@ func (s *session) why(context.Context, *statement) error {
 	return s.print(strings.Join(lines, "\n"))
 }
 
-func explain(reason txn.Reason) string {
-	switch reason {
+func explain(verdict txn.Verdict) string {
+	if callopt.IsReserved(verdict) {
+		return "another transaction has reserved a key that this one uses"
+	}
+	switch reason := verdict.Reason; reason {
 	case txn.StaleRead:
 		return "another transaction changed a key or range after this one had read it"
 	case txn.ConflictWithPrepared:

@@ -55,6 +55,7 @@ function explainRejection(txn, { reason, keys, other }, name) {
   const key = keys?.length ? formatList(keys, 2) : "a range of keys";
   const it = (keys?.length ?? 0) > 1 ? "them" : "it";
   const rival = other ? name(other.txn) : "another transaction";
+  if (reason === "conflict with prepared" && keys?.length && !other) return `${txn} needs ${key}, but another transaction has reserved ${it}.`;
   switch (reason) {
     case "stale read": return `${txn} read ${key}, but ${rival} changed ${it} before ${txn} could commit.`;
     case "conflict with prepared": return `${txn} needs ${key}, but ${rival} writes ${it} at an earlier timestamp and was still undecided.`;

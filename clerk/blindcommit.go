@@ -1,0 +1,49 @@
+package clerk
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/commit"
+)
+
+// A blind commit has read nothing, so none of its reads can be stale, and running its function again would gain nothing.
+// If it has to yield to another transaction, it waits for its turn and is sent again. A transaction from Begin gets a
+// priority for that, like a call of Update.
+
+// runCommitPastReaders is runCommit, but repeats a blind commit that has yielded.
+func (t *Txn) runCommitPastReaders(ctx context.Context, all content) (*commitCall, commit.Outcome, error) {
+	isBaseline := t.call != nil && t.reservations() == nil
+	isBlind := len(all.reads)+len(all.scans) == 0
+	for {
+		call, outcome, err := t.runCommit(ctx, all)
+		if err != nil || !isBlind || isBaseline || !hasYielded(outcome) { // rule: BlindCommitIsRepeated
+			return call, outcome, err
+		}
+		if t.call == nil {
+			t.call = t.clerk.newUpdateCall(ctx)
+		}
+		t.keepForRetry(nil)
+		err = t.call.awaitRetry(ctx)
+		if cause := cmp.Or(ctxerr.Cause(ctx), err); cause != nil {
+			t.recordAbort(outcome.Verdict, nil)
+			return nil, outcome, &AbortedError{Attempt: outcome.Attempt, Verdict: outcome.Verdict, Cause: cause}
+		}
+	}
+}
+
+// hasYielded reports whether a commit has aborted only because of a reservation, or of reads that have overtaken it.
+func hasYielded(outcome commit.Outcome) bool {
+	isConflict := outcome.Kind == commit.Aborted && outcome.Rerun
+	return isConflict && (callopt.IsReserved(outcome.Verdict) || outcome.Verdict.Reason == txn.ReadByLater)
+}
+
+// leaveQueues ends the reservations of a transaction from Begin, which has some only if its commit has yielded.
+func (t *Txn) leaveQueues() {
+	if t.call != nil {
+		t.call.reservations.release()
+	}
+}

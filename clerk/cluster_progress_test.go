@@ -1,0 +1,310 @@
+package clerk_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/base/timeouts"
+	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/contention/turns"
+	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil/memnet"
+	"github.com/viewline/viewline/txn"
+)
+
+// The harm is the number of runs of a call.
+func TestRetriesTakeNoShortcuts(t *testing.T) {
+	playTurnScenarios(t, []turnScenario{
+		{"stall of an old call", runsAfterAStall, 3.5, rules(turns.RuleAgeIsBounded)},
+		{"expiring keys", runsBesideExpiringKeys, 2.5, rules(clerk.RuleRetriedScanHasNewTimestamp)},
+		{"overtaken at another shard", runsOfAnOvertakenWriter, 4.5, rules(turns.RuleOptimismEnds)},
+		{"writers prepare in its range", runsBesidePreparedWriters, 2.5, nil},
+		{"false condition", runsWithAFalseCondition, 4.5, rules(turns.RuleOptimismEnds)},
+		{"slow commit", runsWithASlowCommit, 3.5, rules(turns.RuleTimeoutCoversTurn)},
+	})
+}
+
+// runsMax is the number of runs after which a scenario lets a starving call end.
+const runsMax = 8
+
+func untilRunsMax(actions ...action) action {
+	return onlyIf(func(run int) bool { return run < runsMax }, actions)
+}
+
+// repeatUntil calls a function in some goroutines, with a pause, until a call has ended.
+func (s *turnStage) repeatUntil(call *turnCall, callers int, pause time.Duration, function func()) {
+	for caller := range callers {
+		s.running.Go(func() {
+			time.Sleep(time.Duration(caller) * 300 * time.Microsecond) // so that the callers are out of step
+			for {
+				select {
+				case <-call.done:
+					return
+				case <-time.After(pause):
+					function()
+				}
+			}
+		})
+	}
+}
+
+func scanPrefix(prefix string, options clerk.ScanOptions) action {
+	return func(r turnRun) error { return scanner(r.ctx, r.tx, prefix, options)() }
+}
+
+// runsAfterAStall has a call that still believes in a reservation when its priority has become implausible.
+func runsAfterAStall(s *turnStage) float64 {
+	ctx := callopt.WithSchedule(s.t.Context(), callopt.Schedule{Began: time.Now().Add(-timeouts.AgeMax)})
+	stall := inRun(2, think(timeouts.PriorityWindow-timeouts.RetryAgeMax))
+	call := s.startIn(ctx, s.own, 0, untilRunsMax(rewrite(s.a), stall, think(s.between(1800*ms, 2500*ms))))
+	return float64(s.rewriteUntil(call, s.other, s.a, 500*ms).runs)
+}
+
+// runsBesideExpiringKeys has a function that fails, so its retry is not optimistic. Shard 2 refuses early timestamps.
+func runsBesideExpiringKeys(s *turnStage) float64 {
+	require.NoError(s.t, s.other.PutFor(s.t.Context(), onShard(s.own, 2, "session/"), nil, 900*ms))
+	declined := errors.New("declined")
+	call := s.start(s.own, 0, untilRunsMax(
+		read(s.a), scanPrefix("session/", clerk.ScanOptions{KeysOnly: true}), think(s.between(20*ms, 30*ms)),
+		func(turnRun) error { return declined }))
+	time.Sleep(ms)
+	s.repeatUntil(call, 4, 0, func() { s.commit(s.start(s.other, 0, rewrite(s.a))) })
+	return float64(call.wait().runs)
+}
+
+// runsOfAnOvertakenWriter reads a hot key at shard 1. At shard 2, reads overtake the first attempt of each commit.
+func runsOfAnOvertakenWriter(s *turnStage) float64 {
+	s.replaceOwn(20 * ms)
+	call := s.start(s.own, 0, untilRunsMax(read(s.a), read(s.b), write(s.b)))
+	time.Sleep(ms)
+	s.repeatUntil(call, 2, 0, func() { s.commit(s.start(s.other, 0, rewrite(s.a))) })
+	s.repeatUntil(call, 1, 5*ms, func() {
+		_, err := s.other.Get(s.t.Context(), s.b)
+		assert.NoError(s.t, err)
+	})
+	return float64(call.wait().runs)
+}
+
+// runsBesidePreparedWriters scans another range in each run, which always has undecided writes.
+func runsBesidePreparedWriters(s *turnStage) float64 {
+	var mu sync.Mutex
+	prefix := ""
+	call := s.start(s.own, 0, untilRunsMax(func(r turnRun) error {
+		mu.Lock()
+		prefix = fmt.Sprint("due/", r.number, "/")
+		mu.Unlock()
+		time.Sleep(20 * ms)
+		return scanPrefix(fmt.Sprint("due/", r.number, "/"), clerk.ScanOptions{})(r)
+	}, think(20*ms), write("plan")))
+	time.Sleep(ms)
+	s.repeatUntil(call, 8, 0, func() {
+		mu.Lock()
+		within := prefix
+		mu.Unlock()
+		s.start(s.other, 30*ms, write(onShard(s.other, 1, within), onShard(s.other, 2, within))).wait()
+	})
+	return float64(call.wait().runs)
+}
+
+// runsWithAFalseCondition needs a second request, which validates its reads after the shard has rejected the commit.
+func runsWithAFalseCondition(s *turnStage) float64 {
+	expect := func(r turnRun) error { return r.tx.Expect(s.c, nil) }
+	call := s.start(s.own, 0, untilRunsMax(read(s.a), think(s.between(20*ms, 30*ms)), expect, write(s.c)))
+	time.Sleep(ms)
+	s.repeatUntil(call, 4, 0, func() { s.commit(s.start(s.other, 0, write(s.a))) })
+	return float64(call.wait().runs)
+}
+
+// slowDown replaces the clerk own by one whose link needs a second for the returned value.
+func (s *turnStage) slowDown() (value []byte) {
+	const bytesPerSecond = 100_000
+	s.replaceOwn(2 * ms)
+	s.cluster.Network().(*memnet.Network).SetBandwidth("own", 8*bytesPerSecond)
+	return make([]byte, bytesPerSecond)
+}
+
+func put(key string, value []byte) action {
+	return func(r turnRun) error { return r.tx.Put(key, value) }
+}
+
+// runsWithASlowCommit has a short function whose commit outlasts the shortest timeout of a reservation.
+func runsWithASlowCommit(s *turnStage) float64 {
+	value := s.slowDown()
+	call := s.start(s.own, 0, untilRunsMax(rewrite(s.a), put(s.c, value)))
+	return float64(s.rewriteUntil(call, s.other, s.a, 100*ms).runs)
+}
+
+// onStages plays a test on both backends, with a history of 15 s. Mutant builds omit the rules.
+func onStages(t *testing.T, omitted omit.Set, test func(*testing.T, *turnStage)) {
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		options := cluster.Options{Coordinators: 1, Replicas: 1, Backend: backend}
+		options.Tuning.VersionHorizonLag = 15 * time.Second
+		t.Run(backend, func(t *testing.T) {
+			clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
+				s := newTurnStage(t, c, 0, omitted)
+				defer s.running.Wait()
+				test(t, s)
+			})
+		})
+	}
+}
+
+func TestReadersDoNotStarveASlowCommit(t *testing.T) {
+	onStages(t, 0, func(t *testing.T, s *turnStage) {
+		value := s.slowDown()
+		// Readers of a would terminate its part, which arrives first. Readers of b would overtake the other one.
+		for _, key := range []string{s.a, s.b} {
+			call := s.start(s.own, 6*time.Second, put(s.a, value[:len(value)/4]), put(s.b, value))
+			s.repeatUntil(call, 1, 50*ms, func() {
+				_, err := s.other.GetMulti(t.Context(), key)
+				assert.NoError(t, err)
+			})
+			require.Equal(t, 1, s.commit(call).runs)
+		}
+	})
+}
+
+func TestCommitThatCannotArriveInTimeEnds(t *testing.T) {
+	skipInQuickSuite(t)
+	onStages(t, omit.Of(clerk.RuleTransitIsLimited), func(t *testing.T, s *turnStage) {
+		value := make([]byte, 6*len(s.slowDown()))
+		call := s.start(s.own, 40*time.Second, put(s.a, value), put(s.b, value)).wait()
+		exceeded, isLimit := errors.AsType[*txn.LimitError](call.err)
+		require.Equal(t, !omit.Enabled, isLimit, "%v", call.err)
+		if isLimit {
+			require.ErrorIs(t, call.err, clerk.ErrAborted)
+			require.EqualValues(t, 7500, exceeded.Limit)
+			require.InDelta(t, 12_000, exceeded.Actual, 1000)
+			require.Less(t, call.took, 26*time.Second, "two transfers")
+		}
+	})
+}
+
+func TestCommitBehindOneThatIsTooSlowSucceeds(t *testing.T) {
+	skipInQuickSuite(t)
+	onStages(t, 0, func(t *testing.T, s *turnStage) {
+		value := make([]byte, 6*len(s.slowDown()))
+		large := s.start(s.own, 0, put(s.a, value), put(s.c, value))
+		time.Sleep(time.Second)
+		s.commit(s.start(s.own, 0, write(onShard(s.own, 1, "small"), s.b)))
+		require.ErrorIs(t, large.wait().err, txn.ErrLimit)
+	})
+}
+
+func TestRunsThatOutlastTheHistory(t *testing.T) {
+	skipInQuickSuite(t)
+	onStages(t, omit.Of(clerk.RuleExpiriesAreLimited), func(t *testing.T, s *turnStage) {
+		consistent := clustertest.ClerkWith(t, s.cluster, clerk.Options{ConsistentReads: true})
+		s.omitted.Apply(consistent)
+		outlast := think(20 * time.Second)
+		through := func(read func(context.Context, *clerk.Snapshot) error) action {
+			return func(r turnRun) error {
+				snapshot, err := r.tx.Snapshot(r.ctx)
+				return errors.Join(err, read(r.ctx, snapshot))
+			}
+		}
+		get := through(func(ctx context.Context, snapshot *clerk.Snapshot) error {
+			_, err := snapshot.Get(ctx, s.b)
+			return err
+		})
+		scan := through(func(ctx context.Context, snapshot *clerk.Snapshot) (err error) {
+			for _, err = range snapshot.Scan(ctx, clerk.Key(s.b), clerk.ScanOptions{}) {
+			}
+			return err
+		})
+		timestamp := through(func(_ context.Context, snapshot *clerk.Snapshot) error {
+			assert.NotZero(t, snapshot.Timestamp())
+			return nil
+		})
+		start := func(actions ...action) *turnCall { return s.start(consistent, 50*time.Second, actions...) }
+		unchanged := []*turnCall{start(get, outlast, read(s.c)), start(scan, outlast, get), start(get, outlast, scan)}
+		stalled := start(read(s.a), inRun(1, outlast), read(s.c))
+		changed, pinned := start(read(s.a), outlast, read(s.c)), start(timestamp, outlast, read(s.c))
+		lateScan := start(read(s.a), outlast, scan)
+		s.rewriteUntil(changed, s.other, s.a, 2*time.Second)
+
+		require.ErrorIs(t, lateScan.wait().err, clerk.ErrSnapshotTooOld)
+		for _, call := range unchanged {
+			require.Equal(t, 1, s.commit(call).runs)
+		}
+		require.Equal(t, 2, s.commit(stalled).runs)
+		for _, call := range []*turnCall{changed, pinned.wait()} {
+			require.Equal(t, !omit.Enabled, call.runs == 2 && errors.Is(call.err, clerk.ErrSnapshotTooOld), "%v", call.err)
+		}
+		require.NotContains(t, pinned.err.Error(), "stale read")
+	})
+}
+
+func TestErrorNamesTheLongestTurn(t *testing.T) {
+	skipInQuickSuite(t)
+	onStages(t, 0, func(t *testing.T, s *turnStage) {
+		call := s.start(s.own, 25*time.Second, rewrite(s.a), work(11*time.Second))
+		s.rewriteUntil(call, s.other, s.a, time.Second)
+		require.Equal(t, 3, call.runs)
+		require.ErrorIs(t, call.err, context.DeadlineExceeded)
+		require.ErrorContains(t, call.err, "the longest turn at a busy key is 10s")
+
+		short := s.start(s.own, time.Second, rewrite(s.a), s.conflictAt(s.a), inRun(2, work(time.Minute))).wait()
+		require.NotContains(t, short.err.Error(), "longest turn")
+	})
+}
+
+// holdAsReader starts a call that reads the key a for a second, in a run that its writers must wait for. That call is
+// older than any transaction from Begin.
+func (s *turnStage) holdAsReader() *turnCall {
+	holding := make(chan struct{})
+	old := callopt.WithSchedule(s.t.Context(), callopt.Schedule{Began: time.Now().Add(-time.Second)})
+	call := s.startIn(old, s.other, 0, func(r turnRun) error {
+		_, err := r.tx.GetForUpdate(r.ctx, s.a)
+		close(holding)
+		for i := 0; i < 10 && err == nil; i++ { // each read renews the reservation
+			time.Sleep(100 * ms)
+			_, err = r.tx.GetMultiForUpdate(r.ctx, fmt.Sprint("cold/", i))
+		}
+		return err
+	})
+	<-holding
+	return call
+}
+
+func TestCommitWithoutReadsWaitsForAReader(t *testing.T) {
+	onStages(t, omit.Of(clerk.RuleBlindCommitIsRepeated), func(t *testing.T, s *turnStage) {
+		for _, keys := range [][]string{{s.a}, {s.a, s.b}} {
+			reader := s.holdAsReader()
+			update := s.start(s.own, 0, write(keys...))
+			tx := s.own.Begin()
+			require.NoError(t, errors.Join(write(keys...)(turnRun{tx: tx}), tx.Expect("absent", nil)))
+			_, err := tx.Commit(t.Context())
+			require.Equal(t, !omit.Enabled, err == nil, "%v", err)
+			require.Equal(t, !omit.Enabled, s.commit(update).runs == 1)
+			require.Equal(t, 1, s.commit(reader).runs)
+		}
+	})
+}
+
+func TestErrorNamesAReservation(t *testing.T) {
+	onStages(t, 0, func(t *testing.T, s *turnStage) {
+		reader := s.holdAsReader()
+		ctx, cancel := context.WithTimeout(t.Context(), 500*ms)
+		defer cancel()
+		for _, actions := range [][]action{{read(s.c), write(s.a)}, {write(s.a, s.b)}} {
+			tx := s.own.Begin()
+			require.NoError(t, inOrder(actions...)(turnRun{ctx: ctx, tx: tx}))
+			_, err := tx.Commit(ctx)
+			require.ErrorIs(t, err, clerk.ErrAborted)
+			require.ErrorContains(t, err, fmt.Sprintf("another transaction has a reservation on [%q]", s.a))
+		}
+		s.commit(reader)
+		require.Less(t, s.delayAt(s.a), 20.0, "the commit that gave up has left the queue")
+	})
+}

@@ -1,0 +1,116 @@
+package clerk
+
+import (
+	"context"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// rangeReader fetches the stored keys of one scan of a run, and records how much of the range the function has seen.
+// With consistent reads it reads the run's snapshot, and follows when that advances.
+type rangeReader struct {
+	txn    *Txn
+	within Range
+	shards *scanMerger
+	ahead  *scanResult // the next result of the shards, or nil if not fetched yet
+	// A scan of a snapshot reserves nothing. So if takesTurns is set, the ordinary scan turn runs in step with it, and
+	// reserves each page. The snapshot must advance only where their results differ.
+	takesTurns bool
+	turn       *scanMerger
+	// read is in the list scans once recorded is set.
+	read     *rangeRead
+	scans    *[]*rangeRead
+	recorded bool
+}
+
+func newRangeReader(t *Txn, scans *[]*rangeRead, within Range, options ScanOptions) rangeReader {
+	read := &rangeRead{layout: t.clerk.router.Map(), namesOnly: options.KeysOnly, reverse: options.Reverse}
+	return rangeReader{txn: t, within: within, read: read, scans: scans}
+}
+
+// start requests the rest of the range.
+func (r *rangeReader) start(ctx context.Context, rest Range, options ScanOptions) {
+	t := r.txn
+	r.shards = t.clerk.newScanMerger(ctx, t.snapshotAt(t.view.at), t.reservations(), rest, options)
+	r.ahead = nil
+	if r.takesTurns && t.reservations() != nil {
+		r.turn = t.clerk.newScanMerger(ctx, t.snapshotAt(0), t.reservations(), rest, options)
+	}
+}
+
+// stop cancels the requests in flight.
+func (r *rangeReader) stop() {
+	r.shards.stop()
+	if r.turn != nil {
+		r.turn.stop()
+	}
+}
+
+// followView continues the scan at the run's snapshot, if that has advanced.
+func (r *rangeReader) followView(ctx context.Context) {
+	t := r.txn
+	if r.shards.timestamp == t.view.at { // rule: ScanFollowsSnapshot
+		return
+	}
+	rest := r.within
+	switch {
+	case !r.recorded:
+	case r.read.reverse:
+		rest.To = r.read.covers.From
+	default:
+		rest.From = r.read.covers.To
+	}
+	r.stop()
+	r.start(ctx, rest, r.shards.options)
+}
+
+// fetchAhead gets the next result of the shards, unless the scan has it. It advances the snapshot at most once, because
+// a reservation does not stop every writer.
+func (r *rangeReader) fetchAhead(ctx context.Context) error {
+	isCurrent, err := r.fetchOnce(ctx)
+	if isCurrent || err != nil {
+		return err
+	}
+	if err := r.txn.advanceForTurn(ctx, r.txn.beginAuxiliary()); err != nil {
+		return err
+	}
+	_, err = r.fetchOnce(ctx)
+	return err
+}
+
+// fetchOnce is fetchAhead without an advance. It reports false if the turn has found another result.
+func (r *rangeReader) fetchOnce(ctx context.Context) (isCurrent bool, err error) {
+	r.followView(ctx)
+	if r.ahead != nil || r.shards.ended {
+		return true, nil
+	}
+	r.ahead, err = r.shards.next(ctx)
+	if err != nil || r.turn == nil {
+		return true, err
+	}
+	newest, err := r.turn.next(ctx)
+	if newest == nil || r.ahead == nil {
+		return newest == r.ahead, err
+	}
+	return newest.OID == r.ahead.OID && newest.fingerprint == r.ahead.fingerprint, nil
+}
+
+// coverTo records that the function has seen the range up to a key.
+func (r *rangeReader) coverTo(oid string) {
+	part := r.within
+	if r.read.reverse {
+		part.From = oid
+	} else {
+		part.To = txn.Successor(oid)
+	}
+	r.cover(part)
+}
+
+// cover records the part of the range that has been scanned.
+func (r *rangeReader) cover(part Range) {
+	r.read.covers = part
+	if !isEmpty(part) && !r.recorded {
+		r.recorded = true
+		*r.scans = append(*r.scans, r.read)
+	}
+}
