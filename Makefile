@@ -33,6 +33,7 @@ Tests that `.ci/run all` runs
   full           all seeds and sizes
   repeat         each new or changed test, up to 200 times
   mutants        disable each safety rule, and check that a test detects it
+  starvation     drawn functions must commit, or end with the reason
   e2e            real processes, signals and sockets
   browser        the console in Chromium
   python         the Python client
@@ -198,6 +199,10 @@ programs: ## search drawn programs for lost goodput in virtual time: about an ho
 	go test -tags e2e -vet=off ./cmd/viewline/internal/programs -run '^TestSearch$$' -v -count 1 -timeout 0 \
 		-programs $(or $(PROGRAMS),300) -seed $(or $(SEED),1) -baseline "$(abspath $(BASELINE))" \
 		-results $(RESULTS)/programs/$(shell { git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin)
+
+starvation: ## search drawn functions of Update for starvation in virtual time: a quarter of a second for each seed; takes SEED, SEEDS (400) and BACKEND
+	GOGC=400 go test -C internal/testkit/starvation -vet=off -run '^TestSearch$$' -timeout 0 \
+		-seed $(or $(SEED),1) -seeds $(or $(SEEDS),400) -backend $(or $(BACKEND),vr)
 
 mixed-versions: ## chaos and the mixed workload with nodes and clerks of the latest release: eight cases of $(MINUTES) minutes; needs flock; takes CASES, PARALLEL, PAUSE, KINDS
 	scripts/mixed-versions.sh $(MINUTES) $(RESULTS)/mixed-versions

@@ -1,0 +1,128 @@
+package starvation
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+func round(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
+
+// when returns a text if a condition holds.
+func when(holds bool, format string, arguments ...any) string {
+	if !holds {
+		return ""
+	}
+	return fmt.Sprintf(format, arguments...)
+}
+
+func (p *program) String() string {
+	text := fmt.Sprintf("the program of seed %d:\ncluster: %d shards%s, history %v, %d busy keys, %d items%s\n",
+		p.seed, p.shards, when(p.splits != nil, " split at %q", p.splits), p.history, p.busyKeys, p.items,
+		when(p.sessions > 0, ", %d sessions of which one expires every %v", p.sessions, round(p.expiryEvery)))
+	text += fmt.Sprintf("clerk: delay %v%s%s%s\n", round(p.delay),
+		when(p.bitsPerSecond > 0, ", %d bit/s", p.bitsPerSecond),
+		when(p.isConsistent, ", ConsistentReads"), when(p.hasDeadline, ", a distant deadline"))
+	text += fmt.Sprintf("function: about %v, of which the commit's transfer takes %v\n",
+		round(p.duration()), round(p.transfer()))
+	text += when(p.usesTime, "  (it asks for the timestamp of its snapshot)\n")
+	for _, s := range p.steps {
+		text += fmt.Sprintf("  %v\n", s)
+	}
+	text += when(p.returnsOwn, "  return an error\n")
+	for _, n := range p.neighbors {
+		text += fmt.Sprintf("neighbor: %d x %s, on %s, with gaps of %v%s%s\n", n.callers, n.kind, n.area, round(n.gap),
+			when(n.work > 0, ", work %v", round(n.work)), when(n.sharesClerk, ", through the same clerk"))
+	}
+	return text + when(p.fault.kind != faultNone, "fault: %v\n", p.fault)
+}
+
+func (s step) String() string {
+	return string(s.kind) + when(s.area != "", " %s from %d", s.area, s.first) +
+		when(s.count > 1, ", %d times", s.count) +
+		when(s.isMoving, ", other keys in each run") + when(s.inSnapshot, ", in Txn.Snapshot") +
+		when(s.options.KeysOnly, ", KeysOnly") + when(s.options.Reverse, ", Reverse") +
+		when(s.options.Limit > 0, ", Limit %d", s.options.Limit) + when(s.bytes > 0, ", %d bytes each", s.bytes) +
+		when(s.pause > 0, ", for %v", round(s.pause))
+}
+
+func (f fault) String() string {
+	isOfGroup := f.kind != faultStall && f.kind != faultLink && f.kind != faultReset
+	lasts := f.kind != faultReset && f.kind != faultFailover && f.kind != faultMove
+	return fmt.Sprintf("%s in run %d", f.kind, f.run) + when(f.kind == faultStall, ", after %d steps", f.step) +
+		when(isOfGroup, ", group %d", f.group) + when(lasts, ", for %v", round(f.duration)) +
+		when(f.inDoubt > 0, ", %d keys in doubt", f.inDoubt) +
+		when(f.crowd > 0, ", a crowd of %d x %s", f.crowd, f.crowdUse)
+}
+
+// String gives all times from the beginning of the call.
+func (r *record) String() string {
+	const runsMax = 20
+	var text strings.Builder
+	began := r.runs[0].from
+	if r.fault != nil {
+		fmt.Fprintf(&text, "the fault and its recovery: %v to %v\n", round(r.fault.from-began), round(r.fault.to-began))
+	}
+	for i, one := range r.runs {
+		if i < len(r.runs)-runsMax {
+			continue
+		}
+		fmt.Fprintf(&text, "run %d: at %v for %v, %s", i+1, round(one.from-began), round(one.length()),
+			cmp.Or(r.excuse(one), "counted"))
+		for _, v := range one.verdicts {
+			fmt.Fprintf(&text, "; shard %d: %v %q", v.Shard, v.Reason, v.OIDs[:min(len(v.OIDs), 3)])
+		}
+		text.WriteString(when(one.returned != nil, "; returned: %v", one.returned) + "\n")
+	}
+	fmt.Fprintf(&text, "result%s: %v\n", when(r.isCancelled, ", after the search has cancelled the call"), r.err)
+	return text.String()
+}
+
+func (s *stage) describeVisit(v visit) string {
+	return fmt.Sprintf("FAILED: a bystander%s on shard %d took %v of at most %v, from %v%s",
+		when(v.sharesClerk, " with the same clerk"), v.shard, round(v.length()), round(latencyMax(s.program, v)),
+		round(v.from-s.record.runs[0].from), when(v.err != nil, ": %v", v.err))
+}
+
+// totals show what a search has exercised.
+type totals struct {
+	mu            sync.Mutex
+	seeds, visits int
+	counts        map[string]int
+}
+
+func newTotals() *totals { return &totals{counts: map[string]int{}} }
+
+func (t *totals) add(s *stage, result outcome, isDisturbed bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := &s.record
+	t.seeds++
+	t.visits += len(s.visits)
+	t.counts["call: "+string(result)]++
+	if isDisturbed {
+		t.counts["bystander: FAILED"]++
+	}
+	if !r.isCancelled {
+		t.counts[fmt.Sprint("counted runs of a call that ended by itself: ", len(r.counted(r.runs)))]++
+	}
+	if r.fault != nil {
+		t.counts["fault: "+string(s.fault.kind)+when(s.fault.crowd > 0, ", with a crowd")]++
+	}
+	for _, one := range r.runs {
+		t.counts["runs: "+string(cmp.Or(r.excuse(one), "counted"))]++
+	}
+}
+
+func (t *totals) String() string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "%d seeds, with %d calls of bystanders\n", t.seeds, t.visits)
+	for _, name := range slices.Sorted(maps.Keys(t.counts)) {
+		fmt.Fprintf(&text, "%7d  %s\n", t.counts[name], name)
+	}
+	return text.String()
+}
