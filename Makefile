@@ -195,9 +195,10 @@ sim-profile: build ## simulated clusters of one PROFILE: joins (100,000 SEEDS, 9
 search: ## seeds of a TEST on real nodes in virtual time, for $(MINUTES) minutes on each backend: mixed (default), operations, auto-shards, sick-nodes or fault-pairs; resumable
 	scripts/seeds.sh $(or $(TEST),mixed) $(MINUTES)
 
-programs: ## search drawn programs for lost goodput in virtual time: about an hour, resumable; takes PROGRAMS, SEED and BASELINE
+programs: ## compare the goodput of drawn programs in virtual time with stored results: resumable; takes PROGRAMS, SEED, BASELINE and UPDATE=1
 	go test -tags e2e -vet=off ./cmd/viewline/internal/programs -run '^TestSearch$$' -v -count 1 -timeout 0 \
-		-programs $(or $(PROGRAMS),300) -seed $(or $(SEED),1) -baseline "$(abspath $(BASELINE))" \
+		-programs $(or $(PROGRAMS),0) -seed $(or $(SEED),1) -update=$(or $(UPDATE),0) \
+		$(if $(BASELINE),-baseline "$(abspath $(BASELINE))") \
 		-results $(RESULTS)/programs/$(shell { git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin)
 
 starvation: ## search drawn functions of Update for starvation in virtual time: a quarter of a second for each seed; takes SEED, SEEDS (400) and BACKEND

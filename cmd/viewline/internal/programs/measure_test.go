@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -31,8 +32,8 @@ const (
 	gatewayTimeout = 20 * deadlineMax / slackMin
 	// sampleCalls is the least number of calls from which a rate or a share is computed.
 	sampleCalls = 200
-	// Such a rate varies by a tenth or more between runs. If an overload misses a target, it and the capacity are
-	// therefore measured again, for this many windows, and the second results count.
+	// Such a rate varies by a tenth or more between runs. If one of somePrograms misses a target, it and its capacity
+	// are therefore measured again, for this many windows.
 	confirmationWindows = 5
 )
 
@@ -253,14 +254,6 @@ func (b *testbed) offer(load openLoop) (result tally) {
 
 func seconds(count float64) time.Duration { return time.Duration(count * float64(time.Second)) }
 
-// calibration determines the loads that a program is offered.
-type calibration struct {
-	Latency  time.Duration
-	Capacity float64
-	Callers  int // that reach the capacity
-	Windows  int // the length of the overload
-}
-
 // result is what the search measures for one program.
 type result struct {
 	calibration
@@ -268,45 +261,32 @@ type result struct {
 	Direct, Wrapped, Half tally
 }
 
-// calibrate returns only the latency of a program whose deadline is too short for the targets.
-func (b *testbed) calibrate() calibration {
-	c := calibration{Latency: b.latency(), Windows: 1}
+// calibrate also returns the number of callers that reach the capacity. It measures only the latency of a program whose
+// deadline is too short for the targets.
+func (b *testbed) calibrate() (c calibration, callers int) {
+	c.Latency = b.latency()
 	if c.qualifies(b.program) {
-		c.Capacity, c.Callers = b.capacity()
+		c.Capacity, callers = b.capacity()
+		c.Capacity = math.Round(c.Capacity*1000) / 1000 // as it is stored
 	}
-	return c
+	return c, callers
 }
 
-// measure offers the loads of an earlier calibration, or of a new one if that is nil.
-func (b *testbed) measure(earlier *calibration) (r result) {
-	if earlier != nil {
-		r.calibration = *earlier
-	} else {
-		r.calibration = b.calibrate()
-	}
-	if !r.qualifies(b.program) {
-		return r
-	}
-	sample := seconds(sampleCalls / r.Capacity)
+// measure offers half of the capacity, and then an overload that lasts for some windows.
+func (b *testbed) measure(c calibration, windows int) result {
+	r, sample := result{calibration: c}, seconds(sampleCalls/c.Capacity)
 	r.Half = b.offer(openLoop{
-		rate: r.Capacity / 2, deadline: 20 * r.Latency, window: max(2*sample, 40*r.Latency), wrapped: b.Wrapped,
+		rate: c.Capacity / 2, deadline: 20 * c.Latency, window: max(2*sample, 40*c.Latency), wrapped: b.Wrapped,
 	})
-	r.Direct, r.Wrapped = b.overload(r.calibration)
-	if s := r.score(b.program); r.Windows == 1 && (s.goodput < goodputTarget || s.wrapper < wrapperTarget) {
-		r.Windows = confirmationWindows
-		if earlier == nil {
-			r.Capacity = b.closedLoop(r.Callers, r.Windows)
-		}
-		r.Direct, r.Wrapped = b.overload(r.calibration)
-	}
+	r.Direct, r.Wrapped = b.overload(c, windows)
 	return r
 }
 
 // overload runs a program only once if a wrapper cannot change it: with one function, or only HTTP clients.
-func (b *testbed) overload(c calibration) (direct, wrapped tally) {
+func (b *testbed) overload(c calibration, windows int) (direct, wrapped tally) {
 	window := max(2*b.Deadline, seconds(sampleCalls/c.Capacity))
 	load := openLoop{
-		rate: b.Load * c.Capacity, deadline: b.Deadline, window: time.Duration(c.Windows) * window,
+		rate: b.Load * c.Capacity, deadline: b.Deadline, window: time.Duration(windows) * window,
 		warmUp: seconds(b.Deadline.Seconds() * (1 + 1/(b.Load-1))), // until the queues are full
 	}
 	direct = b.offer(load)

@@ -3,13 +3,11 @@
 package programs
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
+	"maps"
+	"runtime"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,103 +16,40 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/testutil"
 )
 
 var (
 	firstSeed    = flag.Uint64("seed", 1, "the first seed of TestSearch")
-	programCount = flag.Int("programs", 0, "the number of programs that TestSearch judges")
+	programCount = flag.Int("programs", 0, "the number of programs that TestSearch measures; 0 means the stored ones")
 	resultsFlag  = flag.String("results", "", "the directory in which TestSearch keeps its measurements")
-	baselineFlag = flag.String("baseline", "", "the -results of an earlier search, whose loads TestSearch offers again")
+	baselineFlag = flag.String("baseline", "testdata", "the directory of the stored results, or an earlier -results")
+	updateFlag   = flag.Bool("update", false, "TestSearch stores its results in -baseline, and does not compare them")
 )
 
-func TestMain(m *testing.M) { testutil.Main(m) }
+// The targets of a program.
+const goodputTarget, halfLoadTarget, wrapperTarget = 0.8, 0.99, 0.9
 
-// The targets of a program, and the share of the programs that must meet all of them.
-const (
-	goodputTarget, halfLoadTarget, wrapperTarget = 0.8, 0.99, 0.9
-	programsTarget                               = 0.97
-)
-
-// score is a result in the units of the targets.
-type score struct {
-	goodput, halfLoad, wrapper float64
-	// overrun is in round trips.
-	overrun float64
-}
-
-func (r result) score(p program) score {
-	overload := r.Direct
+func (r record) meetsTargets(p program) bool {
+	goodput := r.direct
 	if p.Wrapped {
-		overload = r.Wrapped
+		goodput = r.wrapped
 	}
-	return score{
-		goodput:  overload.Goodput / r.Capacity,
+	return goodput >= goodputTarget && r.halfLoad >= halfLoadTarget && r.wrapped >= wrapperTarget*r.direct
+}
+
+// judge summarizes a result. No call may wait for more than a round trip beyond its deadline.
+func judge(t *testing.T, p program, r result) record {
+	assert.LessOrEqual(t, max(r.Direct.Overrun, r.Wrapped.Overrun, r.Half.Overrun), p.RoundTrip,
+		"the wait beyond the deadline")
+	summary := record{
+		calibration: r.calibration, direct: r.Direct.Goodput / r.Capacity, wrapped: r.Wrapped.Goodput / r.Capacity,
 		halfLoad: float64(r.Half.Committed) / float64(r.Half.calls()),
-		wrapper:  r.Wrapped.Goodput / max(r.Direct.Goodput, 1e-9),
-		overrun:  float64(max(r.Direct.Overrun, r.Wrapped.Overrun, r.Half.Overrun)) / float64(p.RoundTrip),
 	}
-}
-
-func (s score) meetsTargets() bool {
-	return s.goodput >= goodputTarget && s.halfLoad >= halfLoadTarget && s.wrapper >= wrapperTarget
-}
-
-func (s score) String() string {
-	return fmt.Sprintf("goodput %.2f, half load %.3f, wrapper %.2f", s.goodput, s.halfLoad, s.wrapper)
-}
-
-// directories has the values of -results and -baseline. Each may be empty.
-type directories struct{ results, baseline string }
-
-func resultFile(directory string, p program) string {
-	return filepath.Join(directory, fmt.Sprint(p.Seed, ".json"))
-}
-
-func readResult(directory string, p program) (r result, found bool) {
-	text, err := os.ReadFile(resultFile(directory, p))
-	found = directory != "" && err == nil && json.Unmarshal(text, &r) == nil
-	return r, found
-}
-
-// measure runs a program, unless its result is stored.
-func measure(t *testing.T, p program, in directories) result {
-	r, found := readResult(in.results, p)
-	if found {
-		return r
+	t.Log(summary)
+	if !summary.meetsTargets(p) {
+		t.Logf("misses a target: %v\n%+v", p, r)
 	}
-	var earlier *calibration
-	if in.baseline != "" {
-		baseline, found := readResult(in.baseline, p)
-		require.True(t, found, "%s has no result for seed %d; search the same seeds", in.baseline, p.Seed)
-		earlier = &baseline.calibration
-	}
-	synctest.Test(t, func(t *testing.T) { r = newTestbed(t, p).measure(earlier) })
-	if in.results != "" && !t.Failed() {
-		text, _ := json.Marshal(r) // it has only numbers and strings
-		require.NoError(t, os.MkdirAll(in.results, 0o700))
-		require.NoError(t, os.WriteFile(resultFile(in.results, p), text, 0o600))
-	}
-	return r
-}
-
-// judge returns the score of a program, or false if its deadline is too short. No program may have less than half of
-// the goodput target, or wait beyond its deadline.
-func judge(t *testing.T, p program, in directories) (score, bool) {
-	r := measure(t, p, in)
-	if !r.qualifies(p) {
-		return score{}, false
-	}
-	s := r.score(p)
-	if t.Logf("seed %d: %v", p.Seed, s); !s.meetsTargets() {
-		t.Logf("missed: %v\n%+v", p, r)
-	}
-	if baseline, found := readResult(in.baseline, p); found {
-		t.Logf("baseline: %v", baseline.score(p))
-	}
-	assert.GreaterOrEqual(t, s.goodput, goodputTarget/2)
-	assert.LessOrEqual(t, s.overrun, 1.0, "round trips of waiting beyond the deadline")
-	return s, true
+	return summary
 }
 
 // somePrograms returns programs that are far from the targets' limits.
@@ -159,56 +94,108 @@ func somePrograms() map[string]program {
 	}
 }
 
-// TestSomePrograms is the short form of the search.
+// TestSomePrograms checks the targets themselves.
 func TestSomePrograms(t *testing.T) {
 	for name, p := range somePrograms() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, qualifies := judge(t, p, directories{})
-			require.True(t, qualifies)
-			require.True(t, s.meetsTargets())
+			synctest.Test(t, func(t *testing.T) {
+				b := newTestbed(t, p)
+				c, callers := b.calibrate()
+				require.True(t, c.qualifies(p))
+				if !judge(t, p, b.measure(c, 1)).meetsTargets(p) {
+					c.Capacity = b.closedLoop(callers, confirmationWindows)
+					assert.True(t, judge(t, p, b.measure(c, confirmationWindows)).meetsTargets(p))
+				}
+			})
 		})
 	}
 }
 
-// TestSearch judges the first programs from -seed on whose deadline is long enough.
+// search is a run of TestSearch.
+type search struct {
+	// finished includes the results of an interrupted run, and measured only the seeds that this one has selected.
+	stored, finished, measured records
+}
+
+// TestSearch compares drawn programs with their stored results.
 func TestSearch(t *testing.T) {
-	if *programCount == 0 {
+	if *resultsFlag == "" {
 		t.Skip("run make programs")
 	}
-	var mu sync.Mutex
-	var scores []score
-	for next := *firstSeed; len(scores) < *programCount; {
-		require.Less(t, next-*firstSeed, uint64(10**programCount+100), "too few programs have a result")
-		t.Run("seeds", func(t *testing.T) {
-			for range *programCount - len(scores) {
-				seed := next
-				next++
-				t.Run(fmt.Sprint(seed), func(t *testing.T) {
-					t.Parallel()
-					if s, qualifies := judge(t, draw(seed), directories{*resultsFlag, *baselineFlag}); qualifies {
-						mu.Lock()
-						defer mu.Unlock()
-						scores = append(scores, s)
-					}
-				})
-			}
-		})
+	// Virtual time takes several times as much CPU time on more threads, and its results vary more.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	s := search{stored: mustRead(t, *baselineFlag), finished: mustRead(t, *resultsFlag), measured: records{}}
+	if *programCount == 0 {
+		for _, seed := range slices.DeleteFunc(s.stored.seeds(), func(seed uint64) bool { return seed < *firstSeed }) {
+			s.run(t, seed)
+		}
 	}
-	t.Log("goodput:", summarize(scores, goodputTarget, func(s score) float64 { return s.goodput }))
-	t.Log("half load:", summarize(scores, halfLoadTarget, func(s score) float64 { return s.halfLoad }))
-	t.Log("wrapper:", summarize(scores, wrapperTarget, func(s score) float64 { return s.wrapper }))
-	met := len(slices.DeleteFunc(slices.Clone(scores), func(s score) bool { return !s.meetsTargets() }))
-	t.Logf("%d of %d programs meet all targets", met, len(scores))
-	require.GreaterOrEqual(t, float64(met), programsTarget*float64(len(scores)))
+	for seed := *firstSeed; len(s.measured) < *programCount; seed++ {
+		require.Less(t, seed-*firstSeed, uint64(10**programCount+100), "too few programs have a result")
+		s.run(t, seed)
+	}
+	require.NotEmpty(t, s.measured, "%s has no results from seed %d on; set PROGRAMS", *baselineFlag, *firstSeed)
+	missed := slices.DeleteFunc(s.measured.seeds(), func(seed uint64) bool {
+		return s.measured[seed].meetsTargets(draw(seed))
+	})
+	t.Logf("%d of %d programs miss a target: %v; the results are in %s",
+		len(missed), len(s.measured), missed, *resultsFlag)
+	sum := totalOf(s.measured, s.stored)
+	t.Log(sum)
+	if !*updateFlag {
+		assert.False(t, sum.isWorse(), "regression: %v", sum)
+	} else if !t.Failed() {
+		maps.Copy(s.stored, s.measured)
+		require.NoError(t, s.stored.write(*baselineFlag))
+	}
 }
 
-func summarize(scores []score, target float64, of func(score) float64) string {
-	values := make([]float64, len(scores))
-	for i, s := range scores {
-		values[i] = of(s)
+func mustRead(t *testing.T, directory string) records {
+	all, err := readRecords(directory)
+	require.NoError(t, err)
+	return all
+}
+
+// run measures and compares one program, unless its deadline is too short for the targets.
+func (s search) run(t *testing.T, seed uint64) {
+	t.Run(fmt.Sprint(seed), func(t *testing.T) {
+		p := draw(seed)
+		stored, isStored := s.stored[seed]
+		r, isFinished := s.finished[seed]
+		if !isFinished || (isStored && r.calibration != stored.calibration) {
+			r = measure(t, p, stored.calibration)
+		}
+		if !r.qualifies(p) {
+			return
+		}
+		isSuspect := func(r record) bool { return r.isWorseThan(stored) }
+		if *updateFlag { // a lucky result would fail later checks
+			isSuspect = stored.isWorseThan
+		}
+		if isStored {
+			t.Log("stored:", stored)
+			r = confirm(r, isSuspect, func() record { return measure(t, p, stored.calibration) })
+		}
+		s.measured[seed] = r
+		if !t.Failed() {
+			s.finished[seed] = r
+			require.NoError(t, s.finished.write(*resultsFlag))
+		}
+		if isStored && !*updateFlag {
+			assert.False(t, r.isWorseThan(stored), "regression: %v; stored: %v\n%v", r, stored, p)
+		}
+	})
+}
+
+// measure runs a program on a new cluster. It calibrates the loads first, if c is zero.
+func measure(t *testing.T, p program, c calibration) record {
+	if c == (calibration{}) {
+		synctest.Test(t, func(t *testing.T) { c, _ = newTestbed(t, p).calibrate() })
 	}
-	slices.Sort(values)
-	below, _ := slices.BinarySearch(values, target)
-	return fmt.Sprintf("%d below %.2f; least %.3f, median %.3f", below, target, values[0], values[len(values)/2])
+	r := record{calibration: c}
+	if c.qualifies(p) {
+		synctest.Test(t, func(t *testing.T) { r = judge(t, p, newTestbed(t, p).measure(c, 1)) })
+	}
+	return r
 }
