@@ -14,12 +14,13 @@ import (
 
 func TestKeysOfACommit(t *testing.T) {
 	reads, writes := []txn.ReadEntry{{OID: "a"}, {OID: "b"}}, []txn.WriteEntry{{OID: "b"}, {OID: "c"}}
+	conditions := []txn.Condition{{OID: "c"}, {OID: "d"}}
 	for name, c := range map[string]struct {
 		part commit.Part
 		want []string
 	}{
 		"reads and writes": {commit.Part{Reads: reads, Writes: writes}, []string{"a", "b", "c"}},
-		"conditions":       {commit.Part{Writes: writes, Conditions: []txn.Condition{{OID: "c"}, {OID: "d"}}}, []string{"b", "c", "d"}},
+		"conditions":       {commit.Part{Writes: writes, Conditions: conditions}, []string{"b", "c", "d"}},
 		"ranges":           {commit.Part{Reads: reads, Ranges: make([]txn.RangeEntry, 2)}, []string{"a", "b", ""}},
 		"many keys":        {commit.Part{Reads: reads, Writes: make([]txn.WriteEntry, manyKeys+1)}, []string{""}},
 	} {

@@ -56,7 +56,7 @@ type group struct {
 	gateTicks bool // see Router.tick
 	// silentSince is when the group's oldest unanswered period began, or 0 if it is responding.
 	silentSince int64
-	// answeredAt is the time of the last response, if callers have been waiting for others ever since. Otherwise it is 0.
+	// answeredAt is the time of the last response if other requests have been pending ever since, and otherwise 0.
 	answeredAt int64
 	// servedAt is when a primary last served a request. servedBy has been doing so since servedSince.
 	servedAt, servedSince int64
@@ -66,8 +66,8 @@ type group struct {
 	deniedSince int64
 }
 
-// lane is the reads or the commits of one key, either with a priority or without. Reads with a priority wait for a turn,
-// which can take long. The other kinds must not wait behind them: they may even belong to the call whose turn it is.
+// lane is the reads or the commits of one key, either with a priority or without. Reads with a priority wait for a
+// turn, which can take long. The others must not wait behind them: they may even belong to the call whose turn it is.
 type lane struct {
 	key                  string
 	prioritized, commits bool
@@ -382,7 +382,9 @@ func (g *group) releaseIfMoved() {
 
 func (l lane) compare(other lane) int {
 	return cmp.Or(
-		cmp.Compare(l.key, other.key), compareBools(l.prioritized, other.prioritized), compareBools(l.commits, other.commits),
+		cmp.Compare(l.key, other.key),
+		compareBools(l.prioritized, other.prioritized),
+		compareBools(l.commits, other.commits),
 	)
 }
 
