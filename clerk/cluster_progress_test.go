@@ -190,11 +190,29 @@ func TestCommitThatCannotArriveInTimeEnds(t *testing.T) {
 	})
 }
 
+// The link becomes slower for a while, during the attempt that was announced.
+func TestOneStallDoesNotEndASlowCommit(t *testing.T) {
+	skipInQuickSuite(t)
+	onStages(t, 0, func(t *testing.T, s *turnStage) {
+		value := s.slowDown()
+		network := s.cluster.Network().(*memnet.Network)
+		call := s.start(s.own, 0, put(s.a, value), put(s.b, value))
+		time.Sleep(500 * ms)
+		_, err := s.other.GetMulti(t.Context(), s.a, s.b) // overtakes the first attempt
+		require.NoError(t, err)
+		time.Sleep(1500 * ms)
+		network.SetBandwidth("own", len(value))
+		time.Sleep(12 * time.Second)
+		network.SetBandwidth("own", 8*len(value))
+		s.commit(call)
+	})
+}
+
 func TestCommitBehindOneThatIsTooSlowSucceeds(t *testing.T) {
 	skipInQuickSuite(t)
 	onStages(t, 0, func(t *testing.T, s *turnStage) {
 		value := make([]byte, 6*len(s.slowDown()))
-		large := s.start(s.own, 0, put(s.a, value), put(s.c, value))
+		large := s.start(s.own, 0, put(s.a, value), put(s.b, value))
 		time.Sleep(time.Second)
 		s.commit(s.start(s.own, 0, write(onShard(s.own, 1, "small"), s.b)))
 		require.ErrorIs(t, large.wait().err, txn.ErrLimit)

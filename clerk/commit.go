@@ -243,7 +243,7 @@ type commitCall struct {
 	latency             *commitLatency
 	firstSent, lastSent time.Time
 	shardAssigned       bool
-	// transitMax is the shards' limit for the transit of an attempt, or 0 if none was announced.
+	// transitMax is the shards' limit for the transit of an attempt, once one has exceeded it. Until then it is 0.
 	transitMax time.Duration
 
 	mu             sync.Mutex // guards all that follows

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 
 // An attempt that is long in transit usually fails: its timestamp is too old on arrival, or the shard that gets its
 // part first terminates it. The clerk measures that attempt, and tells the shards how long the next one will take. If
-// that one exceeds the shards' limit too, the commit fails.
+// both exceed the shards' limit, the commit fails.
 
 const (
 	// transitMin is the shortest transit time that counts.
@@ -82,9 +83,9 @@ func partBytes(part *commit.Part) int {
 	})
 }
 
-// checkTransit returns a *txn.LimitError if the last attempt was announced, and has needed more time than the shards
-// grant. It is the second slow one, so the cause is not a single stall. The error goes to the largest of the commits that
-// share the link, because the others may fit without it.
+// checkTransit returns a *txn.LimitError if the last attempt is the second that has needed more time than the shards
+// grant. One may be a stall. The error goes to the largest of the commits that share the link, because the others may
+// fit without it.
 func (call *commitCall) checkTransit() error {
 	call.mu.Lock()
 	defer call.mu.Unlock()
@@ -140,10 +141,13 @@ func (call *commitCall) announceTransit(ctx context.Context, transit time.Durati
 			limits <- cmp.Or(limit, defaultTransitMax)
 		})
 	}
-	call.transitMax = 0
+	least := time.Duration(math.MaxInt64)
 	for range call.shards {
 		limit, _ := env.Receive(ctx, c.env, limits)
-		call.transitMax = min(limit, cmp.Or(call.transitMax, limit))
+		least = min(least, limit)
+	}
+	if transit >= least {
+		call.transitMax = least
 	}
 }
 
