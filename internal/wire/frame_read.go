@@ -237,8 +237,8 @@ func readPrepare(body *Fields, prepare *pb.PrepareTxnRequest) {
 	*prepare = pb.PrepareTxnRequest{
 		Transaction: wrapEncoded(body.Bytes(prepareTransaction)), WholeBytes: body.Number(prepareWholeBytes),
 		PatienceMillis: body.Number32(preparePatienceMillis), Claim: body.Number(prepareClaim), Prefetched: body.boolean(preparePrefetched),
-		NoDependencies: body.boolean(prepareNoDependencies), Deletes: body.boolean(prepareDeletes),
-		TransitMillis: body.Number32(prepareTransitMillis),
+		NoDependencies: body.boolean(prepareNoDependencies), TransitMillis: body.Number32(prepareTransitMillis),
+		Deletes: body.boolean(prepareDeletes),
 	}
 }
 
