@@ -464,6 +464,35 @@ func TestSnapshotOfAConsistentRunMayHaveItsOwnGoroutine(t *testing.T) {
 	})
 }
 
+// In the fourth run, the snapshot's read waits for a turn.
+func TestHungSnapshotReadDoesNotDelayItsCall(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		near, hung := onShard(s.reader, 1, "near"), onShard(s.reader, 2, "hung")
+		s.bump(near, hung)
+		clustertest.Unreachable(t, c, 2)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		defer cancel()
+		began := time.Now()
+		require.Equal(t, 4, s.update(func(tx *clerk.Txn, run int) {
+			s.number(tx.GetMulti, near)
+			snapshot := s.snapshot(tx)
+			readers.Go(func() {
+				_, err := snapshot.Get(ctx, hung)
+				assert.ErrorIs(t, err, context.Canceled)
+			})
+			time.Sleep(10 * time.Millisecond)
+			if run < 4 {
+				s.overtake(near)
+			}
+			s.write(tx, near)
+		}))
+		require.Less(t, time.Since(began), time.Second)
+	})
+}
+
 func TestConsistentRunOutlastsTheHistory(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {

@@ -13,6 +13,7 @@ type rangeReader struct {
 	within Range
 	shards *scanMerger
 	ahead  *scanResult // the next result of the shards, or nil if not fetched yet
+	failed bool        // the requests must be started again
 	// A scan of a snapshot reserves nothing. So if takesTurns is set, the ordinary scan turn runs in step with it, and
 	// reserves each page. The snapshot must advance only where their results differ.
 	takesTurns bool
@@ -33,6 +34,7 @@ func (r *rangeReader) start(ctx context.Context, rest Range, options ScanOptions
 	t := r.txn
 	r.shards = t.clerk.newScanMerger(ctx, t.snapshotAt(t.view.at), t.reservations(), rest, options)
 	r.ahead = nil
+	r.failed = false
 	if r.takesTurns && t.reservations() != nil {
 		r.turn = t.clerk.newScanMerger(ctx, t.snapshotAt(0), t.reservations(), rest, options)
 	}
@@ -49,7 +51,7 @@ func (r *rangeReader) stop() {
 // followView continues the scan at the run's snapshot, if that has advanced.
 func (r *rangeReader) followView(ctx context.Context) {
 	t := r.txn
-	if r.shards.timestamp == t.view.at { // rule: ScanFollowsSnapshot
+	if r.shards.timestamp == t.view.at && !r.failed { // rule: ScanFollowsSnapshot
 		return
 	}
 	rest := r.within
@@ -67,6 +69,7 @@ func (r *rangeReader) followView(ctx context.Context) {
 // fetchAhead gets the next result of the shards, unless the scan has it. It advances the snapshot at most once, because
 // a reservation does not stop every writer.
 func (r *rangeReader) fetchAhead(ctx context.Context) error {
+	r.followView(ctx)
 	isCurrent, err := r.fetchOnce(ctx)
 	if isCurrent || err != nil {
 		return err
@@ -74,21 +77,23 @@ func (r *rangeReader) fetchAhead(ctx context.Context) error {
 	if err := r.txn.advanceForTurn(ctx, r.txn.beginAuxiliary()); err != nil {
 		return err
 	}
+	r.followView(ctx)
 	_, err = r.fetchOnce(ctx)
 	return err
 }
 
-// fetchOnce is fetchAhead without an advance. It reports false if the turn has found another result.
+// fetchOnce is fetchAhead without the transaction's state. It reports false if the turn has found another result.
 func (r *rangeReader) fetchOnce(ctx context.Context) (isCurrent bool, err error) {
-	r.followView(ctx)
 	if r.ahead != nil || r.shards.ended {
 		return true, nil
 	}
 	r.ahead, err = r.shards.next(ctx)
+	r.failed = err != nil
 	if err != nil || r.turn == nil {
 		return true, err
 	}
 	newest, err := r.turn.next(ctx)
+	r.failed = err != nil
 	if newest == nil || r.ahead == nil {
 		return newest == r.ahead, err
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/env"
@@ -23,13 +24,17 @@ const (
 // sharedView serves the reads of Txn.Snapshot from the view of a consistent run. It records them, so that the view can
 // still advance while they are unchanged. The commit does not validate them.
 //
-// A Snapshot may be used by another goroutine than its Txn, so the methods of both hold a lock. It is a channel, because
-// its holder waits for responses.
+// A Snapshot may be used by another goroutine than its Txn, so the methods of both take a lock. It is a channel,
+// because the Txn holds it during its requests. A Snapshot must not delay the call: it makes its reads without the
+// lock, and is interrupted in any other request.
 type sharedView struct {
-	txn    *Txn
-	token  chan struct{}     // has a value while the lock is free
-	prints map[string]uint64 // the fingerprints of the values that were read
-	scans  []*rangeRead
+	txn   *Txn
+	token chan struct{} // has a value while the lock is free
+	// waiting counts the callers of lock, and interrupt ends the requests that a Snapshot makes with the lock.
+	waiting   atomic.Int32
+	interrupt atomic.Pointer[context.CancelFunc]
+	prints    map[string]uint64 // the fingerprints of the values that were read
+	scans     []*rangeRead
 	// reads and bytes count against the limits.
 	reads, bytes int
 }
@@ -42,16 +47,34 @@ func (t *Txn) shareView() *sharedView {
 	return t.view.shared
 }
 
-// lock is for the methods without a context. The context of the holder limits the wait. v may be nil.
+// lock is for the methods of the Txn. v may be nil.
 func (v *sharedView) lock() {
-	if v != nil {
-		env.Receive(context.Background(), v.txn.clerk.env, v.token)
+	if v == nil {
+		return
 	}
+	v.waiting.Add(1)
+	defer v.waiting.Add(-1)
+	if cancel := v.interrupt.Load(); cancel != nil {
+		(*cancel)()
+	}
+	env.Receive(context.Background(), v.txn.clerk.env, v.token) // an interrupted request ends promptly
 }
 
-func (v *sharedView) lockWithin(ctx context.Context) error {
-	if _, locked := env.Receive(ctx, v.txn.clerk.env, v.token); !locked {
+// locked calls a function of a Snapshot with the lock. If that is interrupted, the result is nil.
+func (v *sharedView) locked(ctx context.Context, use func(context.Context) error) error {
+	if _, isLocked := env.Receive(ctx, v.txn.clerk.env, v.token); !isLocked {
 		return v.txn.clerk.unavailable(ctx, ctxerr.Cause(ctx))
+	}
+	defer v.unlock()
+	limited, cancel := context.WithCancel(ctx)
+	defer cancel()
+	v.interrupt.Store(&cancel)
+	defer v.interrupt.Store(nil)
+	if v.waiting.Load() > 0 {
+		cancel()
+	}
+	if err := use(limited); limited.Err() == nil || ctx.Err() != nil {
+		return err
 	}
 	return nil
 }
@@ -89,63 +112,100 @@ func (v *sharedView) count(bytes int) bool {
 	return v.mayAdvance()
 }
 
-// untilRetained calls read, and again while its snapshot has expired and can advance.
-func (v *sharedView) untilRetained(ctx context.Context, read func() error) error {
+// sharedRead is one read of a Snapshot. Only request is called without the lock.
+type sharedRead struct {
+	begin func()
+	// request reports false if a turn has found a newer value.
+	request func() (isCurrent bool, err error)
+	record  func()
+}
+
+// read repeats a read until its result is that of the run's view. It advances the view if that has expired, and once
+// for a turn.
+func (v *sharedView) read(ctx context.Context, r sharedRead) error {
 	t := v.txn
-	for {
-		err := read()
-		if !errors.Is(err, ErrSnapshotTooOld) || !v.mayAdvance() {
+	for isFirst := true; ; isFirst = false {
+		var at txn.Timestamp
+		err := v.locked(ctx, func(context.Context) error {
+			at = t.view.at
+			r.begin()
+			return nil
+		})
+		if err != nil {
 			return err
 		}
-		if failure := t.advance(ctx, t.beginAuxiliary()); failure != nil || !v.mayAdvance() {
-			return cmp.Or(failure, err)
+		isCurrent, failure := r.request()
+		isFinal := false
+		err = v.locked(ctx, func(ctx context.Context) error {
+			mustAdvance := errors.Is(failure, ErrSnapshotTooOld) || (failure == nil && !isCurrent && isFirst)
+			if t.view.at != at {
+				return nil
+			}
+			if mustAdvance && v.mayAdvance() {
+				return t.advance(ctx, t.beginAuxiliary())
+			}
+			isFinal = true
+			if failure == nil {
+				r.record()
+			}
+			return nil
+		})
+		if err != nil || isFinal {
+			return cmp.Or(err, failure)
 		}
 	}
 }
 
 // fetch is Snapshot.fetch.
 func (v *sharedView) fetch(ctx context.Context, s *Snapshot, oids []string, take func(string, *pb.Value)) error {
-	if err := v.lockWithin(ctx); err != nil {
-		return err
-	}
-	defer v.unlock()
-	if v.takesTurns() && len(oids) > 0 {
-		if err := v.txn.takeTurn(ctx, oids, plainRead); err != nil && !errors.Is(err, txn.ErrLimit) {
-			return err
+	err := v.locked(ctx, func(ctx context.Context) error {
+		if v.takesTurns() && len(oids) > 0 {
+			return v.txn.takeTurn(ctx, oids, plainRead)
 		}
-	}
-	reported := len(s.reads)
-	values := make(map[string]*pb.Value, len(oids))
-	err := v.untilRetained(ctx, func() error {
-		s.timestamp = v.txn.view.at
-		s.reads = s.reads[:reported]
-		return s.fetchAtTimestamp(ctx, oids, func(oid string, value *pb.Value) { values[oid] = value })
+		return nil
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, txn.ErrLimit) { // the limits of a transaction do not apply
 		return err
 	}
-	for _, oid := range oids {
-		if _, known := v.prints[oid]; !known && v.count(len(oid)) {
-			v.prints[oid] = values[oid].GetPrint()
-		}
-		take(oid, values[oid])
-	}
-	return nil
+	var current Snapshot
+	values := make(map[string]*pb.Value, len(oids))
+	return v.read(ctx, sharedRead{
+		begin: func() {
+			current = Snapshot{clerk: s.clerk, watch: s.watch, timestamp: v.txn.view.at, admitted: s.admitted}
+		},
+		request: func() (bool, error) {
+			return true, current.fetch(ctx, oids, func(oid string, value *pb.Value) { values[oid] = value })
+		},
+		record: func() {
+			s.admitted = true
+			s.reads = append(s.reads, current.reads...)
+			for _, oid := range oids {
+				if _, known := v.prints[oid]; !known && v.count(len(oid)) {
+					v.prints[oid] = values[oid].GetPrint()
+				}
+				take(oid, values[oid])
+			}
+		},
+	})
 }
 
-// scan is Snapshot.Scan. It does not hold the lock during yield.
-func (v *sharedView) scan(ctx context.Context, s *Snapshot, within Range, options ScanOptions, yield func(Object, error) bool) {
-	if err := v.lockWithin(ctx); err != nil {
+// scan is Snapshot.Scan.
+func (v *sharedView) scan(
+	ctx context.Context, s *Snapshot, within Range, options ScanOptions, yield func(Object, error) bool,
+) {
+	r := newRangeReader(v.txn, &v.scans, within, options)
+	err := v.locked(ctx, func(context.Context) error {
+		if !v.count(len(within.From) + len(within.To)) {
+			r.scans = new([]*rangeRead)
+		}
+		r.takesTurns = v.takesTurns()
+		r.start(ctx, within, options)
+		return nil
+	})
+	if err != nil {
 		yield(Object{}, err)
 		return
 	}
-	r := newRangeReader(v.txn, &v.scans, within, options)
-	if !v.count(len(within.From) + len(within.To)) {
-		r.scans = new([]*rangeRead)
-	}
-	r.takesTurns = v.takesTurns()
-	r.start(ctx, within, options)
-	v.unlock()
 	defer r.stop()
 	var reads []Read
 	isReported := v.txn.clerk.options.Hooks.Viewed != nil
@@ -170,31 +230,32 @@ func (v *sharedView) scan(ctx context.Context, s *Snapshot, within Range, option
 }
 
 // next returns the next result of a scan, or nil at the end.
-func (v *sharedView) next(ctx context.Context, r *rangeReader) (*scanResult, error) {
-	if err := v.lockWithin(ctx); err != nil {
-		return nil, err
-	}
-	defer v.unlock()
-	if r.turn != nil && !v.mayAdvance() {
-		r.turn.stop()
-		r.turn = nil
-		r.takesTurns = false
-	}
-	if err := v.untilRetained(ctx, func() error { return r.fetchAhead(ctx) }); err != nil {
-		return nil, err
-	}
-	found := r.ahead
-	if found == nil {
-		r.cover(r.within)
-		return nil, nil
-	}
-	if v.count(len(found.OID)) {
-		key := scannedKey{oid: found.OID, fingerprint: txn.KeyFingerprint(found.OID, found.fingerprint)}
-		r.read.found = append(r.read.found, key)
-	}
-	r.coverTo(found.OID)
-	r.ahead = nil
-	return found, nil
+func (v *sharedView) next(ctx context.Context, r *rangeReader) (found *scanResult, err error) {
+	err = v.read(ctx, sharedRead{
+		begin: func() {
+			if r.turn != nil && !v.mayAdvance() {
+				r.turn.stop()
+				r.turn = nil
+				r.takesTurns = false
+			}
+			r.followView(ctx)
+		},
+		request: func() (bool, error) { return r.fetchOnce(ctx) },
+		record: func() {
+			found = r.ahead
+			r.ahead = nil
+			if found == nil {
+				r.cover(r.within)
+				return
+			}
+			if v.count(len(found.OID)) {
+				key := scannedKey{oid: found.OID, fingerprint: txn.KeyFingerprint(found.OID, found.fingerprint)}
+				r.read.found = append(r.read.found, key)
+			}
+			r.coverTo(found.OID)
+		},
+	})
+	return found, err
 }
 
 // findChangedRead returns a key that differs between the recorded reads and a snapshot, or "".

@@ -20,7 +20,7 @@ type Snapshot struct {
 	watch *stopwatch
 	// timestamp is 0 until the read of a snapshot from viewKeys.
 	timestamp txn.Timestamp
-	// shared is set for Txn.Snapshot with consistent reads. The timestamp then follows that of the run.
+	// shared is set for Txn.Snapshot with consistent reads. The reads then use the timestamp of the run.
 	shared    *sharedView
 	anywhere  bool   // any replica may serve the reads; see ViewAgo
 	admitted  bool   // the call has sent a request to a shard
@@ -200,10 +200,6 @@ func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid strin
 	if s.shared != nil {
 		return s.shared.fetch(ctx, s, oids, take)
 	}
-	return s.fetchAtTimestamp(ctx, oids, take)
-}
-
-func (s *Snapshot) fetchAtTimestamp(ctx context.Context, oids []string, take func(oid string, value *pb.Value)) error {
 	defer s.watch.start(stageReads).end()
 	if !s.admitted && !s.anywhere {
 		if err := s.clerk.admitRead(ctx, oids); err != nil {
