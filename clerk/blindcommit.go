@@ -10,9 +10,9 @@ import (
 	"github.com/viewline/viewline/txn/commit"
 )
 
-// A blind commit has read nothing, so none of its reads can be stale, and running its function again would gain nothing.
-// If it has to yield to another transaction, it waits for its turn and is sent again. A transaction from Begin gets a
-// priority for that, like a call of Update.
+// A blind commit has read nothing, so none of its reads can be stale, and running its function again would gain
+// nothing. If it has to yield to another transaction, it waits for its turn and is sent again. A transaction from Begin
+// gets a priority for that, like a call of Update.
 
 // runCommitPastReaders is runCommit, but repeats a blind commit that has yielded.
 func (t *Txn) runCommitPastReaders(ctx context.Context, all content) (*commitCall, commit.Outcome, error) {

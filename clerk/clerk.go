@@ -36,7 +36,7 @@ type Clerk struct {
 	profiles         *profileTable
 	rounds           [64]roundsAverage // see roundsAt
 	turnTimers       chan *turnTimer   // idle ones; a sync.Pool would make simulations depend on the garbage collector
-	largestTransfer  largestTransfer
+	load             linkLoad
 	placeholders     placeholderRefresher
 	boundsRefused    atomic.Pointer[time.Time] // see fallBackFromBounds
 	// currentDeclined is when a shard last declined to fetch the timestamp of a read, or nil.

@@ -26,6 +26,7 @@ import (
 func TestRetriesTakeNoShortcuts(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"stall of an old call", runsAfterAStall, 3.5, rules(turns.RuleAgeIsBounded)},
+		{"queue of old scans", runsInAQueueOfScans, 4.5, nil},
 		{"expiring keys", runsBesideExpiringKeys, 2.5, rules(clerk.RuleRetriedScanHasNewTimestamp)},
 		{"overtaken at another shard", runsOfAnOvertakenWriter, 4.5, rules(turns.RuleOptimismEnds)},
 		{"writers prepare in its range", runsBesidePreparedWriters, 2.5, nil},
@@ -68,6 +69,25 @@ func runsAfterAStall(s *turnStage) float64 {
 	stall := inRun(2, think(timeouts.PriorityWindow-timeouts.RetryAgeMax))
 	call := s.startIn(ctx, s.own, 0, untilRunsMax(rewrite(s.a), stall, think(s.between(1800*ms, 2500*ms))))
 	return float64(s.rewriteUntil(call, s.other, s.a, 500*ms).runs)
+}
+
+// mostRuns waits for calls that must commit, and returns the largest number of runs.
+func (s *turnStage) mostRuns(calls []*turnCall) (most int) {
+	for _, call := range calls {
+		most = max(most, s.commit(call).runs)
+	}
+	return most
+}
+
+// runsInAQueueOfScans has calls that insert into the range that all of them scan. They become old while they wait.
+func runsInAQueueOfScans(s *turnStage) float64 {
+	ctx := callopt.WithSchedule(s.t.Context(), callopt.Schedule{Began: time.Now().Add(-timeouts.RetryAgeMax)})
+	var calls []*turnCall
+	for i := range 6 {
+		insert := untilRunsMax(scanPrefix("q/", clerk.ScanOptions{}), think(300*ms), write(fmt.Sprint("q/", i)))
+		calls = append(calls, s.startIn(ctx, s.own, 0, insert))
+	}
+	return float64(s.mostRuns(calls))
 }
 
 // runsBesideExpiringKeys has a function that fails, so its retry is not optimistic. Shard 2 refuses early timestamps.
@@ -208,6 +228,25 @@ func TestOneStallDoesNotEndASlowCommit(t *testing.T) {
 	})
 }
 
+// Together, the commits need longer than the shards grant.
+func TestSlowCommitsShareALink(t *testing.T) {
+	skipInQuickSuite(t)
+	onStages(t, 0, func(t *testing.T, s *turnStage) {
+		value := s.slowDown()
+		for _, isShared := range []bool{false, true} {
+			var calls []*turnCall
+			for i := range 10 {
+				key := onShard(s.own, 1, fmt.Sprint("own", i))
+				if isShared {
+					key = s.a
+				}
+				calls = append(calls, s.start(s.own, 2*time.Minute, rewrite(key), put(onShard(s.own, 2, key), value)))
+			}
+			require.Zero(t, failedPercent(calls...))
+		}
+	})
+}
+
 func TestCommitBehindOneThatIsTooSlowSucceeds(t *testing.T) {
 	skipInQuickSuite(t)
 	onStages(t, 0, func(t *testing.T, s *turnStage) {
@@ -257,7 +296,8 @@ func TestRunsThatOutlastTheHistory(t *testing.T) {
 		}
 		require.Equal(t, 2, s.commit(stalled).runs)
 		for _, call := range []*turnCall{changed, pinned.wait()} {
-			require.Equal(t, !omit.Enabled, call.runs == 2 && errors.Is(call.err, clerk.ErrSnapshotTooOld), "%v", call.err)
+			hasEnded := call.runs == 2 && errors.Is(call.err, clerk.ErrSnapshotTooOld)
+			require.Equal(t, !omit.Enabled, hasEnded, "%v", call.err)
 		}
 		require.NotContains(t, pinned.err.Error(), "stale read")
 	})

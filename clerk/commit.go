@@ -264,8 +264,7 @@ type commitCall struct {
 	done           bool            // the machine has nothing left to send
 	attemptSent    time.Time       // when the last attempt began
 	transit        time.Duration   // the longest time that an attempt needed to reach its shards; see recordTransit
-	attemptTransit time.Duration   // that of the last attempt
-	bytes          int             // of an attempt; set with transit
+	load           attemptLoad     // of the last attempt
 	awaitsPrepares bool            // see awaitTransit
 
 	// The initial storage of shards and prepares.
@@ -409,6 +408,7 @@ type shardRequest struct {
 	call *commitCall
 	send commit.Send
 	sent route.Sent
+	load int64 // see commitCall.addLoad
 }
 
 // Complete implements route.Receiver.
@@ -416,6 +416,9 @@ func (r *shardRequest) Complete(response *pb.Response, err error) {
 	r.call.mu.Lock()
 	defer r.call.mu.Unlock()
 	r.call.recordTransit(r.sent)
+	if r.load > 0 {
+		r.call.clerk.load.completed.Add(r.load)
+	}
 	r.call.handleResponse(r.send, response, err)
 	if r.call.awaitsPrepares {
 		r.call.permit.wake()
@@ -451,7 +454,7 @@ func (call *commitCall) send(send commit.Send) {
 	case *pb.Request_CommitTxn:
 		body.CommitTxn.Deferrable = call.clerk.limiter.allowDeferral(send.Shard, send.Attempt)
 	}
-	pending := &shardRequest{call: call, send: send}
+	pending := &shardRequest{call: call, send: send, load: call.addLoad(send.Txn)}
 	routed := route.Call{Group: uint32(send.Shard), Request: request, Paced: true}
 	if send.Txn != nil {
 		routed.Part = &call.parts[slices.Index(call.shards, send.Shard)]
@@ -549,7 +552,7 @@ func failureEvent(send commit.Send, err error) commit.Failed {
 func (call *commitCall) addSizeHints(prepare *pb.PrepareTxnRequest) {
 	whole, slowest := call.workBytes, time.Duration(0)
 	for _, part := range call.parts {
-		bytes := partBytes(&part)
+		bytes := requestBytes(&txn.Transaction{Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions})
 		whole += bytes
 		prepare.Deletes = prepare.Deletes || slices.ContainsFunc(part.Writes, func(w txn.WriteEntry) bool { return w.Kind == txn.Delete })
 		slowest = max(slowest, call.clerk.router.Timeout(uint32(part.Shard), bytes))

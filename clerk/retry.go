@@ -46,8 +46,8 @@ func (t *Txn) footprint() footprint {
 	return f
 }
 
-// isRetry reports whether the run follows one that a shard has rejected. Such a run takes no shortcut that could cost it
-// its turn.
+// isRetry reports whether the run follows one that a shard has rejected. Such a run takes no shortcut that could cost
+// it its turn.
 func (t *Txn) isRetry() bool { return t.local.previous.writes != nil }
 
 // expectedWrites returns pb.ReadRequest.ExpectedWrites for some keys. A retry expects the writes of the previous run.

@@ -5,14 +5,14 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/commit"
 )
 
 // An attempt that is long in transit usually fails: its timestamp is too old on arrival, or the shard that gets its
@@ -26,77 +26,64 @@ const (
 	transitWithinSpan = time.Duration(txn.AttemptSpan>>txn.CounterBits)*time.Millisecond - placeholderAgeMax
 	// largeCommitBytes is the size from which a copy of a commit may occupy a link for long.
 	largeCommitBytes = 64 << 10
+	// loadBytesMin is the smallest request that counts in a linkLoad.
+	loadBytesMin = 1 << 10
 	// defaultTransitMax stands in for the limit of an older shard, which does not report it.
 	defaultTransitMax = time.Minute
 	// transitLimit is the name of that limit.
 	transitLimit = "milliseconds for a commit to reach its shards"
 )
 
-// largestTransfer remembers the largest of a clerk's slow attempts that have overlapped with its latest one.
-type largestTransfer struct {
-	mu      sync.Mutex
-	bytes   int
-	arrived time.Time
+// linkLoad counts the bytes of a clerk's commits, apart from small ones. Commits that share a slow link delay each
+// other, and must not fail for that.
+type linkLoad struct{ started, completed atomic.Int64 }
+
+// attemptLoad is the share of one attempt in the linkLoad.
+type attemptLoad struct {
+	bytes           int64
+	completedBefore int64
+	// alone estimates the transit time that the attempt would have had without other commits.
+	alone time.Duration
 }
 
-func (l *largestTransfer) add(bytes int, sent, arrived time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if bytes >= l.bytes || l.arrived.Before(sent) {
-		l.bytes = bytes
-		l.arrived = arrived
-	}
-}
-
-// since returns the size of that attempt, or 0 if it had arrived by a time.
-func (l *largestTransfer) since(at time.Time) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.arrived.Before(at) {
+// addLoad counts a request that is about to be sent, and returns its counted size. The caller holds the lock.
+func (call *commitCall) addLoad(part *txn.Transaction) int64 {
+	bytes := int64(requestBytes(part))
+	if bytes < loadBytesMin {
 		return 0
 	}
-	return l.bytes
+	call.clerk.load.started.Add(bytes)
+	call.load.bytes += bytes
+	return bytes
 }
 
 // recordTransit measures a completed request. A fence counts too, because it follows a prepare that has timed out on
 // the same stream. The caller holds the lock.
 func (call *commitCall) recordTransit(sent route.Sent) {
-	if arrived := sent.Arrived(); !arrived.IsZero() && arrived.Sub(call.attemptSent) >= transitMin {
-		call.bytes = max(call.bytes, partsBytes(call.parts))
-		call.attemptTransit = max(call.attemptTransit, arrived.Sub(call.attemptSent))
-		call.transit = max(call.transit, call.attemptTransit)
-		call.reservations.recordTransit(call.attemptTransit)
-		call.clerk.largestTransfer.add(call.bytes, call.attemptSent, arrived)
+	arrived := sent.Arrived()
+	if arrived.IsZero() || arrived.Sub(call.attemptSent) < transitMin {
+		return
 	}
-}
-
-func partsBytes(parts []commit.Part) (bytes int) {
-	for i := range parts {
-		bytes += partBytes(&parts[i])
-	}
-	return bytes
-}
-
-func partBytes(part *commit.Part) int {
-	return requestBytes(&txn.Transaction{
-		Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions,
-	})
+	transit := arrived.Sub(call.attemptSent)
+	call.transit = max(call.transit, transit)
+	overlapping := max(call.clerk.load.started.Load()-call.load.completedBefore, 1)
+	share := float64(call.load.bytes) / float64(overlapping)
+	call.load.alone = max(call.load.alone, time.Duration(share*float64(transit)))
+	// The other commits may be waiting for this one's turn next time.
+	call.reservations.recordTransit(max(call.load.alone, min(transit, timeouts.ReservationMax/2)))
 }
 
 // checkTransit returns a *txn.LimitError if the last attempt is the second that has needed more time than the shards
-// grant. One may be a stall. The error goes to the largest of the commits that share the link, because the others may
-// fit without it.
+// grant. One may be a stall.
 func (call *commitCall) checkTransit() error {
 	call.mu.Lock()
 	defer call.mu.Unlock()
-	if call.transitMax == 0 || call.attemptTransit < call.transitMax { // rule: TransitIsLimited
-		return nil
-	}
-	if call.clerk.largestTransfer.since(call.attemptSent) > call.bytes {
+	if call.transitMax == 0 || call.load.alone < call.transitMax { // rule: TransitIsLimited
 		return nil
 	}
 	exceeded := &txn.LimitError{
-		Name: transitLimit, Limit: uint64(call.transitMax.Milliseconds()), Actual: uint64(call.attemptTransit.Milliseconds()),
+		Name:  transitLimit,
+		Limit: uint64(call.transitMax.Milliseconds()), Actual: uint64(call.load.alone.Milliseconds()),
 	}
 	return fmt.Errorf("%w; write less in one transaction, or configure a longer history", exceeded)
 }

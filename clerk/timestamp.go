@@ -147,7 +147,7 @@ func (call *commitCall) timestampState(t *Txn, transit time.Duration) timestampS
 	}
 	onDemand := !call.prefetched && !call.lastSent.IsZero()
 	call.attemptSent = now
-	call.attemptTransit = 0
+	call.load = attemptLoad{completedBefore: c.load.completed.Load()}
 	if call.prefetched && transit == 0 && call.offered > call.machine.Attempt().TS {
 		t.piggybacked = call.offered
 	}

@@ -220,6 +220,13 @@ func (r *reservations) isGranted() bool {
 	return r.turns.IsGranted()
 }
 
+// recordRejection is turns.Call.Rejected.
+func (r *reservations) recordRejection() (hasNewPriority bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.turns.Rejected(r.now())
+}
+
 // isStrict is turns.Call.IsStrict.
 func (r *reservations) isStrict() bool {
 	if r == nil {

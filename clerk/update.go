@@ -194,6 +194,10 @@ func (u *updateCall) chooseRetry() retryMode {
 
 // awaitRetry returns when the function should run again, or ctx has ended. Its only error is ErrOverloaded.
 func (u *updateCall) awaitRetry(ctx context.Context) error {
+	if u.reservations.recordRejection() {
+		u.newest = nil
+		u.rejected.waitsByReading = false
+	}
 	switch u.chooseRetry() {
 	case retryNow:
 	case retryWhenUnblocked:

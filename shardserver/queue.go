@@ -121,7 +121,7 @@ func (c *contender) identify() (hasPriority bool) {
 	own := c.reservation()
 	if c.priority == callopt.RenewalPriority || c.server.isPlausible(c.priority) {
 		if own != nil && own.Priority() != c.owner.Priority { // its old priority could cause a deadlock
-			c.server.queues.Release(own)
+			c.server.queues.Move(own, c.owner, c.server.loop.Now(), c.reservationTimeout())
 		}
 		return true
 	}
@@ -430,7 +430,6 @@ func (p *prepareCall) queueBlocker() waitqueue.Blocker {
 // reads, so it counts as timeouts.ReservationMin older.
 func (p *prepareCall) enqueue() {
 	s := p.server
-	hadReservation := s.queues.Get(waitqueue.ID{Stream: p.caller.Session, Claim: p.claim}) != nil
 	if !p.identify() {
 		p.owner.Priority.Start = max(p.txn.TS, s.primary.MaxObserved().Before(uint64(timeouts.PriorityWindow.Milliseconds())))
 	}
@@ -441,10 +440,8 @@ func (p *prepareCall) enqueue() {
 			p.owner.ID.Claim = claimFor(p.txn)
 		}
 	}
-	// If another shard rejects the transaction, its retry needs the inferred priority and the ranges here too. An old
-	// call changes its priority with each commit, and must not lose its turn by that.
-	if hadReservation || p.reservation() != nil ||
-		(!p.onePhase && (p.owner.Kind == waitqueue.Inferred || len(p.txn.Ranges) > 0)) {
+	// If another shard rejects the transaction, its retry needs the inferred priority and the ranges here too.
+	if p.reservation() != nil || !p.onePhase && (p.owner.Kind == waitqueue.Inferred || len(p.txn.Ranges) > 0) {
 		p.reserve()
 	}
 	if !s.queues.Empty() {

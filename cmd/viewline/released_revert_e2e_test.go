@@ -14,8 +14,8 @@ import (
 )
 
 // TestReleasedReverts continues the reverts that each release saved on each backend. A single node (store) has two:
-// pending, of user/, was only planned, and finished, of order/, was applied beside another writer. The archive's make.sh
-// wrote them, and exported the states that the test expects.
+// pending, of user/, was only planned, and finished, of order/, was applied beside another writer. The archive's
+// make.sh wrote them, and exported the states that the test expects.
 func TestReleasedReverts(t *testing.T) {
 	defer network.PinToMemory()()
 	for _, release := range []string{"ea3f11d2"} {

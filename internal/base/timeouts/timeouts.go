@@ -18,8 +18,8 @@ const (
 	PriorityWindow = 30 * time.Second
 	// AgeMax is the greatest age that a new call of Update takes over from a remote client.
 	AgeMax = 25 * time.Second
-	// RetryAgeMax is the greatest age with which a call begins a retry. Its priority then stays within the window for the
-	// longest turn.
+	// RetryAgeMax is the greatest age with which a call begins a retry. Its priority then stays within the window for
+	// the longest turn.
 	RetryAgeMax = 15 * time.Second
 )
 

@@ -6,7 +6,7 @@
 //
 //	BeginRound, Reserved, Waited, AfterRead, ResumeFunction   for each round of reads
 //	BeginCommit, Committed                                    for the commit
-//	BeginWait, WaitsAgain, BeginRetry                         after a conflict
+//	Rejected, BeginWait, WaitsAgain, BeginRetry               after a conflict
 //
 // The results are the Flags of each request, the shards at which to renew or release reservations, and the time of
 // the next IsTurnOver. End adds the call to the Profiles of its keys, from which later calls learn.
@@ -101,7 +101,7 @@ func (c *Call) Begin(options Options) {
 	c.options = options
 	c.priority = options.Began
 	c.priority -= options.Age // rule: RemoteCallKeepsItsAge
-	c.limitAge(options.Began, ageMax)
+	c.limitAge(options.Began)
 	c.run.began = options.Began
 	c.history.keys = c.history.firstKeys[:0]
 	c.coverRun(options.FirstRun) // rule: TurnCoversRemoteRun
@@ -119,9 +119,23 @@ func (c *Call) IgnoresDeadline() bool {
 // PriorityTime returns the time that decides the call's place in the queues.
 func (c *Call) PriorityTime() int64 { return c.priority }
 
-// limitAge keeps the priority plausible for new reservations. Existing ones lose their place if it changes.
-func (c *Call) limitAge(now, most int64) {
-	c.priority = max(c.priority, now-most) // rule: AgeIsBounded
+// limitAge keeps the priority plausible for new reservations. Existing ones would lose their place if it changed.
+func (c *Call) limitAge(now int64) {
+	if len(c.held) == 0 { // rule: AgeIsBounded
+		c.priority = max(c.priority, now-ageMax)
+	}
+}
+
+// Rejected is called after a conflict. It limits the age of the call, whose reservations the shards may no longer
+// have. If it reports a new priority, the call must wait for its turn again, which moves the reservations.
+//
+// A call must not become younger while it has its turn: it would have to yield to those that wait for it.
+func (c *Call) Rejected(now int64) (hasNewPriority bool) {
+	if now-c.priority <= retryAgeMax { // rule: AgeIsBounded (true)
+		return false
+	}
+	c.priority = now - retryAgeMax
+	return true
 }
 
 // Held returns the call's reservations. The result is valid until the next event.
@@ -176,7 +190,7 @@ func (c *Call) renew(ageMin, now int64) (shards []txn.ShardID) {
 // attempt to commit.
 func (c *Call) BeginCommit(writes []txn.WriteEntry, now int64) (isFirst bool) {
 	c.leaveFunction(now)
-	c.limitAge(now, retryAgeMax) // a rejection makes the reservations of the retry, whichever ones the shards still have
+	c.limitAge(now)
 	isFirst = !c.run.isCommitting
 	if isFirst {
 		c.addRun(now-c.run.began, writes)
@@ -189,7 +203,7 @@ func (c *Call) BeginCommit(writes []txn.WriteEntry, now int64) (isFirst bool) {
 
 // Committed notes a commit, which ends the reservations at its shards, except with Flags.KeepsTurn.
 func (c *Call) Committed(shards []txn.ShardID) {
-	if c.IsStrict() {
+	if c.keepsTurn() {
 		for _, shard := range shards {
 			c.Reserved(shard, false, c.run.began)
 		}

@@ -146,7 +146,9 @@ func TestFlagsOfASecondRead(t *testing.T) {
 		"another shard": {shard: 2, want: Flags{Optimistic: true, LimitsWait: true}},
 		"write intent":  {isIntent: true, shard: 2, renew: first},
 		"retry":         {retries: 1, shard: 2, renew: first, want: Flags{ReserveAll: true, Optimistic: true}},
-		"late retry":    {retries: optimisticRuns, shard: 1, want: Flags{ReserveAll: true, LastWait: true, KeepsTurn: true}},
+		"late retry": {
+			retries: optimisticRuns, shard: 1, want: Flags{ReserveAll: true, LastWait: true, KeepsTurn: true},
+		},
 	} {
 		c := holding(Options{})
 		for range test.retries {

@@ -38,7 +38,7 @@ type Flags struct {
 
 // Request notes that a request is about to be sent, and returns its flags.
 func (c *Call) Request(isRead bool, at Moment) Flags {
-	flags := Flags{ReserveAll: c.isRetry(), KeepsTurn: c.IsStrict()}
+	flags := Flags{ReserveAll: c.isRetry(), KeepsTurn: c.keepsTurn()}
 	flags.Extension = min(c.turnLength(at)+2*c.history.transit, reservationMax)   // rule: TimeoutCoversTurn
 	if c.options.IsRenewal && at.Now-c.PriorityTime() >= c.options.RenewalDelay { // rule: LateRenewalGoesFirst
 		flags.Place = PlaceFirst
@@ -58,6 +58,9 @@ func (c *Call) Request(isRead bool, at Moment) Flags {
 	}
 	return flags
 }
+
+// keepsTurn is Flags.KeepsTurn. After a slow commit, the next call would also compete with it for the link.
+func (c *Call) keepsTurn() bool { return c.IsStrict() || c.history.transit > 0 }
 
 func (c *Call) isOptimistic(at Moment) bool {
 	run := c.retries

@@ -25,9 +25,7 @@ const (
 // first, to withdraw the promise of Flags.LastWait.
 func (c *Call) BeginRound(keys []string, shards []txn.ShardID, isIntent bool, at Moment) (renew []txn.ShardID) {
 	c.leaveFunction(at.Now)
-	if len(c.held) == 0 {
-		c.limitAge(at.Now, ageMax)
-	}
+	c.limitAge(at.Now)
 	c.history.wait = 0
 	c.addKeys(keys)
 	if isIntent {

@@ -186,6 +186,31 @@ func (t *Table) Open(owner Owner, now time.Time, timeout time.Duration) *Reserva
 	return r
 }
 
+// Move replaces a reservation by one with the owner's new priority. That has the same keys and ranges, but has not had
+// its turn.
+func (t *Table) Move(r *Reservation, owner Owner, now time.Time, timeout time.Duration) {
+	type use struct {
+		key    string
+		access access
+	}
+	uses, ranges := make([]use, len(r.queues)), r.ranges
+	for i, q := range r.queues {
+		uses[i] = use{q.key, q.entryOf(r).access}
+	}
+	moved := t.Open(owner, now, timeout)
+	if moved == nil {
+		return
+	}
+	for _, u := range uses {
+		if e := t.entry(moved, u.key); e != nil {
+			e.access = u.access
+		}
+	}
+	for _, scanned := range ranges {
+		t.AddRange(moved, scanned)
+	}
+}
+
 // Renew replaces the timeout of a reservation.
 func (t *Table) Renew(r *Reservation, now time.Time, timeout time.Duration) {
 	r.expires = now.Add(min(timeout, t.holdLeft(r, now)))

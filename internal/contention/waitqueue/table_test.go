@@ -300,3 +300,21 @@ func blocks(a, b *Reservation) bool {
 	})
 	return isAhead(a) && (readsWriteOf(a, b) || readsWriteOf(b, a) || exceedsDoubt)
 }
+
+func TestMoveKeepsKeysAndRanges(t *testing.T) {
+	table := newTable()
+	before := declare(table, ownerOf(1), "r:a w:a s:m-p")
+	bytes := table.Stats().Bytes
+	later := ownerOf(1)
+	later.Priority.Start = 5
+	table.Move(before, later, start(), timeout)
+	require.Equal(t, bytes, table.Stats().Bytes)
+
+	moved := table.Get(later.ID)
+	require.False(t, table.CommitBlocker(ownerOf(9), commitOf("w:a")).Found(), "it has not had its turn")
+	require.False(t, table.TakeRetryTurn(moved).Found())
+	for _, write := range []string{"w:a", "w:n"} {
+		require.False(t, table.CommitBlocker(ownerOf(3), commitOf(write)).Found(), write)
+		require.Same(t, moved, table.CommitBlocker(ownerOf(9), commitOf(write)).Reservation, write)
+	}
+}
