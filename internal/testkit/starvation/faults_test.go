@@ -24,7 +24,7 @@ const (
 // call and of its neighbors have written on every shard. If calling ends, the fault is omitted or cut short.
 func (s *stage) injectFault(calling context.Context) error {
 	if sleep(calling, s.fault.offset) != nil {
-		return nil //nolint:nilerr // the call has ended before the fault
+		return nil // the call has ended before the fault
 	}
 	faulty := &span{s.now(), forever}
 	s.locked(func(r *record) { r.fault = faulty })
