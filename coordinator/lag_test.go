@@ -129,6 +129,7 @@ func TestAnEstimateCoversTimestampsThatWereAhead(t *testing.T) {
 			f.members[0].tell(false, 2)
 			time.Sleep(time.Second)
 			router := newNetwork(t, f.group).router(t, "c2")
+			synctest.Wait() // the router has the map before it has the clock
 			for _, earlier := range f.issued {
 				estimate := router.EstimateTimestamp(earlier.time.Add(pace.Resolution))
 				require.GreaterOrEqual(t, estimate, earlier.timestamp, "an age of %v", time.Since(earlier.time))
