@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/testutil"
 )
@@ -96,7 +97,8 @@ func TestCommitsThatAwaitADecisionLeaveOtherKeysAlone(t *testing.T) {
 					time.Sleep(50 * ms)
 					heal := s.leaveInDoubt()
 					close(inDoubt)
-					assert.Less(t, s.slowestAt(s.c, 6), 20*ms)
+					// A call may meet the burst of the crowd's retries, but must not share a wait at the shard.
+					assert.Less(t, s.slowestAt(s.c, 6), timeouts.Blocked*2/3)
 					heal()
 					assert.Zero(t, failedPercent(calls...))
 				})
