@@ -303,6 +303,11 @@ func TestRunsThatOutlastTheHistory(t *testing.T) {
 	})
 }
 
+// overtake writes a key ahead of every other call.
+func (s *turnStage) overtake(key string) {
+	s.commit(s.startIn(callopt.MarkRenewal(s.t.Context()), s.other, 0, write(key)))
+}
+
 func TestErrorNamesTheLongestTurn(t *testing.T) {
 	skipInQuickSuite(t)
 	onStages(t, 0, func(t *testing.T, s *turnStage) {
@@ -311,6 +316,11 @@ func TestErrorNamesTheLongestTurn(t *testing.T) {
 		require.Equal(t, 3, call.runs)
 		require.ErrorIs(t, call.err, context.DeadlineExceeded)
 		require.ErrorContains(t, call.err, "the longest turn at a busy key is 10s")
+
+		// The last run that fails need not be the long one.
+		once := s.start(s.own, 14*time.Second, rewrite(s.a), inRun(1, work(11*time.Second)),
+			inRun(2, do(func() { s.overtake(s.a) })), inRun(3, work(time.Minute)))
+		require.ErrorContains(t, s.rewriteUntil(once, s.other, s.a, time.Second).err, "longest turn")
 
 		short := s.start(s.own, time.Second, rewrite(s.a), s.conflictAt(s.a), inRun(2, work(time.Minute))).wait()
 		require.NotContains(t, short.err.Error(), "longest turn")

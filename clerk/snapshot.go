@@ -67,9 +67,8 @@ func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*
 // Snapshot returns a current snapshot whose reads are not validated at commit and so cause no conflicts. Use it for
 // data that may change before the commit, such as a list of candidates. It does not see the transaction's own writes,
 // and precedes the transaction in the serial order. With Options.ConsistentReads, it has the same state as the
-// transaction's other reads. That state can advance, to a hot key's newest value or because the history ends, only
-// until a key changes that either has read, or Snapshot.Timestamp is called. So call GetForUpdate for hot keys
-// beforehand.
+// transaction's other reads. That state may advance for a hot key, or when the history ends. It is fixed once a key
+// that was read changes, or Snapshot.Timestamp is called. So call GetForUpdate for hot keys beforehand.
 func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if err := t.enter(); err != nil {
 		return nil, err

@@ -113,7 +113,7 @@ type updateCall struct {
 	backoffMax time.Duration
 	lockAge    locktable.Age // see beginLocking
 	expiries   int           // see countExpiry
-	// overlongRun is the duration of the last run that has failed, if no turn could have covered it.
+	// overlongRun is the duration of the longest run that has failed, if no turn could have covered it.
 	overlongRun time.Duration
 }
 
@@ -147,7 +147,7 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 			u.ownConflicts = 0
 		}
 		u.watch.recordFailedRun()
-		u.overlongRun = t.reservations().overlongRun()
+		u.overlongRun = max(u.overlongRun, t.reservations().overlongRun())
 		u.countExpiry(&t.view, conflict)
 		if conflict.Cause == nil {
 			err = u.awaitRetry(ctx)
