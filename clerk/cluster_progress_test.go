@@ -92,6 +92,7 @@ func runsInAQueueOfScans(s *turnStage) float64 {
 
 // runsBesideExpiringKeys has a function that fails, so its retry is not optimistic. Shard 2 refuses early timestamps.
 func runsBesideExpiringKeys(s *turnStage) float64 {
+	s.replaceOwn(10 * ms) // so that the next writer is faster than a second attempt
 	require.NoError(s.t, s.other.PutFor(s.t.Context(), onShard(s.own, 2, "session/"), nil, 900*ms))
 	declined := errors.New("declined")
 	call := s.start(s.own, 0, untilRunsMax(
