@@ -8,9 +8,12 @@ import (
 )
 
 // Breakdown says where the time of an average operation went. clerk.Timing defines the parts.
+//
+// It divides the time that all operations spent within the measurement by the number that ended in it. So the mean
+// includes operations that never ended and, in a closed loop, equals the callers divided by the throughput.
 type Breakdown struct {
-	// Operations is the number of measured operations, and Mean their mean latency. The callers measure it
-	// independently of the parts, which lack only the time outside of transactions.
+	// Operations is the number of operations that ended during the measurement, and Mean the mean latency. The callers
+	// measure it independently of the parts, which lack only the time outside of transactions.
 	Operations int64         `json:"operations"`
 	Mean       time.Duration `json:"mean_ns"`
 
@@ -61,46 +64,57 @@ type breakdownSum struct {
 // add adds b.Operations operations with these means, or the durations alone if there are none.
 func (s *breakdownSum) add(b Breakdown) {
 	s.operations += b.Operations
+	s.addDurations(b, float64(max(b.Operations, 1)))
+}
+
+// addDurations adds a multiple of the durations of b.
+func (s *breakdownSum) addDurations(b Breakdown, factor float64) {
 	for i, d := range b.durations() {
-		s.nanos[i] += float64(*d) * float64(max(b.Operations, 1))
+		s.nanos[i] += float64(*d) * factor
 	}
 }
 
-// mean returns nil if there were no operations.
-func (s *breakdownSum) mean() *Breakdown {
-	if s.operations == 0 {
-		return nil
-	}
+// summary is the inverse of add.
+func (s *breakdownSum) summary() *Breakdown {
 	b := &Breakdown{Operations: s.operations}
 	for i, d := range b.durations() {
-		*d = time.Duration(s.nanos[i] / float64(s.operations))
+		*d = time.Duration(s.nanos[i] / float64(max(s.operations, 1)))
 	}
 	return b
 }
 
-// mergeBreakdowns returns the breakdown of all operations of several clients.
-func mergeBreakdowns(parts ...*Breakdown) *Breakdown {
-	var sum breakdownSum
-	for _, part := range parts {
-		if part != nil {
-			sum.add(*part)
-		}
+// mean returns nil if no operation has ended.
+func (s *breakdownSum) mean() *Breakdown {
+	if s.operations == 0 {
+		return nil
 	}
-	return sum.mean()
+	return s.summary()
 }
 
-// withTiming adds the hook that records the transactions which begin during the measurement.
+// recordTime adds the time that an operation, which ends now, has spent within the measurement. It returns how much of
+// that its caller was busy.
+func (t *timeline) recordTime(due, begun, now time.Time) time.Duration {
+	b := Breakdown{Mean: t.overlap(due, now), Overdue: t.overlap(due, begun)}
+	if t.isMeasuring() {
+		b.Operations = 1
+	}
+	t.breakdown.add(b)
+	return b.Mean - b.Overdue
+}
+
+// withTiming adds the hook that records the parts of each transaction. A clerk reports only their totals, so those of a
+// transaction that crosses an end of the measurement count in proportion to its time within it.
 func (t *timeline) withTiming(hooks clerk.Hooks) clerk.Hooks {
 	hooks.Timed = func(call clerk.Timing) {
 		took := call.Function + call.Reads + call.Queues + call.Timestamp + call.Commit + call.Backoff + call.FailedRuns
-		began := time.Now().Add(-took)
+		now := time.Now()
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if t.measures(began, began) {
-			t.breakdown.add(Breakdown{
+		if within := t.overlap(now.Add(-took), now); within > 0 {
+			t.breakdown.addDurations(Breakdown{
 				Function: call.Function, Reads: call.Reads, Queues: call.Queues, Timestamp: call.Timestamp,
 				Commit: call.Commit, Backoff: call.Backoff, FailedRuns: call.FailedRuns,
-			})
+			}, float64(within)/float64(took))
 		}
 	}
 	return hooks

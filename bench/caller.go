@@ -26,6 +26,7 @@ type caller struct {
 	runs    uint64 // the largest number of attempts of one transaction
 
 	staleness time.Duration
+	activity  activity
 	callState
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// CallStats count the operations that were due during the measurement, by how they ended. The first five add up to
-// Offered.
+// CallStats count the operations of the measurement, by how they ended: in an open loop those that were due during it,
+// and in a closed loop those that ended during it. The first five add up to Offered.
 type CallStats struct {
 	// InTime counts the calls that succeeded within Options.Deadline.
 	InTime uint64 `json:"in_time"`
@@ -83,14 +83,18 @@ func (c *caller) resolve(ctx context.Context, unknown *clerk.UnknownError) error
 
 // countCall records how a call ended. done records the time of those that succeeded in time, and countCall that of the
 // others, because the clerk reports the parts of every call.
-func (t *timeline) countCall(due, begun, now time.Time, call CallStats) {
+func (t *timeline) countCall(due, begun, now time.Time, call CallStats) activity {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.measures(due, begun) {
-		return
+	if !t.measures(due, now) {
+		return activity{}
 	}
-	t.calls.add(call)
-	if call.InTime+call.Dropped == 0 {
-		t.breakdown.add(Breakdown{Operations: 1, Mean: now.Sub(due), Overdue: begun.Sub(due)})
+	// Only the arrivals of an open loop are independent of how long the calls take.
+	if (t.isOpenLoop && !begun.Before(t.began)) || (!t.isOpenLoop && t.isMeasuring()) {
+		t.calls.add(call)
 	}
+	if call.InTime+call.Dropped > 0 {
+		return activity{}
+	}
+	return activity{busy: t.recordTime(due, begun, now)}
 }

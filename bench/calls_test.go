@@ -36,7 +36,9 @@ func TestOverloadIsAResult(t *testing.T) {
 			require.LessOrEqual(t, result.CommitsPerSecond, 100.0)
 			require.Greater(t, result.Calls.Late+result.Calls.Refused+result.Calls.Unknown, uint64(100))
 			require.LessOrEqual(t, result.Max, 101*time.Millisecond)
-			require.EqualValues(t, result.Calls.Offered, result.Time.Operations)
+			unfinished := int64(result.Calls.Offered) - result.Time.Operations
+			require.GreaterOrEqual(t, unfinished, int64(result.Sample.Unfinished))
+			require.Less(t, unfinished, int64(60), "only the calls of the last deadline can end after the measurement")
 			require.Zero(t, result.Time.Overdue, "in virtual time, every call starts when it is due")
 		})
 	}

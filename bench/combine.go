@@ -14,6 +14,12 @@ type latencies struct {
 	All   buckets            `json:"all"`
 	Reads buckets            `json:"reads"`
 	Types map[string]buckets `json:"types"`
+	// The histories of releases up to 1.3 lack the remaining fields.
+	AllCensoring   censoring            `json:"all_censoring"`
+	ReadsCensoring censoring            `json:"reads_censoring"`
+	TypesCensoring map[string]censoring `json:"types_censoring"`
+	// Time has the client's waiting even if none of its operations ended, so that Result.Time is nil.
+	Time *Breakdown `json:"time"`
 }
 
 // buckets are the nonzero counts of a histogram, by microseconds.
@@ -37,17 +43,25 @@ func (b buckets) addTo(histogram *hdrhistogram.Histogram) {
 
 // latencies returns the histograms after the callers have stopped.
 func (t *timeline) latencies() latencies {
-	l := latencies{All: bucketsOf(t.latency), Reads: bucketsOf(t.readLatency), Types: map[string]buckets{}}
+	l := latencies{
+		All: bucketsOf(t.latency.Histogram), AllCensoring: t.latency.censoring,
+		Reads: bucketsOf(t.readLatency.Histogram), ReadsCensoring: t.readLatency.censoring,
+		Types: map[string]buckets{}, TypesCensoring: map[string]censoring{}, Time: t.breakdown.summary(),
+	}
 	for name, counters := range t.types {
-		l.Types[name] = bucketsOf(counters.latency)
+		l.Types[name] = bucketsOf(counters.latency.Histogram)
+		l.TypesCensoring[name] = counters.latency.censoring
 	}
 	return l
 }
 
 // addClient adds a client's histograms and the counts that belong to them.
 func (t *timeline) addClient(f *historyFooter) {
-	f.Latencies.All.addTo(t.latency)
-	f.Latencies.Reads.addTo(t.readLatency)
+	t.latency.addClient(f.Latencies.All, f.Latencies.AllCensoring)
+	t.readLatency.addClient(f.Latencies.Reads, f.Latencies.ReadsCensoring)
+	if b := cmp.Or(f.Result.Time, f.Latencies.Time); b != nil {
+		t.breakdown.add(*b)
+	}
 	if f.Result.Reads != nil {
 		t.readsServed += f.Result.Reads.Served
 	}
@@ -56,7 +70,7 @@ func (t *timeline) addClient(f *historyFooter) {
 		c.commits += stats.Commits
 		c.rollbacks += stats.Rollbacks
 		c.retries += uint64(math.Round(stats.RetriesPerCommit * float64(stats.Commits)))
-		f.Latencies.Types[stats.Name].addTo(c.latency)
+		c.latency.addClient(f.Latencies.Types[stats.Name], f.Latencies.TypesCensoring[stats.Name])
 	}
 }
 
@@ -72,15 +86,32 @@ func combine(footers []historyFooter) *Result {
 		all.Series.addClient(footers[i].Result.Series, footers[i].Began.Sub(first))
 		all.addClient(&footers[i].Result)
 		line.addClient(&footers[i])
+		all.Starved += footers[i].Result.Starved / float64(len(footers)) // all clients have the same callers
 	}
 	all.Seconds = spanSeconds(footers, first)
 	all.CommitsPerSecond, all.Types = float64(all.Commits)/all.Seconds, line.types.stats(all.Seconds)
-	all.P50, all.P99, all.Max = quantile(line.latency, 0.5), quantile(line.latency, 0.99), quantile(line.latency, 1)
-	all.Latency, all.Trend = quantiles(line.latency), all.Series.trend(time.Duration(all.Seconds*float64(time.Second)))
+	all.setLatency(line.latency)
+	all.Time = line.breakdown.mean()
+	all.Trend = all.Series.trend(time.Duration(all.Seconds * float64(time.Second)))
 	if all.Options.Staleness != nil {
 		all.Reads = line.readStats()
 	}
+	if slices.ContainsFunc(footers, func(f historyFooter) bool { return f.Result.Sample == nil }) {
+		all.markAsEarlierRelease()
+	}
 	return all
+}
+
+// markAsEarlierRelease removes the figures that releases up to 1.3 did not measure.
+func (r *Result) markAsEarlierRelease() {
+	r.Sample = nil
+	r.Starved = 0
+	for i := range r.Types {
+		r.Types[i].Sample = nil
+	}
+	if r.Reads != nil {
+		r.Reads.Sample = nil
+	}
 }
 
 // spanSeconds returns the time from the first client's start to the last one's end. The clients' own durations would
@@ -114,7 +145,6 @@ func (r *Result) addClient(c *Result) {
 	r.Failures += c.Failures
 	r.Recorded += c.Recorded
 	r.MostRuns, r.EndedEarly = max(r.MostRuns, c.MostRuns), cmp.Or(r.EndedEarly, c.EndedEarly)
-	r.Time = mergeBreakdowns(r.Time, c.Time)
 	r.Interference.Others = max(r.Interference.Others, c.Interference.Others)
 	r.Interference.Stolen = max(r.Interference.Stolen, c.Interference.Stolen)
 }

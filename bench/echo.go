@@ -81,6 +81,6 @@ func callEcho(ctx context.Context, connection *grpc.ClientConn, callers, bytes i
 		Options: Options{Kind: "echo", Callers: callers, ValueBytes: bytes, Duration: duration}, Commits: calls, Seconds: elapsed.Seconds(),
 		CommitsPerSecond: float64(calls) / elapsed.Seconds(), P50: time.Duration(total.ValueAtQuantile(50)) * time.Microsecond,
 		P99: time.Duration(total.ValueAtQuantile(99)) * time.Microsecond, Max: time.Duration(total.Max()) * time.Microsecond,
-		Aborts: map[string]uint64{}, Verdict: Baseline,
+		Aborts: map[string]uint64{}, Verdict: Baseline, Sample: &Sample{Finished: calls},
 	}, nil
 }

@@ -110,8 +110,10 @@ type Options struct {
 	// ConsistentReads sets clerk.Options.ConsistentReads. The Target must come from TargetOf or StartCluster.
 	ConsistentReads bool `json:"consistent_reads,omitempty"`
 	// Backoff is the limit of the random pause before the first retry that does not wait in a queue. The limit doubles
-	// with each retry, up to 100 times this. 0 selects the default of the mode.
+	// with each retry, up to BackoffLimit. 0 selects the default of the mode.
 	Backoff time.Duration `json:"backoff_ns,omitempty"`
+	// BackoffLimit is where that doubling ends. 0 means 100 times the backoff.
+	BackoffLimit time.Duration `json:"backoff_limit_ns,omitempty"`
 	// Callers is the number of concurrent operations (default 64), divided among Clerks clerks (default 1).
 	Callers int `json:"callers"`
 	Clerks  int `json:"clerks"`
@@ -296,7 +298,8 @@ func (o Options) validateNumbers(keys int) error {
 		{"stall fraction", o.StallFraction, 0, 1},
 		{"seconds of think time", o.Think.Seconds(), 0, pauseMax.Seconds()},
 		{"seconds of a stall", o.Stall.Seconds(), 0, pauseMax.Seconds()},
-		{"seconds of backoff", o.Backoff.Seconds(), 0, backoffMax.Seconds()},
+		{"seconds of the backoff limit", o.BackoffLimit.Seconds(), 0, pauseMax.Seconds()},
+		{"seconds of backoff", o.Backoff.Seconds(), 0, max(backoffMax, o.BackoffLimit).Seconds()},
 		{"seconds of the deadline", o.Deadline.Seconds(), 0, time.Hour.Seconds()},
 		{"seconds of warm-up", o.WarmUp.Seconds(), 0, math.MaxInt32},
 		{"seconds of duration", o.Duration.Seconds(), 0, math.MaxInt32},
@@ -330,6 +333,10 @@ func (o Options) validateCombinations() error {
 		{o.AnyShards && (o.Shards > 1 || o.HashTags), "keys on any shards cannot be combined with a spread or hash tags"},
 		{(o.Stall > 0) != (o.StallFraction > 0), "a stall needs both a length and a fraction of the runs"},
 		{o.Think+o.Stall > 0 && (o.Kind == Get || o.Kind == Queue), "kinds get and queue have no think time or stalls"},
+		{
+			o.BackoffLimit > 0 && o.BackoffLimit < o.EffectiveBackoff(),
+			fmt.Sprintf("the backoff limit of %v is below the backoff of %v", o.BackoffLimit, o.EffectiveBackoff()),
+		},
 		{o.Offered > 0 && o.Rate > 0, "an offered load cannot be combined with a rate"},
 		{o.Offered > 0 && o.Operations > 0, "an offered load needs a duration, not a number of operations"},
 		{o.Deadline > 0 && o.Kind == Queue, "kind queue supports neither a deadline nor an offered load"},

@@ -10,10 +10,11 @@ type pace struct {
 	start    time.Time
 	interval time.Duration // between two operations; 0: a closed loop
 	begun    *atomic.Int64
+	started  *atomic.Int64 // those of begun that were due before the run was over
 }
 
 func newPace(rate float64, start time.Time) pace {
-	p := pace{start: start, begun: new(atomic.Int64)}
+	p := pace{start: start, begun: new(atomic.Int64), started: new(atomic.Int64)}
 	if rate > 0 {
 		p.interval = time.Duration(float64(time.Second) / rate)
 	}
@@ -27,7 +28,40 @@ func (p pace) next(over <-chan struct{}) (start time.Time, more bool) {
 	if p.interval > 0 {
 		due = p.start.Add(time.Duration(p.begun.Add(1)-1) * p.interval)
 	}
-	return due, sleepUntil(due, over)
+	more = sleepUntil(due, over)
+	if more && p.interval > 0 {
+		p.started.Add(1)
+	}
+	return due, more
+}
+
+// backlog returns the number of operations that were due before the end but never started, and when the first was due.
+func (p pace) backlog(end time.Time) (first time.Time, count int64) {
+	if p.interval == 0 {
+		return end, 0
+	}
+	first = p.start.Add(time.Duration(p.started.Load()) * p.interval)
+	return first, max(0, int64((end.Sub(first)+p.interval-1)/p.interval))
+}
+
+// backlogStepsMax bounds the work of recordBacklog, which treats neighboring operations of a long backlog as equal.
+const backlogStepsMax = 1000
+
+// recordBacklog records the waiting of the operations that found no free caller before the measurement ended. With a
+// deadline, the percentiles include only the calls that met it.
+func (t *timeline) recordBacklog(p pace, hasDeadline bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	due, left := p.backlog(t.ended)
+	for step := left/backlogStepsMax + 1; left > 0; left -= step {
+		step = min(step, left)
+		if !hasDeadline {
+			t.latency.record(t.ended.Sub(due), step, false)
+		}
+		waited := t.overlap(due, t.ended)
+		t.breakdown.addDurations(Breakdown{Mean: waited, Overdue: waited}, float64(step))
+		due = due.Add(time.Duration(step) * p.interval)
+	}
 }
 
 // sleepUntil waits until a time, and reports whether the run is still going on.

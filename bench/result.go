@@ -36,8 +36,14 @@ type Result struct {
 	P99      time.Duration `json:"p99_ns"`
 	Max      time.Duration `json:"max_ns"`
 	Latency  []Quantile    `json:"latency,omitempty"`
-	Series   Series        `json:"series"`
-	Trend    Trend         `json:"trend,omitzero"`
+	// Sample describes the calls behind these latencies. It is nil in the results of releases up to 1.3, whose
+	// latencies omit the calls that began in the warm-up, and which did not measure Starved.
+	Sample *Sample `json:"sample,omitempty"`
+	// Starved is the fraction of the callers that completed nothing during the measurement, although they were in calls
+	// for most of it. Percentiles can hide them, because the others make nearly all calls. It is 0 with Options.Offered.
+	Starved float64 `json:"starved_share"`
+	Series  Series  `json:"series"`
+	Trend   Trend   `json:"trend,omitzero"`
 	// Types has the figures of each transaction type, sorted by name, if the workload names its types.
 	Types []TypeStats `json:"types,omitempty"`
 	// Reads is nil unless Options.Staleness is set.
@@ -47,7 +53,7 @@ type Result struct {
 	HottestKey float64 `json:"hottest_key_share,omitempty"`
 	// Calls is nil unless the run has a deadline.
 	Calls *CallStats `json:"calls,omitempty"`
-	// Time is nil if no operation was measured, and in the results of earlier releases.
+	// Time is nil if no operation ended during the measurement, and in the results of earlier releases.
 	Time         *Breakdown   `json:"time,omitempty"`
 	Interference Interference `json:"interference,omitzero"`
 	// PeakRSS is the largest value of Series.RSS.

@@ -117,6 +117,7 @@ func newRun(ctx context.Context, target Target, options Options) (_ *run, err er
 	r.verifier = newVerifier(r.recorder.history, r.options.Callers)
 	r.verifier.staleness = r.options.staleness()
 	r.timeline = newTimeline(r.options.Duration)
+	r.timeline.isOpenLoop = r.options.Rate+r.options.Offered > 0
 	defer func() {
 		if err != nil {
 			r.close()
@@ -148,7 +149,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	defer cancel()
 	defer r.startVerifier(limited)()
 	calling := callopt.WithMode(limited, r.options.Concurrency.clerkMode())
-	calling = callopt.WithBackoff(calling, r.options.Backoff)
+	calling = callopt.WithBackoffLimit(callopt.WithBackoff(calling, r.options.Backoff), r.options.BackoffLimit)
 	driver := workload.NewDriver(calling)
 	r.callers, r.stopped = make([]*caller, r.options.Callers), make(chan struct{})
 	stop := sync.OnceFunc(func() { r.stopCallers(driver) })
@@ -188,6 +189,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	if ctx.Err() != nil {
 		return nil, ctxerr.Cause(ctx)
 	}
+	r.timeline.recordBacklog(r.pace, r.options.Deadline > 0)
 	result := r.result(ended.Sub(began), before, after)
 	result.TargetName, result.Unmeasured, result.EndedEarly = target.Name, unmeasured, cutReason
 	result.Time, result.Interference = r.timeline.breakdown.mean(), target.interferenceSince(host)
@@ -313,12 +315,11 @@ func (r *run) injectFaults(ctx context.Context, target Target, began time.Time) 
 }
 
 func (r *run) result(elapsed time.Duration, before, after meters) *Result {
-	commits, latency := r.timeline.commits, r.timeline.latency // the callers have stopped
+	commits := r.timeline.commits // the callers have stopped
 	each := float64(max(commits, 1))
 	result := &Result{
 		Options: r.options, Commits: commits, Seconds: elapsed.Seconds(), CommitsPerSecond: float64(commits) / elapsed.Seconds(),
-		Aborts: map[string]uint64{}, P50: quantile(latency, 0.5), P99: quantile(latency, 0.99), Max: quantile(latency, 1),
-		Latency: quantiles(latency), Series: r.timeline.series(elapsed), Events: r.events,
+		Aborts: map[string]uint64{}, Series: r.timeline.series(elapsed), Events: r.events, Starved: r.starvedShare(elapsed),
 		FsyncsPerCommit:      float64(after.cost.Fsyncs-before.cost.Fsyncs) / each,
 		FramesPerCommit:      float64(after.cost.Frames-before.cost.Frames) / each,
 		CPUPerThousand:       (after.cost.CPUSeconds - before.cost.CPUSeconds) / each * 1000,
@@ -327,6 +328,7 @@ func (r *run) result(elapsed time.Duration, before, after meters) *Result {
 		MostRuns:             r.mostRuns,
 		Failures:             r.failures.Load(),
 	}
+	result.setLatency(r.timeline.latency)
 	result.Types = r.timeline.types.stats(result.Seconds)
 	result.Trend, result.PeakRSS = result.Series.trend(elapsed), result.Series.peakRSS()
 	if r.options.Staleness != nil {

@@ -86,16 +86,17 @@ type timeline struct {
 	mu           sync.Mutex
 	began, ended time.Time // zero until then
 	all          Series
-	latency      *hdrhistogram.Histogram // of the whole measurement, in microseconds
+	latency      *latencyRecord          // of the whole measurement
 	current      int                     // the newest interval with an operation
 	inCurrent    *hdrhistogram.Histogram // its latencies
 	recent       Second                  // since the last call of takeRecent
 	commits      uint64
-	calls        CallStats               // in a run with a deadline
-	readLatency  *hdrhistogram.Histogram // of the read-only operations, in a run with a staleness
+	calls        CallStats      // in a run with a deadline
+	readLatency  *latencyRecord // of the read-only operations, in a run with a staleness
 	readsServed  uint64
 	types        typeTable
 	breakdown    breakdownSum
+	isOpenLoop   bool
 }
 
 // newHistogram returns a histogram of microseconds with this many significant digits.
@@ -112,7 +113,7 @@ func newTimeline(duration time.Duration) *timeline {
 	}
 	return &timeline{
 		all: all, types: typeTable{},
-		latency: newHistogram(3), readLatency: newHistogram(3), inCurrent: newHistogram(2),
+		latency: newLatencyRecord(), readLatency: newLatencyRecord(), inCurrent: newHistogram(2),
 	}
 }
 
@@ -140,33 +141,32 @@ func (t *timeline) intervalAt(now time.Time) int {
 	return min(int(now.Sub(t.began)/t.all.Interval), len(t.all.Commits)-1)
 }
 
-// done records a completed operation, with its latency since it was due. The latency counts if the operation started
-// during the measurement, even if it completed later; otherwise a stall at the end of a run would be hidden. It may
-// have been due during the warm-up, because an overloaded open loop starts only overdue operations.
-func (t *timeline) done(due, begun, now time.Time, o outcome) {
+// done records a completed operation, with its latency since it was due.
+func (t *timeline) done(due, begun, now time.Time, o outcome) activity {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.began.IsZero() || now.Before(t.began) {
-		return
+	if !t.measures(due, now) {
+		return activity{}
 	}
 	took := now.Sub(due)
-	micros := microseconds(took)
-	if t.measures(due, begun) || t.ended.IsZero() { // a rare type's only commit may have started in the warm-up
-		t.types.recordLatency(o, micros)
+	t.latency.record(took, 1, t.isMeasuring())
+	t.types.recordLatency(o, took, t.isMeasuring())
+	a := activity{busy: t.recordTime(due, begun, now)}
+	if t.isMeasuring() {
+		t.recordCommit(now, took, o)
+		a.completed = 1
 	}
-	if t.measures(due, begun) {
-		_ = t.latency.RecordValue(micros) // it is in range
-		t.breakdown.add(Breakdown{Operations: 1, Mean: took, Overdue: begun.Sub(due)})
-	}
-	if !t.ended.IsZero() {
-		return
-	}
+	return a
+}
+
+// recordCommit counts an operation that has completed during the measurement.
+func (t *timeline) recordCommit(now time.Time, took time.Duration, o outcome) {
 	if i := t.intervalAt(now); i > t.current {
 		t.summarizeCurrent()
 		t.inCurrent.Reset()
 		t.current = i
 	}
-	_ = t.inCurrent.RecordValue(micros)
+	_ = t.inCurrent.RecordValue(microseconds(took))
 	t.commits++
 	t.types.recordCommit(o)
 	t.recent.Commits++
@@ -174,9 +174,26 @@ func (t *timeline) done(due, begun, now time.Time, o outcome) {
 	t.all.Worst[t.current], t.recent.Worst = max(t.all.Worst[t.current], took), max(t.recent.Worst, took)
 }
 
-// measures reports whether an operation started during the measurement.
-func (t *timeline) measures(due, begun time.Time) bool {
-	return !t.began.IsZero() && !begun.Before(t.began) && (t.ended.IsZero() || due.Before(t.ended))
+func (t *timeline) isMeasuring() bool { return !t.began.IsZero() && t.ended.IsZero() }
+
+// measures reports whether an operation that ends now was waiting at some time during the measurement. To select by its
+// start or by its end would omit the operations that waited longest.
+func (t *timeline) measures(due, now time.Time) bool {
+	return !t.began.IsZero() && !now.Before(t.began) && (t.ended.IsZero() || due.Before(t.ended))
+}
+
+// overlap returns how much of a period lies within the measurement.
+func (t *timeline) overlap(from, to time.Time) time.Duration {
+	if t.began.IsZero() {
+		return 0
+	}
+	if from.Before(t.began) {
+		from = t.began
+	}
+	if !t.ended.IsZero() && to.After(t.ended) {
+		to = t.ended
+	}
+	return max(0, to.Sub(from))
 }
 
 // microseconds converts a latency to the range of a histogram.

@@ -14,7 +14,7 @@ const stalenessMax = time.Minute
 // DefaultReadDeadline is the default of Options.ReadDeadline.
 const DefaultReadDeadline = time.Second
 
-// ReadStats describe the read-only operations that started during the measurement.
+// ReadStats describe the read-only operations that were waiting at some time during the measurement.
 type ReadStats struct {
 	// Served counts the reads that succeeded within Options.ReadDeadline. Failed counts the others: those that were
 	// slower, and those that returned an error.
@@ -24,6 +24,8 @@ type ReadStats struct {
 	P50 time.Duration `json:"p50_ns"`
 	P99 time.Duration `json:"p99_ns"`
 	Max time.Duration `json:"max_ns"`
+	// Sample is nil in the results of earlier releases.
+	Sample *Sample `json:"sample,omitempty"`
 }
 
 // staleness returns Staleness, or 0 if it is not set.
@@ -83,13 +85,13 @@ func (c *caller) get(ctx context.Context, oid string) error {
 }
 
 // readDone records a read-only operation. served means that it succeeded within the deadline.
-func (t *timeline) readDone(due, begun, now time.Time, served bool) {
+func (t *timeline) readDone(due, now time.Time, served bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.measures(due, begun) {
+	if !t.measures(due, now) {
 		return
 	}
-	_ = t.readLatency.RecordValue(microseconds(now.Sub(due))) // it is in range
+	t.readLatency.record(now.Sub(due), 1, t.isMeasuring())
 	if served {
 		t.readsServed++
 	}
@@ -101,6 +103,7 @@ func (t *timeline) readStats() *ReadStats {
 	defer t.mu.Unlock()
 	return &ReadStats{
 		Served: t.readsServed, Failed: uint64(t.readLatency.TotalCount()) - t.readsServed,
-		P50: quantile(t.readLatency, 0.5), P99: quantile(t.readLatency, 0.99), Max: quantile(t.readLatency, 1),
+		P50: t.readLatency.quantile(0.5), P99: t.readLatency.quantile(0.99), Max: t.readLatency.quantile(1),
+		Sample: t.readLatency.sample(),
 	}
 }

@@ -104,11 +104,11 @@ func TestStaleRuns(t *testing.T) {
 
 func TestReadStatsCoverTheMeasurement(t *testing.T) {
 	line, began := newTimeline(time.Second), time.Now()
-	line.readDone(began, began, began, true) // during the warm-up
+	line.readDone(began, began, true) // during the warm-up
 	line.begin(began)
-	line.readDone(began, began, began.Add(time.Millisecond), true)
+	line.readDone(began, began.Add(time.Millisecond), true)
 	line.end(began.Add(time.Second))
-	line.readDone(began, began, began.Add(2*time.Second), false)
+	line.readDone(began, began.Add(2*time.Second), false)
 	stats := line.readStats()
 	require.Equal(t, []uint64{1, 1}, []uint64{stats.Served, stats.Failed})
 	require.InEpsilon(t, 2, stats.Max.Seconds(), 0.01)

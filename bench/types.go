@@ -4,8 +4,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
 // TypeStats describe the transactions of one type in a mixed workload.
@@ -21,6 +19,8 @@ type TypeStats struct {
 	P50              time.Duration `json:"p50_ns"`
 	P99              time.Duration `json:"p99_ns"`
 	Max              time.Duration `json:"max_ns"`
+	// Sample is nil in the results of earlier releases.
+	Sample *Sample `json:"sample,omitempty"`
 }
 
 // outcome describes a completed operation.
@@ -39,7 +39,7 @@ const (
 // typeCounters accumulate the statistics of one type.
 type typeCounters struct {
 	commits, rollbacks, retries uint64
-	latency                     *hdrhistogram.Histogram
+	latency                     *latencyRecord
 }
 
 // typeTable has the counters of each type, by name.
@@ -50,15 +50,14 @@ func (t typeTable) counters(name string) *typeCounters {
 		name = otherTypes
 	}
 	if t[name] == nil {
-		t[name] = &typeCounters{latency: newHistogram(3)}
+		t[name] = &typeCounters{latency: newLatencyRecord()}
 	}
 	return t[name]
 }
 
-// recordLatency adds a latency in microseconds.
-func (t typeTable) recordLatency(o outcome, micros int64) {
+func (t typeTable) recordLatency(o outcome, took time.Duration, isFinished bool) {
 	if o.typeName != "" {
-		_ = t.counters(o.typeName).latency.RecordValue(micros) // it is in range
+		t.counters(o.typeName).latency.record(took, 1, isFinished)
 	}
 }
 
@@ -81,7 +80,8 @@ func (t typeTable) stats(seconds float64) (all []TypeStats) {
 		all = append(all, TypeStats{
 			Name: name, Commits: c.commits, Rollbacks: c.rollbacks, CommitsPerSecond: float64(c.commits) / seconds,
 			RetriesPerCommit: float64(c.retries) / float64(max(c.commits, 1)),
-			P50:              quantile(c.latency, 0.5), P99: quantile(c.latency, 0.99), Max: quantile(c.latency, 1),
+			P50:              c.latency.quantile(0.5), P99: c.latency.quantile(0.99), Max: c.latency.quantile(1),
+			Sample: c.latency.sample(),
 		})
 	}
 	return all

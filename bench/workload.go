@@ -56,16 +56,16 @@ func (r *run) call(ctx context.Context, c *caller, due time.Time) bool {
 	r.verifier.leave(c.id - r.firstCaller)
 	now := cmp.Or(c.answered, time.Now())
 	if c.readOnly && r.options.Staleness != nil {
-		r.timeline.readDone(due, begun, now, err == nil && now.Sub(due) <= r.options.ReadDeadline)
+		r.timeline.readDone(due, now, err == nil && now.Sub(due) <= r.options.ReadDeadline)
 	}
 	call := c.classify(err, now.Sub(due))
 	if call == (CallStats{}) {
 		r.fail(err)
 	} else if r.options.Deadline > 0 {
-		r.timeline.countCall(due, begun, now, call)
+		c.activity.add(r.timeline.countCall(due, begun, now, call))
 	}
 	if call.InTime > 0 {
-		r.timeline.done(due, begun, now, c.outcome)
+		c.activity.add(r.timeline.done(due, begun, now, c.outcome))
 	}
 	if counts && r.ended.Add(1) == int64(r.options.Operations) {
 		close(r.counted)

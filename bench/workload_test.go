@@ -96,7 +96,7 @@ func TestTimeline(t *testing.T) {
 	done := func(begun, ended int) { line.done(at(begun), at(begun), at(ended), outcome{}) }
 	done(-50, -10) // in the warm-up
 	line.begin(now)
-	done(-50, 10) // its latency is the warm-up's
+	done(-50, 10) // it began in the warm-up
 	done(10, 40)
 	done(100, 250)
 	line.end(at(1000))
@@ -106,8 +106,9 @@ func TestTimeline(t *testing.T) {
 	require.Equal(t, 150*time.Millisecond, series.Worst[2])
 	require.InDelta(t, 30*time.Millisecond, series.P50[0], float64(time.Millisecond))
 	require.Equal(t, []time.Duration{60 * time.Millisecond, 0, 150 * time.Millisecond}, series.P99[:3])
-	require.EqualValues(t, 3, line.latency.TotalCount())
-	require.InDelta(t, 3.1, quantile(line.latency, 1).Seconds(), 0.01)
+	require.Equal(t, &Sample{Finished: 3, Unfinished: 1, P99IsLowerBound: true, MaxIsLowerBound: true},
+		line.latency.sample())
+	require.InDelta(t, 3.1, line.latency.quantile(1).Seconds(), 0.01)
 }
 
 // TestTimelineOfAnOpenLoopThatIsTooFast: all that the callers get done was due before the measured part, and has waited since.
@@ -116,7 +117,7 @@ func TestTimelineOfAnOpenLoopThatIsTooFast(t *testing.T) {
 	now := time.Unix(1000, 0)
 	line.begin(now)
 	line.done(now.Add(-time.Second), now.Add(time.Second/2), now.Add(time.Second), outcome{})
-	require.InDelta(t, 2, quantile(line.latency, 0.5).Seconds(), 0.01)
+	require.InDelta(t, 2, line.latency.quantile(0.5).Seconds(), 0.01)
 }
 
 // The rate of a 15-minute run falls by a third, while one node's memory has a short peak.

@@ -205,7 +205,7 @@ func (u *updateCall) awaitRetry(ctx context.Context) error {
 	case retryAfterBackoff:
 		defer u.watch.start(stageBackoff).end()
 		_ = u.clerk.backoff(ctx, u.backoff) // it fails only if ctx has ended
-		u.backoff = min(2*u.backoff, u.backoffMax)
+		u.backoff = min(2*u.backoff, cmp.Or(callopt.BackoffLimitOf(ctx), u.backoffMax))
 	}
 	return nil
 }

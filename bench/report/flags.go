@@ -84,6 +84,7 @@ func flagsOf(setting sweep.Setting) []option {
 		{knobConcurrency, string(cmp.Or(load.Concurrency, bench.Dependencies))},
 		{"consistent-reads", given(load.ConsistentReads, true)},
 		{"backoff", given(load.Backoff > 0, load.Backoff)},
+		{"backoff-limit", given(load.BackoffLimit > 0, load.BackoffLimit)},
 		{knobCallers, given(load.Offered == 0, load.Callers)},
 		{"clerks", fmt.Sprint(load.Clerks)},
 		{knobTheta, given(keyed && load.Warehouses == 0 || load.YCSB != nil && load.YCSB.Skew != nil, load.Theta)},

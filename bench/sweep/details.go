@@ -3,6 +3,7 @@ package sweep
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -42,6 +43,8 @@ type TypeSummary struct {
 	RetriesPerCommit Interval `json:"retries_per_commit"`
 	// RolledBack is the fraction of the transactions that the workload ended with bench.ErrRollback.
 	RolledBack Interval `json:"rolled_back"`
+	// Sample is like that of a Point.
+	Sample *bench.Sample `json:"sample,omitempty"`
 }
 
 func summariseTypes(runs []Run) (types []TypeSummary) {
@@ -59,12 +62,31 @@ func summariseTypes(runs []Run) (types []TypeSummary) {
 			P50:              values(func(s bench.TypeStats) float64 { return millis(s.P50) }),
 			P99:              values(func(s bench.TypeStats) float64 { return millis(s.P99) }),
 			RetriesPerCommit: values(func(s bench.TypeStats) float64 { return s.RetriesPerCommit }),
+			Sample:           weakestSample(byName[name], func(s bench.TypeStats) *bench.Sample { return s.Sample }),
 			RolledBack: values(func(s bench.TypeStats) float64 {
 				return float64(s.Rollbacks) / float64(max(s.Commits, 1))
 			}),
 		})
 	}
 	return types
+}
+
+// weakestSample returns the fewest finished calls and the most unfinished ones of any run. A median is a lower bound if
+// one of its values is. It returns nil unless every run has a sample.
+func weakestSample[T any](runs []T, of func(T) *bench.Sample) *bench.Sample {
+	weakest := &bench.Sample{Finished: math.MaxUint64}
+	for _, run := range runs {
+		s := of(run)
+		if s == nil {
+			return nil
+		}
+		weakest.Finished = min(weakest.Finished, s.Finished)
+		weakest.Unfinished = max(weakest.Unfinished, s.Unfinished)
+		weakest.P50IsLowerBound = weakest.P50IsLowerBound || s.P50IsLowerBound
+		weakest.P99IsLowerBound = weakest.P99IsLowerBound || s.P99IsLowerBound
+		weakest.MaxIsLowerBound = weakest.MaxIsLowerBound || s.MaxIsLowerBound
+	}
+	return weakest
 }
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
@@ -34,6 +35,10 @@ type Point struct {
 	P99             Interval `json:"p99_ms"`
 	Max             Interval `json:"max_ms"`
 	AbortsPerCommit Interval `json:"aborts_per_commit"`
+	// Starved is that of bench.Result: a fraction of the callers. It is unknown if Sample is nil.
+	Starved Interval `json:"starved_share"`
+	// Sample has the weakest support of the latencies in any run. It is nil for the runs of releases up to 1.3.
+	Sample *bench.Sample `json:"sample,omitempty"`
 	// CPU is the CPU time of all the cluster's processes for one commit, in milliseconds.
 	CPU Interval `json:"cpu_ms_per_commit"`
 	// HottestKey is that of bench.Result.
@@ -55,6 +60,8 @@ type ReadSummary struct {
 	P50    Interval `json:"p50_ms"`
 	P99    Interval `json:"p99_ms"`
 	Max    Interval `json:"max_ms"`
+	// Sample is like that of a Point.
+	Sample *bench.Sample `json:"sample,omitempty"`
 }
 
 // summariseReads returns nil unless every run has read statistics.
@@ -70,6 +77,7 @@ func summariseReads(runs []Run) *ReadSummary {
 		P50:    values(func(r Run) float64 { return float64(r.Result.Reads.P50) / ms }),
 		P99:    values(func(r Run) float64 { return float64(r.Result.Reads.P99) / ms }),
 		Max:    values(func(r Run) float64 { return float64(r.Result.Reads.Max) / ms }),
+		Sample: weakestSample(runs, func(r Run) *bench.Sample { return r.Result.Reads.Sample }),
 	}
 }
 
@@ -83,7 +91,9 @@ func Summarise(runs []Run) []Point {
 			Throughput: values(throughput), P50: values(p50), P99: values(p99), Max: values(longest), AbortsPerCommit: values(abortsPerCommit), CPU: values(cpu),
 			HottestKey: values(func(r Run) float64 { return r.Result.HottestKey }),
 			Reads:      summariseReads(same), Calls: summariseCalls(same),
-			Time: summariseTime(same), Types: summariseTypes(same),
+			Starved: values(func(r Run) float64 { return r.Result.Starved }),
+			Sample:  weakestSample(same, func(r Run) *bench.Sample { return r.Result.Sample }),
+			Time:    summariseTime(same), Types: summariseTypes(same),
 		})
 	}
 	return points

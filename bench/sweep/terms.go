@@ -31,16 +31,29 @@ func (t Terms) String() string {
 	return fmt.Sprintf("the %s log and no leases", t.Log)
 }
 
-// Backoffs names the effective backoffs of each concurrency mode, as in "300µs for no-wait; 3ms or 30ms for occ".
+// backoffSetting is an effective backoff, and its limit if that was set.
+type backoffSetting struct{ first, limit time.Duration }
+
+func (b backoffSetting) String() string {
+	if b.limit == 0 {
+		return b.first.String()
+	}
+	return fmt.Sprintf("%v (limit %v)", b.first, b.limit)
+}
+
+// Backoffs names the effective backoffs of each concurrency mode, and the limits that were set, as in
+// "300µs for no-wait; 3ms or 30ms (limit 100ms) for occ".
 func Backoffs(runs []Run) string {
-	byMode := map[bench.Concurrency][]time.Duration{}
+	byMode := map[bench.Concurrency][]backoffSetting{}
 	for _, run := range runs {
 		mode := cmp.Or(run.Load.Concurrency, bench.Dependencies)
-		byMode[mode] = append(byMode[mode], run.Load.EffectiveBackoff())
+		byMode[mode] = append(byMode[mode], backoffSetting{run.Load.EffectiveBackoff(), run.Load.BackoffLimit})
 	}
 	var parts []string
 	for _, mode := range slices.Sorted(maps.Keys(byMode)) {
-		slices.Sort(byMode[mode])
+		slices.SortFunc(byMode[mode], func(a, b backoffSetting) int {
+			return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.limit, b.limit))
+		})
 		var values []string
 		for _, backoff := range slices.Compact(byMode[mode]) {
 			values = append(values, backoff.String())

@@ -48,7 +48,7 @@ func Declared(ctx context.Context) Keys {
 	return keys
 }
 
-// BackoffGrowth is the factor by which the limit of a backoff grows at most, as with the clerk's defaults.
+// BackoffGrowth is the factor by which the limit of a backoff grows by default, as with the clerk's defaults.
 const BackoffGrowth = 100
 
 // The default backoffs of the modes with locks. TestLockingBackoff in bench/internal/scale compares them with others.
@@ -77,6 +77,22 @@ func BackoffOf(ctx context.Context) time.Duration {
 	default:
 		return first
 	}
+}
+
+type backoffLimitKey struct{}
+
+// WithBackoffLimit returns a context in which the doubling of the backoff ends at limit. 0 selects the default.
+func WithBackoffLimit(ctx context.Context, limit time.Duration) context.Context {
+	if limit == 0 {
+		return ctx
+	}
+	return context.WithValue(ctx, backoffLimitKey{}, limit)
+}
+
+// BackoffLimitOf returns the limit that was passed to WithBackoffLimit, or 0.
+func BackoffLimitOf(ctx context.Context) time.Duration {
+	limit, _ := ctx.Value(backoffLimitKey{}).(time.Duration)
+	return limit
 }
 
 // IsReserved reports whether a transaction had to yield a key to the reservation or the lock of another one. The wire

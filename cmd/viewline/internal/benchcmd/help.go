@@ -26,7 +26,9 @@ func flagGroups() []flagGroup {
 			"reads", "writes", "write-fraction", "read-only-fraction", "sequential", "bounded",
 			"spread", "one-shard", "any-shards", "think", "stall", "stall-fraction",
 		}},
-		{"Concurrency Control", []string{"concurrency", "backoff", "consistent-reads", "staleness", "read-deadline"}},
+		{"Concurrency Control", []string{
+			"concurrency", "backoff", "backoff-limit", "consistent-reads", "staleness", "read-deadline",
+		}},
 		{"Load", []string{
 			"callers", "clerks", "clients", "proposers", "rate", "offered", "deadline",
 			"warm-up", "warmup", "duration", "runs",

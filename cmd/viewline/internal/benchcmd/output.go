@@ -297,6 +297,7 @@ func addLoadSettings(o bench.Options, setting func(name string, value any)) {
 		{"any-shards", o.AnyShards},
 		{"consistent-reads", o.ConsistentReads},
 		{"backoff", o.Backoff},
+		{"backoff-limit", o.BackoffLimit},
 		{"think", o.Think},
 		{"stall", o.Stall},
 		{"stall-fraction", o.StallFraction},
