@@ -27,7 +27,7 @@ func TestRetriesTakeNoShortcuts(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"stall of an old call", runsAfterAStall, 3.5, rules(turns.RuleAgeIsBounded)},
 		{"queue of old scans", runsInAQueueOfScans, 4.5, nil},
-		{"expiring keys", runsBesideExpiringKeys, 2.5, rules(clerk.RuleRetriedScanHasNewTimestamp)},
+		{"expiring keys", runsBesideExpiringKeys, 4.5, rules(turns.RuleOptimismEnds)},
 		{"overtaken at another shard", runsOfAnOvertakenWriter, 4.5, rules(turns.RuleOptimismEnds)},
 		{"writers prepare in its range", runsBesidePreparedWriters, 2.5, nil},
 		{"false condition", runsWithAFalseCondition, 4.5, rules(turns.RuleOptimismEnds)},

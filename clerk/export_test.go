@@ -15,10 +15,9 @@ const (
 	RuleStaleRunIsRetried      = ruleStaleRunIsRetried
 	RuleCheckToleratesRenewals = ruleCheckToleratesRenewals
 
-	RuleExpiriesAreLimited         = ruleExpiriesAreLimited
-	RuleTransitIsLimited           = ruleTransitIsLimited
-	RuleBlindCommitIsRepeated      = ruleBlindCommitIsRepeated
-	RuleRetriedScanHasNewTimestamp = ruleRetriedScanHasNewTimestamp
+	RuleExpiriesAreLimited    = ruleExpiriesAreLimited
+	RuleTransitIsLimited      = ruleTransitIsLimited
+	RuleBlindCommitIsRepeated = ruleBlindCommitIsRepeated
 
 	RuleSnapshotIsFresh           = ruleSnapshotIsFresh
 	RuleOnlySnapshotValues        = ruleOnlySnapshotValues

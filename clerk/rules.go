@@ -97,8 +97,6 @@ const (
 
 	// A call that cannot afford to lose keeps the order of age.
 
-	// ruleRetriedScanHasNewTimestamp: a retry that has scanned uses no early timestamp, which a shard may refuse.
-	ruleRetriedScanHasNewTimestamp
 	// ruleConsistentRetryTakesTurns: a retry takes its turn at every key and range that it reads from a snapshot.
 	ruleConsistentRetryTakesTurns
 	// ruleHotKeysTakeTurns: so does a first run, at a contended key that calls usually write.

@@ -263,17 +263,11 @@ func (t *Txn) prefetchTimestamp() {
 // Such a timestamp predates the call of Commit. The caller cannot observe this, because the shards reject it if a
 // later transaction has written one of the keys that this one reads, scans or writes. That check does not cover
 // expiry, conditions or snapshots, so a transaction with any of these needs a new timestamp.
-//
-// So does a retry that has scanned. A shard may refuse an early timestamp for a range whose keys expire, or are many.
-// The other shards would have passed on their turns by then, in every run.
 func (t *Txn) dropUnusableTimestamps() {
 	if t.piggybacked == 0 && !t.prefetch.requested() {
 		return
 	}
 	now, plain := t.clerk.env.Now(), len(t.conditions) == 0 && !t.snapshotted && !t.expires() && t.scansAreGuards()
-	if len(t.scans) > 0 && t.isRetry() { // rule: RetriedScanHasNewTimestamp
-		plain = false
-	}
 	if !plain || now.Sub(t.prefetch.sent) > prefetchAgeMax {
 		t.prefetch.discard()
 	}
