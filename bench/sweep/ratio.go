@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 // Ratio compares two values of a knob, with the other knobs fixed. It divides only runs of the same round, so that
@@ -23,6 +24,23 @@ type Ratio struct {
 	P99        Interval `json:"p99"`
 	Max        Interval `json:"max"`
 	CPU        Interval `json:"cpu_per_commit"`
+}
+
+// Estimate is the geometric mean of the ratios of the rounds, and what it shows. Unlike the interval of a median, its
+// interval narrows with every round.
+type Estimate struct {
+	Pairs int     `json:"pairs"`
+	Mean  float64 `json:"geometric_mean"`
+	// Low and High are Student's 95 % interval of the logarithms. They are 0 with fewer than two pairs.
+	Low  float64 `json:"low"`
+	High float64 `json:"high"`
+	// Deviation is the standard deviation of the ratios' natural logarithms.
+	Deviation float64 `json:"log_deviation"`
+	// Verdict is "differs" if the interval excludes 1, "equal" if it is within 10 % of 1, or else "inconclusive".
+	// The first two need three pairs. Of the ratios of equal settings, one in 20 differs by chance.
+	Verdict string `json:"verdict"`
+	// Rounds is the total that would give a verdict, if Mean and Deviation stay as they are. It is 0 if there is one.
+	Rounds int `json:"rounds_to_settle,omitempty"`
 }
 
 // Numbers reports whether all values are numeric, as opposed to names such as vr and raft.
@@ -52,7 +70,12 @@ func Ratios(runs []Run, knob, first, second string) []Ratio {
 		if len(pairs) == 0 {
 			continue
 		}
-		divided := func(of func(Run) float64) Interval { return IntervalOf(runner.PairedRatios(pairs, of)) }
+		divided := func(of func(Run) float64) Interval {
+			values := runner.PairedRatios(pairs, of)
+			interval := IntervalOf(values)
+			interval.Estimate = Estimate(ratio.Of(values))
+			return interval
+		}
 		others := maps.Clone(same[0].Knobs)
 		delete(others, knob)
 		ratios = append(ratios, Ratio{

@@ -19,6 +19,8 @@ type Interval struct {
 	High   float64 `json:"high"`
 	// Known is set with at least RepeatsForInterval runs. Otherwise Low and High are the minimum and the maximum.
 	Known bool `json:"known"`
+	// Estimate is set only for the intervals of a Ratio.
+	Estimate Estimate `json:"estimate,omitzero"`
 }
 
 // Point summarises the runs of one setting.

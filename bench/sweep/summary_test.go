@@ -71,13 +71,21 @@ func TestRatios(t *testing.T) {
 	runs = append(runs, sample(7, 5, "backend", "vr", "callers", "1"), sample(6, 3200, "backend", "raft", "callers", "16"))
 	ratios := Ratios(runs, "backend", "vr", "raft")
 	require.Len(t, ratios, 2)
-	same := Interval{Median: 3, Low: 3, High: 3, Known: true}
+	estimate := ratios[0].Throughput.Estimate
+	require.InDelta(t, 3, estimate.Low, 1e-9)
+	require.InDelta(t, 3, estimate.High, 1e-9)
+	require.Equal(t, "differs", estimate.Verdict)
+	same := Interval{Median: 3, Low: 3, High: 3, Known: true, Estimate: estimate}
+	one := Interval{Median: 1, Low: 1, High: 1, Known: true}
+	one.Estimate = Estimate{Pairs: 6, Mean: 1, Low: 1, High: 1, Verdict: "equal"}
 	require.Equal(t, Ratio{
 		Knob: "backend", First: "vr", Second: "raft", Others: map[string]string{"callers": "1"}, Pairs: 6,
-		Throughput: same, P50: Interval{Median: 1, Low: 1, High: 1, Known: true}, P99: same, CPU: Interval{Median: 1, Low: 1, High: 1, Known: true},
+		Throughput: same, P50: one, P99: same, CPU: one,
 	}, ratios[0])
 	require.Equal(t, 1, ratios[1].Pairs)
-	require.Equal(t, Interval{Median: 0.0625, Low: 0.0625, High: 0.0625}, ratios[1].Throughput)
+	single := ratios[1].Throughput
+	require.Equal(t, "inconclusive", single.Estimate.Verdict)
+	require.Equal(t, Interval{Median: 0.0625, Low: 0.0625, High: 0.0625, Estimate: single.Estimate}, single)
 	require.Empty(t, Ratios(runs, "backend", "vr", "paxos"))
 	stuck := []Run{sample(1, 5, "a", "1"), sample(1, 0, "a", "2")}
 	require.Equal(t, Interval{}, Ratios(stuck, "a", "1", "2")[0].Throughput, "nothing is divided by 0")
