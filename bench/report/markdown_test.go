@@ -19,7 +19,7 @@ func TestInsert(t *testing.T) {
 	got, err := Insert([]byte(document), []Sweep{{Name: "contention", Header: header, Runs: runs}})
 	require.NoError(t, err)
 	text := string(got)
-	require.Regexp(t, `^# Figures\n\n<!-- begin contention -->\n- Warning: 12 of 72 runs may be too short.*\n- Every run was SERIALIZABLE`, text)
+	require.Regexp(t, `^# Figures\n\n<!-- begin contention -->\n- Warning: 72 of 72 runs came from release 1.3.*\n- Every run was SERIALIZABLE`, text)
 	require.True(t, strings.HasSuffix(text, "|\n<!-- end contention -->\n\nWhat limits it: <!-- begin other -->\n"))
 	require.NotContains(t, text, "old figures")
 	path := filepath.Join("testdata", "document.md")

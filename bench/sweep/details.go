@@ -1,16 +1,13 @@
 package sweep
 
 import (
-	"fmt"
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/hostload"
 )
 
 // TimePart summarises the mean latency, or one of the parts of bench.Breakdown.
@@ -90,31 +87,3 @@ func weakestSample[T any](runs []T, of func(T) *bench.Sample) *bench.Sample {
 }
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
-
-// Warning says in how many runs the machine was busy with other work, how many were too short to settle, and how many
-// were repeated for a busy host. It returns "" if there are none.
-func Warning(runs []Run) string {
-	usages := make([]hostload.Usage, len(runs))
-	short, retries := 0, 0
-	for i, run := range runs {
-		usages[i] = hostload.Usage(run.Result.Interference)
-		retries += run.BusyRetries
-		if run.isTooShort() {
-			short++
-		}
-	}
-	warnings := []string{runner.BusyWarning(usages, retries)}
-	if short > 0 {
-		warnings = append(warnings, fmt.Sprintf("%d of %d runs may be too short for their throughput to settle: "+
-			"the slowest call took more than half of the warm-up and the run", short, len(runs)))
-	}
-	return strings.TrimPrefix(strings.Join(warnings, "; "), "; ")
-}
-
-// isTooShort reports whether a closed loop had a call so slow that its callers may still have been collecting on the
-// hot keys. Faults and rates cause slow calls for other reasons.
-func (r Run) isTooShort() bool {
-	load := r.Load
-	return len(load.Faults) == 0 && load.Rate+load.Offered == 0 && load.Duration > 0 &&
-		r.Result.Max > (load.WarmUp+load.Duration)/2
-}

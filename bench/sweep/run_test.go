@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -351,12 +350,4 @@ func TestVersionOfTheProgram(t *testing.T) {
 	o.Directory, o.Repeats = t.TempDir(), 1
 	header, _, _ := Measure(t.Context(), o) // the program starts no cluster
 	require.Equal(t, "1.2.3", header.Machine.Viewline)
-}
-
-func TestWarningOfShortRuns(t *testing.T) {
-	run := Run{Setting: Setting{Load: bench.Options{Duration: time.Second}}, Result: &bench.Result{Max: 900 * time.Millisecond}}
-	warm, faulty := run, run
-	warm.Load.WarmUp, faulty.Load.Faults = time.Second, []bench.Fault{{}}
-	require.Regexp(t, "^1 of 3 runs may be too short", Warning([]Run{run, warm, faulty}))
-	require.Empty(t, Warning([]Run{warm, faulty}))
 }

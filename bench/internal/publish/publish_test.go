@@ -71,13 +71,13 @@ func TestBaselinesHaveTheirBestBackoff(t *testing.T) {
 }
 
 func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
-	run := sweep.Run{BusyRetries: 2, Result: &bench.Result{Max: time.Minute}}
-	run.Load.Duration = time.Second
+	run := sweep.Run{BusyRetries: 2, Result: &bench.Result{}}
+	run.Result.Series.Commits = []uint64{90, 90, 90, 10, 10, 10, 10}
 	run.Result.Interference = bench.Interference{Stolen: 0.3, Others: 0.3}
 	notes := buildNote + "a1.\n" + releaseNote + "9.0.0.\n" + disturbedNote +
 		"# Warning: " + sweep.Warning([]sweep.Run{run}) + ".\n# Warning: the disk was full.\n"
 	require.Contains(t, sources(resultFile{name: "x", notes: notes}),
-		"(includes busy runs; 1 of 1 runs may be too short; the disk was full)")
+		"(includes busy runs; the run may be too short; the disk was full)")
 }
 
 func TestPlan(t *testing.T) {

@@ -11,9 +11,6 @@ import (
 // ErrRefused means that the state of the data forbids a load or an unload.
 var ErrRefused = sentinel.New("bench: refused")
 
-// CallsForP99 is the number of calls below which a p99 is only the maximum, and is not printed.
-const CallsForP99 = 100
-
 // SeededPrefix returns the key prefix of a run in a temporary cluster. The prefix determines the shards of the keys, so
 // runs with the same seed have the same placement.
 func SeededPrefix(seed uint64) string { return fmt.Sprintf("bench/%016x", seed) }

@@ -34,6 +34,10 @@ caller starts an operation when its previous one completes. An operation is a tr
 and writes keys on --spread shards, a single put, or a single get. --kind selects other workloads,
 such as smallbank, and tpcc, which is derived from TPC-C but not comparable to its published results.
 
+The latencies cover every call that was waiting during the measurement. One that was still waiting at
+its end makes a figure "at least". STARVED is the share of the callers that completed nothing. A p99
+needs 100 completed calls.
+
 --sequential, --think and --stall make transactions slow. --offered replaces the closed loop by calls
 that arrive at random times, however many are in flight. With it, or with --deadline, commits/s is
 the goodput: the commits within the deadline. Calls that are refused, late, or end with an unknown

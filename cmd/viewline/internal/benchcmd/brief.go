@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/viewline/viewline/bench"
@@ -13,10 +14,12 @@ import (
 // tpccNote accompanies every table of --kind tpcc.
 const tpccNote = "The workload is derived from TPC-C, and is not comparable to published TPC-C results.\n"
 
-// warn prints a warning, unless it is empty.
-func (a *app) warn(warning string) {
-	if warning != "" {
-		fmt.Fprintf(a.Err, "warning: %s\n", warning)
+// warn prints each part of a sweep.Warning on its own line.
+func (a *app) warn(warnings string) {
+	for warning := range strings.SplitSeq(warnings, "; ") {
+		if warning != "" {
+			fmt.Fprintf(a.Err, "warning: %s\n", warning)
+		}
 	}
 }
 
@@ -36,27 +39,33 @@ func asRuns(results []*bench.Result) []sweep.Run {
 	var runs []sweep.Run
 	for _, r := range results {
 		if r.Verdict != bench.Baseline {
-			runs = append(runs, sweep.Run{Setting: sweep.Setting{Load: r.Options}, Result: r})
+			runs = append(runs, asRun(r))
 		}
 	}
 	return runs
+}
+
+func asRun(r *bench.Result) sweep.Run {
+	knobs := map[string]string{"callers": fmt.Sprint(r.Options.Callers), "theta": fmt.Sprint(r.Options.Theta)}
+	return sweep.Run{Setting: sweep.Setting{Load: r.Options}, Knobs: knobs, Result: r}
 }
 
 // briefTable prints the default table of `viewline bench`.
 func (a *app) briefTable(results []*bench.Result) error {
 	rows := make([][]any, len(results))
 	for i, r := range results {
+		p50, p99, _ := latencyCells(r)
 		rows[i] = []any{
 			string(r.Options.Kind), r.Options.Callers, r.Options.Theta, fmt.Sprintf("%.0f", r.CommitsPerSecond),
-			formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P50)), formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P99)),
+			p50, p99, starvedCell(r.Options, r.Sample, r.Starved),
 			formatMeasured(r.Commits > 0, "%.2f", r.AbortsPerCommit), r.Verdict,
 		}
 	}
-	header := []string{"kind", "callers", "theta", "commits/s", "p50 ms", "p99 ms", "aborts/commit", "verdict"}
+	header := []string{"kind", "callers", "theta", "commits/s", "p50 ms", "p99 ms", "starved", "aborts/commit", "verdict"}
 	return a.WriteTable(header, rows)
 }
 
-// conclusion sums up the verified runs in one sentence, or returns "" if there are none.
+// conclusion sums up the verified runs, or returns "" if there are none.
 func conclusion(results []*bench.Result) string {
 	unverified := func(r *bench.Result) bool { return r.Verdict != bench.Serializable }
 	results = slices.DeleteFunc(slices.Clone(results), unverified)
@@ -66,7 +75,8 @@ func conclusion(results []*bench.Result) string {
 	slices.SortFunc(results, func(a, b *bench.Result) int { return cmp.Compare(a.CommitsPerSecond, b.CommitsPerSecond) })
 	slowest, fastest := results[0], results[len(results)-1]
 	if len(results) == 1 {
-		return fmt.Sprintf("\nThe cluster made %.0f commits/s%s.\n", slowest.CommitsPerSecond, largestPart(slowest))
+		return fmt.Sprintf("\nThe cluster made %.0f commits/s%s.\n%s",
+			slowest.CommitsPerSecond, largestPart(slowest), latencySentence(slowest))
 	}
 	describe := func(r *bench.Result) string {
 		return fmt.Sprintf("%.0f commits/s (callers=%d theta=%g)", r.CommitsPerSecond, r.Options.Callers, r.Options.Theta)

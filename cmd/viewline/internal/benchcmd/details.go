@@ -28,7 +28,7 @@ func (a *app) writeCalls(names []string, points []sweep.Point) error {
 		}
 	}
 	columns := slices.Concat(names, []string{"offered/s", "goodput/s", "in time", "refused", "late", "unknown", "dropped"})
-	const title = "calls due during the measurement (commits/s and percentiles include only calls in time)"
+	const title = "calls of the measurement (commits/s and percentiles include only calls in time)"
 	err := a.writeSection(title, columns, rows)
 	if err == nil && shortfalls != "" {
 		_, err = fmt.Fprint(a.Out, "\n", shortfalls)
@@ -50,8 +50,8 @@ func (a *app) writeDetails(names []string, points []sweep.Point, wide bool) erro
 		}
 		for _, t := range p.Types {
 			types = append(types, append(knobCells(names, p.Knobs), t.Name, formatMedian(t.Throughput, 0),
-				formatMedian(t.P50, 2), formatMedian(t.P99, 2), formatMedian(t.RetriesPerCommit, 2),
-				fmt.Sprintf("%.1f %%", 100*t.RolledBack.Median)))
+				p50Cell(t.Sample, formatMedian(t.P50, 2)), p99Cell(t.Sample, formatMedian(t.P99, 2)),
+				formatMedian(t.RetriesPerCommit, 2), fmt.Sprintf("%.1f %%", 100*t.RolledBack.Median)))
 		}
 		if wide && p.Time != nil {
 			row := knobCells(names, p.Knobs)
@@ -78,9 +78,7 @@ func (a *app) writeRunDetails(results []*bench.Result, wide bool) error {
 	}
 	var points []sweep.Point
 	for _, r := range results {
-		knobs := map[string]string{"callers": fmt.Sprint(r.Options.Callers), "theta": fmt.Sprint(r.Options.Theta)}
-		run := sweep.Run{Setting: sweep.Setting{Load: r.Options}, Knobs: knobs, Result: r}
-		points = append(points, sweep.Summarise([]sweep.Run{run})...)
+		points = append(points, sweep.Summarise([]sweep.Run{asRun(r)})...)
 	}
 	return a.writeDetails(names, points, wide)
 }

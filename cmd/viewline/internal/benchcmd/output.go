@@ -55,6 +55,8 @@ type jsonRun struct {
 	Cluster *bench.OwnOptions `json:"cluster,omitempty"`
 	// Backoff is the effective one, also if the options leave it to the mode.
 	Backoff time.Duration `json:"backoff_ns,omitempty"`
+	// Warning is that of sweep.Warning for this run alone.
+	Warning string `json:"warning,omitempty"`
 }
 
 func (f *benchFlags) withCluster(result *bench.Result) jsonRun {
@@ -62,6 +64,7 @@ func (f *benchFlags) withCluster(result *bench.Result) jsonRun {
 		return jsonRun{Result: result}
 	}
 	run := jsonRun{Result: result, Backoff: result.Options.EffectiveBackoff()}
+	run.Warning = runsWarning([]*bench.Result{result})
 	if f.temporary {
 		run.Cluster = &f.cluster
 	}
@@ -103,7 +106,10 @@ func (a *app) readsTable(results []*bench.Result) error {
 	var rows [][]any
 	for _, r := range results {
 		if o, reads := r.Options, r.Reads; reads != nil {
-			rows = append(rows, []any{o.Callers, o.Theta, o.Staleness.String(), millis(reads.P50), millis(reads.P99), millis(reads.Max), reads.Served, reads.Failed})
+			rows = append(rows, []any{
+				o.Callers, o.Theta, o.Staleness.String(), p50Cell(reads.Sample, millis(reads.P50)),
+				p99Cell(reads.Sample, millis(reads.P99)), maxCell(reads.Sample, millis(reads.Max)), reads.Served, reads.Failed,
+			})
 		}
 	}
 	return a.writeReads([]string{"callers", "theta", "staleness"}, rows)
@@ -136,8 +142,8 @@ func formatRSS(bytes uint64) string {
 // benchTable prints the table of --wide.
 func (a *app) benchTable(results []*bench.Result) error {
 	header := []string{
-		"kind", "callers", "theta", "commits/s", "p50 ms", "p99 ms", "aborts/commit", "fsyncs/commit", "frames/commit",
-		"cpu s/1000", "abort reasons", "verdict",
+		"kind", "callers", "theta", "commits/s", "p50 ms", "p99 ms", "max ms", "starved", "aborts/commit",
+		"fsyncs/commit", "frames/commit", "cpu s/1000", "abort reasons", "verdict",
 	}
 	rows := make([][]any, len(results))
 	for i, r := range results {
@@ -145,10 +151,10 @@ func (a *app) benchTable(results []*bench.Result) error {
 		if r.Options.Kind == bench.Transaction {
 			kind = fmt.Sprintf("txn r%d w%d on %d", r.Options.Reads, r.Options.Writes, r.Options.Shards)
 		}
+		p50, p99, longest := latencyCells(r)
 		rows[i] = []any{
 			kind, r.Options.Callers, r.Options.Theta, fmt.Sprintf("%.0f", r.CommitsPerSecond),
-			formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P50)),
-			formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P99)),
+			p50, p99, longest, starvedCell(r.Options, r.Sample, r.Starved),
 			formatMeasured(r.Commits > 0, "%.2f", r.AbortsPerCommit),
 			formatMeasured(hasCosts(r), "%.2f", r.FsyncsPerCommit), formatMeasured(hasCosts(r), "%.1f", r.FramesPerCommit), formatMeasured(hasCosts(r), "%.2f", r.CPUPerThousand),
 			formatAbortReasons(r.Aborts), r.Verdict,
@@ -256,8 +262,9 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 	}{
 		{"commits/s", r.CommitsPerSecond, true},
 		{"p50-ns", float64(r.P50), r.P99 > 0},
-		{"p99-ns", float64(r.P99), r.P99 > 0},
+		{"p99-ns", float64(r.P99), r.P99 > 0 && r.Sample.SupportsP99()},
 		{"max-ns", float64(r.Max), r.P99 > 0},
+		{"starved/caller", r.Starved, r.Sample != nil && o.Offered == 0},
 		{"aborts/commit", r.AbortsPerCommit, true},
 		{"fsyncs/commit", r.FsyncsPerCommit, hasCosts(r)},
 		{"frames/commit", r.FramesPerCommit, hasCosts(r)},

@@ -71,7 +71,7 @@ func TestUnmeasuredValuesAreDashes(t *testing.T) {
 	get := bench.Options{Kind: bench.Get}.WithDefaults()
 	require.NoError(t, a.benchTable([]*bench.Result{{Options: faults, Commits: 1, P99: time.Second}, {Options: get, Commits: 1, FramesPerCommit: 4}}))
 	lines := strings.Split(text.String(), "\n")
-	require.Regexp(t, `0.00 +1000.00 +0.00 +- +- +- *$`, strings.TrimRight(lines[1], " "))
+	require.Regexp(t, `0.00 +1000.00 +0.00 +- +0.00 +- +- +- *$`, strings.TrimRight(lines[1], " "))
 	require.Regexp(t, `- +- +0\.00 +0\.00 +4\.0 +0\.00 *$`, strings.TrimRight(lines[2], " "))
 
 	noCommits := []*bench.Result{{Options: get, AbortsPerCommit: 43}}
