@@ -114,7 +114,7 @@ func (c *comparison) measure(ctx context.Context, run pairFunc, progress io.Writ
 		r.BusyRetries = s.BusyRetries
 		if r.measurement, err = run(ctx, s.Setting, s.Round); err == nil {
 			fmt.Fprintf(progress, "pair %d of %d: %v: old %.0f, new %.0f commits/s, %.1f %% stolen (%.0f s)\n",
-				number, len(job.Steps), s, r.Builds[oldBuild].rate(), r.Builds[newBuild].rate(), 100*r.stolen(),
+				number, len(job.Steps), s, r.Builds[oldBuild].Rate(), r.Builds[newBuild].Rate(), 100*r.stolen(),
 				time.Since(began).Seconds())
 		}
 		return r, err

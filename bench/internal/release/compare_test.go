@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/internal/testkit/benchload"
 )
@@ -25,6 +26,10 @@ func newComparison(t *testing.T, flags string) *comparison {
 	return c
 }
 
+func totalsOf(timed int, elapsed, p99 time.Duration) totals {
+	return totals{Totals: alternate.Totals{Timed: timed, Completed: 100, Elapsed: elapsed}, P99: p99}
+}
+
 func TestResumeAndReport(t *testing.T) {
 	c := newComparison(t, "--rows txn2-zipf,transfer --pairs 2 --busy-retries 0")
 	calls := 0
@@ -34,8 +39,8 @@ func TestResumeAndReport(t *testing.T) {
 		}
 		stolen := float64(number) / 10
 		m.Stolen = &stolen
-		m.Builds[oldBuild] = totals{Timed: 100, Completed: 100, Elapsed: 4 * time.Second, P99: 8}
-		m.Builds[newBuild] = totals{Timed: 100, Completed: 100, Elapsed: time.Second, P99: 2}
+		m.Builds[oldBuild] = totalsOf(100, 4*time.Second, 8)
+		m.Builds[newBuild] = totalsOf(100, time.Second, 2)
 		return m, nil
 	}
 	records, err := c.measure(t.Context(), fake, io.Discard)
@@ -57,8 +62,8 @@ func TestPairsOnABusyHostDoNotCount(t *testing.T) {
 	measure := func(stolen ...*float64) (string, error) {
 		records, err := c.measure(t.Context(), func(context.Context, benchload.Row, int) (m measurement, _ error) {
 			m.Stolen, stolen = stolen[0], stolen[1:]
-			m.Builds[oldBuild] = totals{Timed: 100, Completed: 100, Elapsed: time.Second}
-			m.Builds[newBuild] = totals{Timed: 200 + int(1000*m.stolen()), Completed: 100, Elapsed: time.Second}
+			m.Builds[oldBuild] = totalsOf(100, time.Second, 0)
+			m.Builds[newBuild] = totalsOf(200+int(1000*m.stolen()), time.Second, 0)
 			return m, nil
 		}, io.Discard)
 		return strings.Join(strings.Fields(c.report(records, err != nil)), " "), err

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
 	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/sys/proc"
@@ -25,7 +26,7 @@ const (
 // stopTimeout is how long a driver may take to remove its cluster before it is killed.
 const stopTimeout = 30 * time.Second
 
-// driverProcess is the side of a real build. A driver stops its cluster when its input is closed. On Linux, it also
+// driverProcess is the alternate.Side of a build. A driver stops its cluster when its input is closed. On Linux, it also
 // dies with this process, and the nodes die with the driver.
 type driverProcess struct {
 	name      string
@@ -38,28 +39,27 @@ type driverProcess struct {
 func (c *comparison) runPair(ctx context.Context, r benchload.Row, number int) (m measurement, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p := pair{order: turnOrder(number)}
-	var drivers []*driverProcess
+	var drivers [2]*driverProcess
 	defer func() {
 		for _, d := range drivers {
-			err = errors.Join(err, d.stop())
+			if d != nil {
+				err = errors.Join(err, d.stop())
+			}
 		}
 		if err != nil && ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
 	}()
-	for _, build := range p.order[:2] {
+	first := alternate.First(number)
+	for _, build := range []int{first, 1 - first} {
 		d, err := startDriver(buildName(build), c.directories[build], c.driverFlags(r, number, build))
 		if err != nil {
 			return m, err
 		}
 		context.AfterFunc(ctx, func() { _ = d.stop() })
-		p.sides[build], drivers = d, append(drivers, d)
+		drivers[build] = d
 	}
-	if _, err := p.alternate(c.warmUp); err != nil {
-		return m, err
-	}
-	return p.alternate(c.duration)
+	return c.measurePair(ctx, drivers, number)
 }
 
 // startDriver omits the VIEWLINE_ variables, because builds may interpret them differently.
@@ -78,7 +78,7 @@ func startDriver(name, directory string, flags []string) (*driverProcess, error)
 	return &driverProcess{name: name, process: process, responses: json.NewDecoder(process.Stdout)}, nil
 }
 
-func (d *driverProcess) call(request protocol.Request) (response protocol.Response, err error) {
+func (d *driverProcess) call(request alternate.Request) (response protocol.Response, err error) {
 	if err = json.NewEncoder(d.process.Stdin).Encode(request); err == nil {
 		err = d.responses.Decode(&response)
 	}
@@ -91,7 +91,14 @@ func (d *driverProcess) call(request protocol.Request) (response protocol.Respon
 	return response, nil
 }
 
-func (d *driverProcess) cpuTime() (total time.Duration) {
+// Turn implements alternate.Side. It needs no context, because runPair stops the driver when its own ends.
+func (d *driverProcess) Turn(_ context.Context, request alternate.Request) (alternate.Response, error) {
+	response, err := d.call(request)
+	return response.Response, err
+}
+
+// CPUTime is the total of the driver and the nodes.
+func (d *driverProcess) CPUTime() (total time.Duration) {
 	for _, pid := range d.pids {
 		total += hostload.ReadProcess(pid).CPU
 	}

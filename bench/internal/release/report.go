@@ -22,7 +22,7 @@ const (
 
 func (t totals) figures() [figureCount]float64 {
 	commits := float64(t.Completed)
-	return [...]float64{t.rate(), t.P99.Seconds() * 1e3, t.CPU.Seconds() * 1e6 / commits, float64(t.Fsyncs) / commits}
+	return [...]float64{t.Rate(), t.P99.Seconds() * 1e3, t.CPU.Seconds() * 1e6 / commits, float64(t.Fsyncs) / commits}
 }
 
 // report returns a table of each build's means, and one of the ratios. If the host has stayed busy, the rows that lack
@@ -61,7 +61,7 @@ func meansLine(pairs []record, build int) string {
 		values := runner.Values(sides, func(t totals) float64 { return t.figures()[i] })
 		cells = append(cells, runner.Number(mean(values).Center))
 	}
-	rest := runner.Values(sides, func(t totals) float64 { return float64(t.RestCPU) / float64(t.Rest) })
+	rest := runner.Values(sides, totals.RestCores)
 	return fmt.Sprintf("%s\t%.2f", strings.Join(cells, "\t"), mean(rest).Center)
 }
 

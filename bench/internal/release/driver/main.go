@@ -1,7 +1,8 @@
 // Command driver starts a cluster, and runs turns of load on it until its standard input is closed.
 //
 // scripts/bench-release.sh copies this directory into the release's tree, so that each build uses its own clerk. The
-// code may therefore use only package benchload, and the public API and the dependencies of release 9fa2822.
+// code may therefore use only the packages alternate and benchload, and the public API and the dependencies of release
+// 9fa2822.
 package main
 
 import (
@@ -13,6 +14,7 @@ import (
 	"os"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
 	"github.com/viewline/viewline/internal/testkit/benchload"
 )
@@ -29,13 +31,13 @@ func main() {
 }
 
 // readRequests decodes standard input. The context ends with the input, which also interrupts a start or a turn.
-func readRequests() (context.Context, <-chan protocol.Request) {
+func readRequests() (context.Context, <-chan alternate.Request) {
 	ctx, cancel := context.WithCancel(context.Background())
-	requests := make(chan protocol.Request, 1)
+	requests := make(chan alternate.Request, 1)
 	go func() {
 		defer cancel()
 		defer close(requests)
-		var request protocol.Request
+		var request alternate.Request
 		for input := json.NewDecoder(os.Stdin); input.Decode(&request) == nil; {
 			requests <- request
 		}
@@ -61,7 +63,7 @@ func serve(c config) (err error) {
 	for request := range requests {
 		var response protocol.Response
 		if request.Timed > 0 {
-			response, err = runTurn(ctx, callers, request)
+			response.Response, err = alternate.RunTurn(ctx, callers, request)
 		} else {
 			var cost bench.Cost
 			cost, err = cluster.Meter(ctx)

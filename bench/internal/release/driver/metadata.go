@@ -18,7 +18,7 @@ func (w *workload) tree() metadata.Tree {
 }
 
 func (w *workload) loadTree(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	return w.tree().Fill(ctx, metadata.OnClerk(w.clerks[0]), loadKeysMax)
 }

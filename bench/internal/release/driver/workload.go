@@ -6,16 +6,21 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/testkit/benchload"
 	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
 	"github.com/viewline/viewline/txn"
 )
 
-// loadKeysMax bounds a transaction that loads keys.
-const loadKeysMax = 500
+// loadKeysMax and loadTimeout bound a transaction that loads keys.
+const (
+	loadKeysMax = 500
+	loadTimeout = time.Minute
+)
 
 // workload has the keys and the clerks that the callers share.
 type workload struct {
@@ -26,7 +31,7 @@ type workload struct {
 }
 
 // setUp connects the clerks, writes every key, and returns the callers.
-func (w *workload) setUp(ctx context.Context, target bench.Target) (callers []caller, err error) {
+func (w *workload) setUp(ctx context.Context, target bench.Target) (callers []alternate.Caller, err error) {
 	o := w.options
 	for range o.Clerks {
 		c, err := target.Dial(ctx, clerk.Hooks{})
@@ -44,7 +49,7 @@ func (w *workload) setUp(ctx context.Context, target bench.Target) (callers []ca
 		if err != nil {
 			return nil, err
 		}
-		callers = append(callers, func(ctx context.Context) error { return w.operation(ctx, c, zipf, random) })
+		callers = append(callers, func(ctx context.Context, _ bool) error { return w.operation(ctx, c, zipf, random) })
 	}
 	return callers, nil
 }
@@ -65,7 +70,7 @@ func (w *workload) load(ctx context.Context) error {
 	}
 	random := rand.New(rand.NewPCG(0, o.Seed))
 	for keys := range slices.Chunk(w.keys.OIDs(), max(1, min(loadKeysMax, (4<<20)/o.ValueBytes))) {
-		limited, cancel := context.WithTimeout(ctx, stallTimeout)
+		limited, cancel := context.WithTimeout(ctx, loadTimeout)
 		err := w.update(limited, w.clerks[0], nil, keys, random)
 		cancel()
 		if err != nil {
