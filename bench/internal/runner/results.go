@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
+
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 // Results are the summarized figures of a comparison.
@@ -30,17 +32,56 @@ type Row struct {
 type Figure struct {
 	Name string
 	Interval
+	// Estimate is zero unless the figure is a ratio. The files of release 1.3.0 and earlier have none.
+	Estimate ratio.Estimate
 }
+
+// Published returns the interval to show: that of the Estimate, with its mean in place of the median, if there is one.
+// With too few pairs for a verdict, it is the range of the ratios.
+func (f Figure) Published() Interval {
+	switch e := f.Estimate; {
+	case e.Pairs == 0:
+		return f.Interval
+	case e.Pairs < ratio.PairsMin:
+		return Interval{Runs: e.Pairs, Median: e.Mean, Low: f.Low, High: f.High}
+	default:
+		return Interval{Runs: e.Pairs, Median: e.Mean, Low: e.Low, High: e.High, Confidence: confidence}
+	}
+}
+
+// Verdict returns what the Published interval of a ratio allows one to claim, as in ratio.Estimate.
+func (f Figure) Verdict() string {
+	if f.Estimate.Pairs > 0 {
+		return f.Estimate.Verdict
+	}
+	return ratio.VerdictOfMedian(f.Runs, f.Low, f.High)
+}
+
+// Text formats the Published interval, after the mark of an Estimate.
+func (f Figure) Text() string { return f.Estimate.Mark() + f.Published().Text() }
 
 // Versus is the value that a row of ratios has for the compared parameter.
 func Versus(first, second string) string { return first + " : " + second }
 
 // Ratio returns the Figure for the ratios of a quantity.
-func Ratio(name string, ratios Interval) Figure { return Figure{"ratio of " + name, ratios} }
+func Ratio(name string, ratios Interval) Figure {
+	return Figure{Name: "ratio of " + name, Interval: ratios}
+}
+
+// RatioOf is Ratio with an Estimate. It takes one ratio for each round.
+func RatioOf(name string, ratios []float64) Figure {
+	f := Ratio(name, Summarize(ratios))
+	f.Estimate = ratio.Of(ratios)
+	return f
+}
 
 // BracketsNote explains the intervals in tables.
 const BracketsNote = "Figures are medians. The brackets are 95 % confidence intervals with six runs or more, and otherwise the minimum and " +
 	"the maximum. Ratios are between runs of the same round."
+
+// EstimatesNote replaces BracketsNote if the ratios have an Estimate.
+const EstimatesNote = BracketsNote + " They are geometric means, with a 95 % t interval from three rounds (" +
+	ratio.Legend + ")."
 
 // Tables returns a table for each set of figures that the rows have. The first line of a table is its header.
 func (r Results) Tables() (tables [][][]string) {
@@ -141,17 +182,54 @@ func (r Results) CSV() string {
 	for _, note := range r.Notes {
 		text.WriteString("# " + strings.ReplaceAll(note, "\n", " ") + "\n")
 	}
-	records := [][]string{slices.Concat(r.Parameters, []string{"figure", "runs", "median", "low", "high"})}
-	digits := func(value float64) string { return fmt.Sprintf("%.6g", value) }
+	header := slices.Concat(r.Parameters, []string{"figure", "runs", "median", "low", "high"})
+	if r.hasEstimates() {
+		header = append(header, "geometric_mean", "mean_low", "mean_high", "log_deviation")
+	}
+	records := [][]string{header}
 	for _, row := range r.Rows {
 		for _, f := range row.Figures {
 			if f.Runs > 0 {
-				records = append(records, slices.Concat(row.Setting, []string{f.Name, strconv.Itoa(f.Runs), digits(f.Median), digits(f.Low), digits(f.High)}))
+				record := make([]string, len(header))
+				copy(record, slices.Concat(row.Setting, f.fields()))
+				records = append(records, record)
 			}
 		}
 	}
 	_ = csv.NewWriter(&text).WriteAll(records) // a strings.Builder never fails
 	return text.String()
+}
+
+func (r Results) hasEstimates() bool {
+	return slices.ContainsFunc(r.Rows, func(row Row) bool {
+		return slices.ContainsFunc(row.Figures, func(f Figure) bool { return f.Estimate.Pairs > 0 })
+	})
+}
+
+// fields returns the figure's part of a CSV record.
+func (f Figure) fields() []string {
+	numbers := []float64{f.Median, f.Low, f.High}
+	if e := f.Estimate; e.Pairs > 0 {
+		numbers = append(numbers, e.Mean, e.Low, e.High, e.Deviation)
+	}
+	fields := []string{f.Name, strconv.Itoa(f.Runs)}
+	for _, number := range numbers {
+		fields = append(fields, fmt.Sprintf("%.6g", number))
+	}
+	return fields
+}
+
+// parseFigure reads what Figure.fields wrote.
+func parseFigure(fields []string) (Figure, error) {
+	f := Figure{Name: fields[0]}
+	numbers := strings.NewReader(strings.TrimSpace(strings.Join(fields[1:], " ")))
+	if _, err := fmt.Fscan(numbers, &f.Runs, &f.Median, &f.Low, &f.High); err != nil || numbers.Len() == 0 {
+		return f, err
+	}
+	e := ratio.Estimate{Pairs: f.Runs}
+	_, err := fmt.Fscan(numbers, &e.Mean, &e.Low, &e.High, &e.Deviation)
+	f.Estimate = e.Among(1) // adds the verdict
+	return f, err
 }
 
 // ParseCSV reads what Results.CSV wrote.
@@ -173,8 +251,8 @@ func ParseCSV(text string) (r Results, err error) {
 	n := slices.Index(records[0], "figure")
 	r.Parameters = records[0][:n]
 	for _, record := range records[1:] {
-		f := Figure{Name: record[n]}
-		if _, err := fmt.Sscan(strings.Join(record[n+1:], " "), &f.Runs, &f.Median, &f.Low, &f.High); err != nil {
+		f, err := parseFigure(record[n:])
+		if err != nil {
 			return Results{}, fmt.Errorf("%q: %w", record, err)
 		}
 		if len(r.Rows) == 0 || !slices.Equal(r.Rows[len(r.Rows)-1].Setting, record[:n]) {
@@ -186,16 +264,21 @@ func ParseCSV(text string) (r Results, err error) {
 	return r, nil
 }
 
-// Find returns a figure of a setting, or the zero value.
+// Find returns the Published interval of a setting's figure, or the zero value.
 func (r Results) Find(figure string, setting ...string) Interval {
+	return r.FindFigure(figure, setting...).Published()
+}
+
+// FindFigure returns a figure of a setting, or the zero value.
+func (r Results) FindFigure(figure string, setting ...string) Figure {
 	for _, row := range r.Rows {
 		for _, f := range row.Figures {
 			if f.Name == figure && slices.Equal(row.Setting, setting) {
-				return f.Interval
+				return f
 			}
 		}
 	}
-	return Interval{}
+	return Figure{}
 }
 
 // Text formats the median with its interval.

@@ -112,8 +112,8 @@ func TestGridStep(t *testing.T) {
 func TestParseCSV(t *testing.T) {
 	rate := Interval{Runs: 6, Median: 2e6, Low: 1.5, High: 3e6}
 	want := Results{Notes: []string{"a note"}, Parameters: []string{"system"}, Rows: []Row{
-		{[]string{"a, b"}, []Figure{{"p99", Interval{Runs: 1}}, {"rate", rate}}},
-		{[]string{"c"}, []Figure{{"p99", rate}}},
+		{[]string{"a, b"}, []Figure{{Name: "p99", Interval: Interval{Runs: 1}}, {Name: "rate", Interval: rate}}},
+		{[]string{"c"}, []Figure{{Name: "p99", Interval: rate}}},
 	}}
 	got, err := ParseCSV(want.CSV())
 	require.NoError(t, err)
