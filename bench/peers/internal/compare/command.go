@@ -1,8 +1,9 @@
-// Package compare compares viewline with another store, the peer. It runs the same load on both in interleaved runs,
-// never at the same time, and each time on a new cluster of processes that sync their disks.
+// Package compare compares viewline with another store, the peer. It runs the same load on both, never at the same
+// time, and each time on a new cluster of processes that sync their disks.
 //
-// A pair is one run of each system. The interval is that of the pairs' ratios, so drift in the machine's speed cancels
-// out. This is a separate module, so that viewline does not depend on its peers.
+// A pair is one run of each system, in short turns if the load allows that. The interval is that of the pairs' ratios,
+// so drift in the machine's speed cancels out. This is a separate module, so that viewline does not depend on its
+// peers.
 package compare
 
 import (
@@ -89,10 +90,10 @@ func parse(peer Peer, arguments []string) (*settings, error) {
 	flags := flag.NewFlagSet(string(peer.system()), flag.ContinueOnError)
 	peer.addFlags(flags)
 	names := flags.String("rows", benchload.Names(peer.rows()), "workloads to measure")
-	flags.IntVar(&s.pairs, "pairs", 6, "runs of each system for each row; fewer than 6 give no interval")
+	flags.IntVar(&s.pairs, "pairs", 6, "runs of each system for each row; fewer than 3 give no verdict")
 	flags.IntVar(&s.retries, runner.BusyRetriesFlag, 0, runner.BusyRetriesUsage)
 	flags.IntVar(&s.clients, "clients", 4, "number of clients that the callers share")
-	flags.StringVar(&s.results, "results", "", "append each run to this file, and skip the runs that it already has")
+	flags.StringVar(&s.results, "results", "", "append each pair to this file, and skip the pairs that it already has")
 	flags.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "load before the measured part of each run")
 	flags.DurationVar(&s.duration, "duration", 10*time.Second, "measured part of each run")
 	flags.StringVar(&s.viewline, "viewline", "viewline", "path of the viewline binary")
@@ -139,7 +140,7 @@ func compareAll(ctx context.Context, s *settings) error {
 	if err != nil {
 		return err
 	}
-	r.Rows, err = measurePairs(ctx, r.System, s.rows, s.pairs, s.retries, stored, s.measureOnce)
+	r.Rows, err = measurePairs(ctx, s.rows, s.pairs, s.retries, stored, s.measurePair)
 	err = errors.Join(err, stored.close())
 	if errors.Is(err, runner.ErrInconclusive) {
 		return err

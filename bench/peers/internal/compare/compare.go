@@ -8,9 +8,10 @@ import (
 	"os"
 	"time"
 
-	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 // system is viewline or a peer.
@@ -22,11 +23,13 @@ const (
 	isPostgres system = "postgres"
 )
 
-// pair is one run of each system, back to back and with the same seed.
+// pair is one run of each system with the same seed.
 type pair struct {
-	First    system `json:"first"`
-	Viewline run    `json:"viewline"`
-	Peer     run    `json:"peer"`
+	First system `json:"first"`
+	// InTurns is set if the systems took short turns. Otherwise they ran back to back.
+	InTurns  bool `json:"in_turns,omitempty"`
+	Viewline run  `json:"viewline"`
+	Peer     run  `json:"peer"`
 }
 
 // comparison is a row with its results.
@@ -48,62 +51,44 @@ type figure struct {
 	// interval, or empty with fewer than six pairs.
 	Ratio    float64   `json:"ratio"`
 	Interval []float64 `json:"ratio_interval,omitempty"`
+	// Estimate is the geometric mean of the same ratios, which the tables and sentences use.
+	Estimate ratio.Estimate `json:"estimate"`
 
-	intervals [3]runner.Interval // of viewline, the peer and their ratio
+	summaries [3]runner.Figure // of viewline, the peer and their ratio
 }
 
-// candidate is a row on one of the systems.
-type candidate struct {
-	row    *benchload.Row
-	system system
-}
+// measureFunc measures a row on both systems. The round is its seed.
+type measureFunc func(ctx context.Context, r benchload.Row, round int) (pair, error)
 
-// String identifies the candidate in progress messages and errors.
-func (c candidate) String() string { return fmt.Sprintf("%s, %s", c.row.Name, c.system) }
-
-// measureFunc measures one system once. Equal seeds choose equal keys.
-type measureFunc func(ctx context.Context, s system, r benchload.Row, seed uint64) (run, error)
-
-// measurePairs measures a pair of every row in each round, except for the stored runs. With an error, it returns the complete pairs.
+// measurePairs measures a pair of every row in each round, except for the stored ones. With an error, it returns the
+// complete pairs.
 func measurePairs(
-	ctx context.Context, peer system, chosen []benchload.Row, pairs, busyRetries int, stored *storedRuns,
-	measureOnce measureFunc,
+	ctx context.Context, chosen []benchload.Row, pairs, busyRetries int, stored *storedRuns, measurePair measureFunc,
 ) (all []*comparison, err error) {
-	var groups [][]candidate
-	byRow := map[*benchload.Row]*comparison{}
-	for i, r := range chosen {
-		groups = append(groups, []candidate{{&chosen[i], isViewline}, {&chosen[i], peer}})
-		byRow[&chosen[i]] = &comparison{Row: r.Name, What: r.Description, Callers: r.Callers}
-		all = append(all, byRow[&chosen[i]])
+	byName := map[string]*comparison{}
+	for _, r := range chosen {
+		byName[r.Name] = &comparison{Row: r.Name, What: r.Description, Callers: r.Callers}
+		all = append(all, byName[r.Name])
 	}
-	steps := runner.Schedule(groups, pairs, rand.New(rand.NewPCG(1, 0))) // a resumed comparison has the same order
-	records, err := runner.Run(ctx, runner.Job[candidate, record]{
-		Steps: steps, File: stored.file,
-		Stolen: func(r record) float64 { return r.Run.Interference.Stolen }, BusyRetries: busyRetries,
-		Stored: func(s runner.Step[candidate]) (*record, error) { return stored.records[keyOf(s)], nil },
-		Run: func(ctx context.Context, s runner.Step[candidate], number int) (record, error) {
-			fmt.Fprintf(os.Stderr, "run %d of %d: %v\n", number, len(steps), s)
-			measured, err := measureOnce(ctx, s.Setting.system, *s.Setting.row, uint64(s.Round))
-			measured.BusyRetries = s.BusyRetries
-			return record{runKey: keyOf(s), Terms: stored.terms, At: time.Now().UTC(), Run: measured}, err
+	// A resumed comparison has the same order.
+	steps := runner.Schedule([][]benchload.Row{chosen}, pairs, rand.New(rand.NewPCG(1, 0)))
+	records, err := runner.Run(ctx, runner.Job[benchload.Row, record]{
+		Steps: steps, File: stored.file, BusyRetries: busyRetries,
+		Stolen: func(r record) float64 {
+			return max(r.Pair.Viewline.Interference.Stolen, r.Pair.Peer.Interference.Stolen)
+		},
+		Stored: func(s runner.Step[benchload.Row]) (*record, error) { return stored.records[keyOf(s)], nil },
+		Run: func(ctx context.Context, s runner.Step[benchload.Row], number int) (record, error) {
+			fmt.Fprintf(os.Stderr, "pair %d of %d: %v\n", number, len(steps), s)
+			p, err := measurePair(ctx, s.Setting, s.Round)
+			p.Viewline.BusyRetries = s.BusyRetries
+			p.Peer.BusyRetries = s.BusyRetries
+			return record{pairKey: keyOf(s), Terms: stored.terms, At: time.Now().UTC(), Pair: p}, err
 		},
 	})
-	done := map[runKey]run{}
 	for _, r := range records {
-		done[r.runKey] = r.Run
-	}
-	for i := 0; i < len(steps); i += 2 {
-		first, hasFirst := done[keyOf(steps[i])]
-		second, hasSecond := done[keyOf(steps[i+1])]
-		if !hasFirst || !hasSecond {
-			continue
-		}
-		p := pair{First: steps[i].Setting.system, Viewline: first, Peer: second}
-		if p.First == peer {
-			p.Viewline, p.Peer = p.Peer, p.Viewline
-		}
-		c := byRow[steps[i].Setting.row]
-		c.Pairs = append(c.Pairs, p)
+		c := byName[r.Row]
+		c.Pairs = append(c.Pairs, r.Pair)
 		c.Figures = figuresOf(c.Pairs)
 	}
 	return all, err
@@ -122,64 +107,66 @@ func figuresOf(pairs []pair) []figure {
 func figureOf(name string, pairs []pair, of func(run) float64) figure {
 	ours := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Viewline) }))
 	theirs := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Peer) }))
-	ratio := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Viewline) / of(p.Peer) }))
-	f := figure{Name: name, Viewline: ours.Median, Peer: theirs.Median, Ratio: ratio.Median, intervals: [3]runner.Interval{ours, theirs, ratio}}
-	if ratio.Confident() {
-		f.Interval = []float64{ratio.Low, ratio.High}
+	ratios := runner.RatioOf(name, runner.Values(pairs, func(p pair) float64 { return of(p.Viewline) / of(p.Peer) }))
+	f := figure{
+		Name: name, Viewline: ours.Median, Peer: theirs.Median, Ratio: ratios.Median, Estimate: ratios.Estimate,
+		summaries: [3]runner.Figure{{Name: name, Interval: ours}, {Name: name, Interval: theirs}, ratios},
+	}
+	if ratios.Confident() {
+		f.Interval = []float64{ratios.Low, ratios.High}
 	}
 	return f
 }
 
-// measureOnce starts a new cluster, writes all keys, runs the load and stops the cluster.
-func (s *settings) measureOnce(ctx context.Context, which system, r benchload.Row, seed uint64) (_ run, err error) {
-	data := bench.NewKeyspace(bench.RangedPrefix, r.Keys, shardsOf(r))
-	starting, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	var cluster store
-	if which == isViewline {
-		cluster, err = startViewline(starting, s.viewline, r, data)
-	} else {
-		cluster, err = s.peer.start(starting, r)
-	}
+// measurePair is the measureFunc for real systems.
+func (s *settings) measurePair(ctx context.Context, r benchload.Row, round int) (pair, error) {
+	start := func(side int) (*load, error) { return s.start(ctx, s.systems()[side], r) }
+	p := pair{First: s.systems()[alternate.First(round)], InTurns: suitsTurns(r)}
+	runs, err := s.measureBoth(ctx, start, round, p.InTurns)
 	if err != nil {
-		return run{}, err
+		return p, err
 	}
-	defer func() { err = errors.Join(err, cluster.close()) }()
-	switch {
-	case r.Kind == benchload.Bounded:
-		err = cluster.(bank).openAccounts(starting, data.OIDs())
-	case r.Kind == benchload.Metadata:
-		err = treeOf(r).Fill(starting, cluster.runMetadata, fillBatch)
-	case keysPerOperation(r.Kind) > 0:
-		err = fill(starting, cluster, data.OIDs())
+	p.Viewline, p.Peer = runs[0], runs[1]
+	fmt.Fprintf(os.Stderr, "  viewline %.0f/s, %s %.0f/s\n", p.Viewline.PerSecond, s.peer.system(), p.Peer.PerSecond)
+	return p, nil
+}
+
+// systems returns the system on each side.
+func (s *settings) systems() [2]system { return [2]system{isViewline, s.peer.system()} }
+
+// measureBoth measures and audits a new cluster on each side. Without turns, only one runs at a time.
+func (s *settings) measureBoth(
+	ctx context.Context, start func(side int) (*load, error), round int, inTurns bool,
+) (runs [2]run, err error) {
+	var loads [2]*load
+	// with calls use while a side's cluster is running.
+	with := func(side int, use func() error) (err error) {
+		if loads[side], err = start(side); err != nil {
+			return err
+		}
+		if err = use(); err == nil {
+			err = loads[side].audit(ctx)
+		}
+		return errors.Join(err, loads[side].close())
 	}
-	if err != nil {
-		return run{}, err
+	first := alternate.First(round)
+	if inTurns {
+		err = with(first, func() error {
+			return with(1-first, func() (err error) {
+				runs, err = measureInTurns(ctx, loads, round, s.warmUp, s.duration)
+				return err
+			})
+		})
+		return runs, err
 	}
-	if r.HTTP {
-		if cluster, err = startGateway(starting, s.viewline, cluster); err != nil {
-			return run{}, err
+	for _, side := range []int{first, 1 - first} {
+		err = with(side, func() (err error) {
+			runs[side], err = measure(ctx, loads[side], uint64(round), s.warmUp, s.duration)
+			return err
+		})
+		if err != nil {
+			break
 		}
 	}
-	clients := []store{cluster}
-	for len(clients) < min(s.clients, r.Callers) {
-		client, failure := cluster.connect(starting)
-		if failure != nil {
-			return run{}, failure
-		}
-		defer func() { err = errors.Join(err, client.close()) }()
-		clients = append(clients, client)
-	}
-	l := &load{row: r, clients: clients, data: data}
-	done, err := measure(ctx, l, seed, s.warmUp, s.duration)
-	if err == nil && r.Kind == benchload.Metadata {
-		err = l.auditTree(ctx)
-	}
-	if err == nil && r.Kind == benchload.Bounded {
-		err = auditBank(ctx, cluster.(bank), data.OIDs())
-	}
-	if err == nil {
-		fmt.Fprintf(os.Stderr, "  %-8s %8.0f/s\n", which, done.PerSecond)
-	}
-	return done, err
+	return runs, err
 }

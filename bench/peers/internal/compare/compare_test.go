@@ -13,60 +13,39 @@ import (
 	"github.com/viewline/viewline/internal/testkit/benchload"
 )
 
-// Each pair measures both systems with the same seed, and each system runs first in half of the pairs.
-func TestSystemsAreInterleaved(t *testing.T) {
-	type call struct {
-		system system
-		row    string
-		seed   uint64
-	}
-	var calls []call
-	fake := func(_ context.Context, s system, r benchload.Row, seed uint64) (run, error) {
-		calls = append(calls, call{s, r.Name, seed})
-		if s == isViewline {
-			return run{PerSecond: 300}, nil
+func constantPair(context.Context, benchload.Row, int) (pair, error) {
+	return pair{Viewline: run{PerSecond: 300}, Peer: run{PerSecond: 100}}, nil
+}
+
+// failingAt returns a measureFunc that counts its calls, and fails in one.
+func failingAt(call int, calls *int, failure error) measureFunc {
+	return func(ctx context.Context, r benchload.Row, round int) (pair, error) {
+		*calls++
+		if *calls == call {
+			return pair{}, failure
 		}
-		return run{PerSecond: 100}, nil
+		return constantPair(ctx, r, round)
 	}
-	const pairs = 6
-	results, err := measurePairs(t.Context(), isEtcd, benchload.Rows(benchload.Peers)[:2], pairs, 0, &storedRuns{}, fake)
+}
+
+func TestRowsAreInterleaved(t *testing.T) {
+	var rounds []int
+	fake := func(ctx context.Context, r benchload.Row, round int) (pair, error) {
+		rounds = append(rounds, round)
+		return constantPair(ctx, r, round)
+	}
+	results, err := measurePairs(t.Context(), benchload.Rows(benchload.Peers)[:2], 6, 0, &storedRuns{}, fake)
 	require.NoError(t, err)
-	require.Len(t, calls, 2*2*pairs)
-	begins := map[call]int{}
-	for i := 0; i < len(calls); i += 2 {
-		one, other := calls[i], calls[i+1]
-		require.NotEqual(t, one.system, other.system)
-		require.Equal(t, one.row, other.row)
-		require.Equal(t, one.seed, other.seed)
-		require.EqualValues(t, 1+i/4, one.seed, "every row is measured before the next round")
-		begins[call{system: one.system, row: one.row}]++
-	}
-	require.Len(t, begins, 4)
-	for _, count := range begins {
-		require.Equal(t, pairs/2, count)
-	}
+	require.Equal(t, []int{1, 1, 2, 2, 3, 3, 4, 4, 5, 5, 6, 6}, rounds)
 	for _, c := range results {
-		require.Len(t, c.Pairs, pairs)
-		c.Figures[0].intervals = [3]runner.Interval{}
-		require.Equal(t, figure{Name: "operations/s", Viewline: 300, Peer: 100, Ratio: 3, Interval: []float64{3, 3}}, c.Figures[0])
+		require.Len(t, c.Pairs, 6)
+		f := c.Figures[0]
+		require.Equal(t, []float64{300, 100, 3, 3, 3}, append([]float64{f.Viewline, f.Peer, f.Ratio}, f.Interval...))
+		require.InDelta(t, 3, f.Estimate.Mean, 1e-9)
 	}
 }
 
-// After a failure, only the complete pairs are reported.
-func TestIncompletePairIsDropped(t *testing.T) {
-	failure, count := errors.New("interrupted"), 0
-	measure := func(context.Context, system, benchload.Row, uint64) (run, error) {
-		if count++; count == 4 {
-			return run{}, failure
-		}
-		return run{PerSecond: 1}, nil
-	}
-	results, err := measurePairs(t.Context(), isEtcd, benchload.Rows(benchload.Peers)[:1], 6, 0, &storedRuns{}, measure)
-	require.ErrorIs(t, err, failure)
-	require.Len(t, results[0].Pairs, 1)
-}
-
-// A comparison that is interrupted within a pair measures each run once, and rejects another build.
+// An interrupted comparison reports its complete pairs, measures each pair once, and rejects another build.
 func TestResume(t *testing.T) {
 	path, program := filepath.Join(t.TempDir(), "runs.jsonl"), filepath.Join(t.TempDir(), "viewline")
 	require.NoError(t, os.WriteFile(program, []byte("a build"), 0o600))
@@ -74,30 +53,28 @@ func TestResume(t *testing.T) {
 	for _, want := range []error{interrupted, nil} {
 		stored, err := openStored(path, program, &results{})
 		require.NoError(t, err)
-		measure := func(context.Context, system, benchload.Row, uint64) (run, error) {
-			if calls++; calls == 4 {
-				return run{}, interrupted
-			}
-			return run{PerSecond: 1}, nil
-		}
-		all, err := measurePairs(t.Context(), isEtcd, benchload.Rows(benchload.Peers)[:1], 3, 0, stored, measure)
+		measure := failingAt(2, &calls, interrupted)
+		all, err := measurePairs(t.Context(), benchload.Rows(benchload.Peers)[:1], 3, 0, stored, measure)
 		require.ErrorIs(t, err, want)
-		require.Len(t, all[0].Pairs, calls/2-1+calls%2)
+		require.Len(t, all[0].Pairs, calls-1)
+		require.InDelta(t, 3, all[0].Figures[0].Ratio, 1e-9)
 		require.NoError(t, stored.close())
 	}
-	require.Equal(t, 7, calls)
+	require.Equal(t, 4, calls)
 	require.NoError(t, os.WriteFile(program, []byte("another build"), 0o600))
 	_, err := openStored(path, program, &results{})
 	require.ErrorContains(t, err, "use another file")
 }
 
-func TestRunsOnABusyHostAreRepeated(t *testing.T) {
-	stolen := []float64{0, 0.1, 0, 0.1, 0.1}
-	measure := func(context.Context, system, benchload.Row, uint64) (r run, _ error) {
-		r.PerSecond, r.Interference.Stolen, stolen = 1, stolen[0], stolen[1:]
-		return r, nil
+func TestPairsOnABusyHostAreRepeated(t *testing.T) {
+	stolen := [][2]float64{{0, 0.1}, {0, 0}, {0.1, 0}, {0.1, 0}}
+	measure := func(ctx context.Context, r benchload.Row, round int) (pair, error) {
+		p, err := constantPair(ctx, r, round)
+		p.Viewline.Interference.Stolen, p.Peer.Interference.Stolen = stolen[0][0], stolen[0][1]
+		stolen = stolen[1:]
+		return p, err
 	}
-	rows, err := measurePairs(t.Context(), isEtcd, benchload.Rows(benchload.Peers)[:1], 2, 1, &storedRuns{}, measure)
+	rows, err := measurePairs(t.Context(), benchload.Rows(benchload.Peers)[:1], 2, 1, &storedRuns{}, measure)
 	require.ErrorIs(t, err, runner.ErrInconclusive)
 	require.Len(t, rows[0].Pairs, 1)
 	require.Equal(t, runner.BusyWarning(nil, 1), (&results{Rows: rows}).warning())

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -39,23 +37,29 @@ type run struct {
 	// Failures counts the operations that returned an error. They are excluded from the other figures.
 	Failures     uint64 `json:"failures"`
 	FirstFailure string `json:"first_failure,omitempty"`
+	// RestCores is the number of cores that the servers used during the other system's turns.
+	RestCores float64 `json:"rest_cores,omitempty"`
 
 	Interference hostload.Usage `json:"interference"`
-	BusyRetries  int            `json:"busy_retries,omitempty"`
+	// BusyRetries counts the discarded attempts at the run's pair.
+	BusyRetries int `json:"busy_retries,omitempty"`
 }
 
-// load is a run in progress.
+// load is a running cluster with its clients.
 type load struct {
-	row      benchload.Row
-	clients  []store
-	data     *bench.Keyspace
-	counting atomic.Bool // during the measured part
+	row     benchload.Row
+	clients []store // the first one owns the cluster
+	data    *bench.Keyspace
+	// serverCPU returns the CPU time of the cluster so far, or an error if one of its processes has exited.
+	serverCPU func() (time.Duration, error)
+
+	counting atomic.Bool // from the start of a whole run's measured part
 	done     atomic.Uint64
 	failures atomic.Uint64
 	inodes   atomic.Int64 // that the commits of benchload.Metadata have added
 
 	mu      sync.Mutex
-	latency *hdrhistogram.Histogram // in microseconds, of operations that began in the measured part; guarded by mu
+	latency *hdrhistogram.Histogram // in microseconds, of operations in flight during the measured part; guarded by mu
 	failure error                   // the first; guarded by mu
 }
 
@@ -64,7 +68,6 @@ type reading struct {
 	at             time.Time
 	done           uint64
 	server, client time.Duration
-	processes      int
 	host           hostload.Sample
 }
 
@@ -93,30 +96,28 @@ func fill(parent context.Context, s store, oids []string) error {
 	return ctxerr.OwnCause(ctx, parent)
 }
 
-// measure runs a closed-loop load.
+// measure runs a closed-loop load without interruption.
 func measure(ctx context.Context, l *load, seed uint64, warmUp, duration time.Duration) (run, error) {
 	limited, cancel := context.WithTimeout(ctx, warmUp+duration+timeout)
 	defer cancel()
+	drawers, err := l.drawers(seed)
+	if err != nil {
+		return run{}, err
+	}
 	l.latency = newHistogram()
 	over := make(chan struct{})
 	var callers sync.WaitGroup
-	for id := range l.row.Callers {
-		random := rand.New(rand.NewPCG(seed, uint64(id)))
-		zipf, err := bench.NewZipf(random, uint64(l.row.Keys), l.row.Theta)
-		if err != nil {
-			return run{}, err
-		}
-		callers.Go(func() { l.call(limited, l.clients[id%len(l.clients)], over, random, zipf) })
+	for _, draw := range drawers {
+		callers.Go(func() { l.call(limited, draw, over) })
 	}
 	var before, after reading
-	err := env.Sleep(limited, env.Machine(), warmUp)
+	err = env.Sleep(limited, env.Machine(), warmUp)
 	if err == nil {
 		before, err = l.read()
 	}
 	if err == nil {
 		l.counting.Store(true)
 		err = env.Sleep(limited, env.Machine(), duration)
-		l.counting.Store(false)
 	}
 	if err == nil {
 		after, err = l.read()
@@ -132,7 +133,7 @@ func measure(ctx context.Context, l *load, seed uint64, warmUp, duration time.Du
 	return l.result(before, after)
 }
 
-func (l *load) call(ctx context.Context, client store, over <-chan struct{}, random *rand.Rand, zipf *bench.Zipf) {
+func (l *load) call(ctx context.Context, draw drawer, over <-chan struct{}) {
 	latency := newHistogram()
 	defer func() {
 		l.mu.Lock()
@@ -147,8 +148,8 @@ func (l *load) call(ctx context.Context, client store, over <-chan struct{}, ran
 			return
 		default:
 		}
-		operation := l.draw(client, random, zipf)
-		counts, start := l.counting.Load(), time.Now()
+		operation := draw()
+		start := time.Now()
 		err := operation(ctx)
 		took := time.Since(start)
 		if err != nil {
@@ -156,10 +157,27 @@ func (l *load) call(ctx context.Context, client store, over <-chan struct{}, ran
 			continue
 		}
 		l.done.Add(1)
-		if counts {
+		if l.counting.Load() { // also if it began in the warm-up, as the slowest operations do
 			_ = latency.RecordValue(max(1, took.Microseconds()))
 		}
 	}
+}
+
+// drawer returns the next operation of one caller.
+type drawer func() func(context.Context) error
+
+// drawers returns a drawer for each caller. Equal seeds choose equal keys.
+func (l *load) drawers(seed uint64) (drawers []drawer, err error) {
+	for id := range l.row.Callers {
+		random := rand.New(rand.NewPCG(seed, uint64(id)))
+		zipf, err := bench.NewZipf(random, uint64(l.row.Keys), l.row.Theta)
+		if err != nil {
+			return nil, err
+		}
+		client := l.clients[id%len(l.clients)]
+		drawers = append(drawers, func() func(context.Context) error { return l.draw(client, random, zipf) })
+	}
+	return drawers, nil
 }
 
 // draw returns a caller's next operation.
@@ -182,14 +200,8 @@ func (l *load) fail(err error) {
 }
 
 func (l *load) read() (r reading, err error) {
-	processes := hostload.ReadProcesses()
-	for _, child := range processes.Children(os.Getpid()) {
-		r.server += processes.TreeCPU(child)
-		r.processes++
-	}
-	var self syscall.Rusage // more precise than /proc
-	err = syscall.Getrusage(syscall.RUSAGE_SELF, &self)
-	r.client = time.Duration(self.Utime.Nano() + self.Stime.Nano())
+	r.server, err = l.serverCPU()
+	r.client = clientCPU()
 	r.host = hostload.Read()
 	r.at, r.done = time.Now(), l.done.Load()
 	return r, err
@@ -198,21 +210,24 @@ func (l *load) read() (r reading, err error) {
 // result computes the figures, or fails if the run is void.
 func (l *load) result(before, after reading) (run, error) {
 	done := float64(after.done - before.done)
-	server, client := after.server-before.server, after.client-before.client
-	switch {
-	case done == 0 || l.latency.TotalCount() == 0:
+	if done == 0 || l.latency.TotalCount() == 0 {
 		return run{}, errors.Join(fmt.Errorf("no operation completed, and %d failed", l.failures.Load()), l.failure)
-	case before.processes != after.processes:
-		return run{}, fmt.Errorf("the number of server processes changed from %d to %d", before.processes, after.processes)
-	case server <= 0 || client <= 0:
-		return run{}, errors.New("the run was too short to measure CPU time")
 	}
-	result := run{
+	return l.withCosts(run{
 		PerSecond: done / after.at.Sub(before.at).Seconds(),
 		P50:       float64(l.latency.ValueAtQuantile(50)) / 1000, P99: float64(l.latency.ValueAtQuantile(99)) / 1000,
-		ServerCPU: server.Seconds() / done * 1000, ClientCPU: client.Seconds() / done * 1000, Failures: l.failures.Load(),
 		Interference: after.host.Since(before.host),
+	}, done, after.server-before.server, after.client-before.client)
+}
+
+// withCosts adds the failures, and the CPU time that this many operations took.
+func (l *load) withCosts(result run, operations float64, server, client time.Duration) (run, error) {
+	if server <= 0 || client <= 0 {
+		return run{}, errors.New("the run was too short to measure CPU time")
 	}
+	result.ServerCPU = server.Seconds() / operations * 1000
+	result.ClientCPU = client.Seconds() / operations * 1000
+	result.Failures = l.failures.Load()
 	if l.failure != nil {
 		result.FirstFailure = l.failure.Error()
 	}

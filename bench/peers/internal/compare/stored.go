@@ -5,33 +5,31 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/testkit/benchload"
 )
 
-// runKey identifies a run within a comparison.
-type runKey struct {
-	Row    string `json:"row"`
-	System system `json:"system"`
-	Round  int    `json:"round"`
+// pairKey identifies a pair within a comparison.
+type pairKey struct {
+	Row   string `json:"row"`
+	Round int    `json:"round"`
 }
 
-func keyOf(s runner.Step[candidate]) runKey {
-	return runKey{s.Setting.row.Name, s.Setting.system, s.Round}
-}
+func keyOf(s runner.Step[benchload.Row]) pairKey { return pairKey{s.Setting.Name, s.Round} }
 
 // record is a line of the --results file.
 type record struct {
-	runKey
-	// Terms are the programs and settings that all runs of a file share.
+	pairKey
+	// Terms are the programs and settings that all pairs of a file share.
 	Terms string    `json:"terms"`
 	At    time.Time `json:"at"`
-	Run   run       `json:"run"`
+	Pair  pair      `json:"pair"`
 }
 
 // storedRuns are the runs of the --results file. The zero value stores nothing.
 type storedRuns struct {
 	file    *runner.File
 	terms   string
-	records map[runKey]*record
+	records map[pairKey]*record
 }
 
 // openStored opens the file at path, unless path is empty, and moves r.Began back to its first run.
@@ -43,13 +41,14 @@ func openStored(path, viewline string, r *results) (*storedRuns, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &storedRuns{records: map[runKey]*record{}, terms: fmt.Sprintf("viewline %s, %s, %d cores, %d clients, warm-up %v, duration %v, all members %t",
-		program, r.Peer, r.Cores, r.Clients, r.WarmUp, r.Duration, r.ToAll != nil && *r.ToAll)}
+	s := &storedRuns{records: map[pairKey]*record{}}
+	s.terms = fmt.Sprintf("pairs of viewline %s and %s, %d cores, %d clients, warm-up %v, duration %v, all members %t",
+		program, r.Peer, r.Cores, r.Clients, r.WarmUp, r.Duration, r.ToAll != nil && *r.ToAll)
 	s.file, err = runner.OpenRecords(path, func(stored *record) error {
 		if stored.Terms != s.terms {
 			return fmt.Errorf("measured with %q, not %q: use another file", stored.Terms, s.terms)
 		}
-		s.records[stored.runKey] = stored
+		s.records[stored.pairKey] = stored
 		if stored.At.Before(r.Began) {
 			r.Began = stored.At
 		}
