@@ -54,7 +54,7 @@ func reportOf(records []Record, known []backend) (*Report, error) {
 			row.Figures = append(row.Figures, runner.Figure{Name: f.Name, Interval: runner.Interval(f.Spread)})
 		}
 		for _, f := range s.Ratios {
-			ratios.Figures = append(ratios.Figures, runner.Ratio(f.Name, runner.Interval(f.Spread)))
+			ratios.Figures = append(ratios.Figures, runner.RatioOf(f.Name, f.Values))
 		}
 		results.Rows = append(results.Rows, row)
 		if len(s.Ratios) > 0 {
@@ -100,7 +100,7 @@ func notesOf(records []Record, summaries []Summary) []string {
 			notes = append(notes, fmt.Sprintf("%s (%v): %s", s.Backend, s.Cell, strings.Join(times, ", ")))
 		}
 	}
-	return append(notes, runner.BracketsNote)
+	return append(notes, runner.EstimatesNote)
 }
 
 // plotsOf plots throughput by the number of proposers, once for each combination of the other parameters.

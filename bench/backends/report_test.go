@@ -45,6 +45,7 @@ func TestSummaries(t *testing.T) {
 	for _, row := range tables[0].Rows {
 		require.Len(t, row, len(tables[0].Header))
 	}
+	require.Contains(t, tables[0].Rows[1], "?0.41", "raft divided by vr")
 }
 
 func TestReport(t *testing.T) {
@@ -67,7 +68,7 @@ func TestReport(t *testing.T) {
 		"| throughput | sync | 3 | 128 | 64 | raft | 150 [100, 200] | 0 | 0 | 0 | 0 | 0 | 30 [20, 40] |",
 		"| throughput | sync | 3 | 128 | 64 | vr/wal | 900 | 0 | 0 | 0 | 0 | 0 | 5 |",
 		"| proposers | backend | ratio of ops/s | ratio of CPU us/op |",
-		"| throughput | sync | 3 | 128 | 64 | vr : raft | 2.5 [2, 3] | 0.375 [0.25, 0.5] |",
+		"| throughput | sync | 3 | 128 | 64 | vr : raft | ?2.45 [2, 3] | ?0.354 [0.25, 0.5] |",
 		"- raft, sync, 3 replicas: 200 operations, each with an fsync on 2 replicas or more before it was acknowledged",
 		"vr (failover, sync, 3 replicas, 128 bytes, 16 proposers): 400, 500, 700",
 		"| catchup | sync | 3 | 4096 | 16 | vr | 2 | 3 | 1 | 100 | 110 | 75 | 0.75 |",
@@ -76,7 +77,7 @@ func TestReport(t *testing.T) {
 	} {
 		require.Contains(t, report.Markdown, says)
 	}
-	require.Contains(t, report.CSV, "\nthroughput,sync,3,128,64,vr : raft,ratio of ops/s,2,2.5,2,3\n")
+	require.Contains(t, report.CSV, "\nthroughput,sync,3,128,64,vr : raft,ratio of ops/s,2,2.5,2,3,2.44949,")
 	require.Len(t, report.Plots, 1)
 	plot := report.Plots["throughput-sync-3-128.svg"]
 	requireXML(t, plot)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 func number(value float64, digits int) string { return strconv.FormatFloat(value, 'f', digits, 64) }
@@ -53,7 +54,7 @@ func tableOf(scenario string, summaries []Summary) Table {
 	}
 	for _, m := range metricsOf(scenario) {
 		if m.compared {
-			t.Header = append(t.Header, m.name+", first : this")
+			t.Header = append(t.Header, m.name+", this : first")
 		}
 	}
 	for _, s := range summaries {
@@ -75,7 +76,8 @@ func rowOf(s Summary) []string {
 		}
 		shown := ""
 		if at := slices.IndexFunc(s.Ratios, func(f Figure) bool { return f.Name == m.name }); at >= 0 {
-			shown = s.Ratios[at].ShownSpread()
+			estimate := ratio.OfInverses(s.Ratios[at].Values)
+			shown = estimate.Mark() + estimate.String()
 		}
 		row = append(row, shown)
 	}

@@ -50,7 +50,7 @@ func TestResumeAndReport(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 5, calls)
 	require.Contains(t, strings.Join(strings.Fields(c.report(records, false)), " "),
-		"transfer 2 4.000 [4.000, 4.000] 0.250 [0.250, 0.250] - - 15.0 % (max 20.0)")
+		"transfer 2 ?4.000 [4.000, 4.000] ?0.250 [0.250, 0.250] - - 15.0 % (max 20.0)")
 
 	require.NoError(t, os.WriteFile(driverProgram, []byte("rebuilt"), 0o600))
 	_, err = c.measure(t.Context(), fake, io.Discard)
@@ -71,11 +71,11 @@ func TestPairsOnABusyHostDoNotCount(t *testing.T) {
 	busy, quiet := new(0.2), new(0.0)
 	report, err := measure(quiet, busy, quiet, quiet, busy, busy)
 	require.ErrorIs(t, err, runner.ErrInconclusive)
-	require.Contains(t, report, "txn1 1 inconclusive - - - - - put1 2 2.000 [2.000, 2.000] - - - 0.0 % (max 0.0) 1 ")
+	require.Contains(t, report, "txn1 1 inconclusive - - - - - put1 2 ?2.000 [2.000, 2.000] - - - 0.0 % (max 0.0) 1 ")
 
 	report, err = measure(nil) // as without /proc/stat
 	require.NoError(t, err)
-	require.Contains(t, report, "txn1 2 2.000 [2.000, 2.000]")
+	require.Contains(t, report, "txn1 2 ?2.000 [2.000, 2.000]")
 }
 
 func TestDriverFlags(t *testing.T) {
@@ -96,9 +96,11 @@ func TestNewFlagsOverrideTheMix(t *testing.T) {
 
 func TestRatioText(t *testing.T) {
 	for want, ratios := range map[string][]float64{
-		"-":                    nil,
-		"1.050":                {1.05},
-		"1.000 [0.179, 5.595]": {0.5, 1, 2}, // 2 to the power of ±4.303/√3
+		"-":                     nil,
+		"?1.050":                {1.05},
+		"?1.000 [0.179, 5.595]": {0.5, 1, 2}, // 2 to the power of ±4.303/√3
+		"=1.000 [0.976, 1.025]": {1 / 1.01, 1, 1.01},
+		"2.000 [2.000, 2.000]":  {2, 2, 2},
 	} {
 		require.Equal(t, want, ratioText(ratios))
 	}

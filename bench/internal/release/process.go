@@ -26,8 +26,8 @@ const (
 // stopTimeout is how long a driver may take to remove its cluster before it is killed.
 const stopTimeout = 30 * time.Second
 
-// driverProcess is the alternate.Side of a build. A driver stops its cluster when its input is closed. On Linux, it also
-// dies with this process, and the nodes die with the driver.
+// driverProcess is the alternate.Side of a build. A driver stops its cluster when its input is closed. On Linux, it
+// also dies with this process, and the nodes die with the driver.
 type driverProcess struct {
 	name      string
 	process   *proc.Process

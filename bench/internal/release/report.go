@@ -2,22 +2,20 @@ package main
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"text/tabwriter"
 
-	"golang.org/x/perf/benchmath"
-
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 const (
-	confidence = 0.95
 	// figureHeader names the results of totals.figures.
 	figureHeader = "commits/s\tp99 ms\tCPU µs/commit\tfsyncs/commit"
 	figureCount  = 4
-	reportNote   = "Ratios are geometric means over the pairs of clusters, with 95 % confidence intervals."
+	reportNote   = "Ratios are geometric means over the pairs of clusters, with 95 % confidence intervals.\n" +
+		ratio.Legend + ". Each interval stands alone, so 1 in 20 differs by chance."
 )
 
 func (t totals) figures() [figureCount]float64 {
@@ -59,10 +57,10 @@ func meansLine(pairs []record, build int) string {
 	cells := []string{pairs[0].Row, buildName(build)}
 	for i := range figureCount {
 		values := runner.Values(sides, func(t totals) float64 { return t.figures()[i] })
-		cells = append(cells, runner.Number(mean(values).Center))
+		cells = append(cells, runner.Number(mean(values)))
 	}
 	rest := runner.Values(sides, totals.RestCores)
-	return fmt.Sprintf("%s\t%.2f", strings.Join(cells, "\t"), mean(rest).Center)
+	return fmt.Sprintf("%s\t%.2f", strings.Join(cells, "\t"), mean(rest))
 }
 
 func ratiosLine(pairs []record) string {
@@ -82,7 +80,7 @@ func ratiosLine(pairs []record) string {
 	}
 	stolenText := "-"
 	if len(stolen) > 0 {
-		stolenText = fmt.Sprintf("%.1f %% (max %.1f)", mean(stolen).Center, slices.Max(stolen))
+		stolenText = fmt.Sprintf("%.1f %% (max %.1f)", mean(stolen), slices.Max(stolen))
 	}
 	return fmt.Sprintf("%s\t%d\t%s\t%s\t%d", pairs[0].Row, len(pairs), strings.Join(cells, "\t"), stolenText, retries)
 }
@@ -90,18 +88,20 @@ func ratiosLine(pairs []record) string {
 // ratioText formats the geometric mean and its interval. There is one ratio per pair of clusters: the turns of a pair
 // share its placement of primaries and files, and so are not independent samples.
 func ratioText(ratios []float64) string {
-	switch len(ratios) {
+	switch e := ratio.Of(ratios); e.Pairs {
 	case 0:
 		return "-"
 	case 1:
-		return fmt.Sprintf("%.3f", ratios[0])
+		return fmt.Sprintf("%s%.3f", e.Mark(), e.Mean)
+	default:
+		return fmt.Sprintf("%s%.3f [%.3f, %.3f]", e.Mark(), e.Mean, e.Low, e.High)
 	}
-	s := mean(runner.Values(ratios, math.Log))
-	return fmt.Sprintf("%.3f [%.3f, %.3f]", math.Exp(s.Center), math.Exp(s.Lo), math.Exp(s.Hi))
 }
 
-// mean returns the arithmetic mean with Student's t interval.
-func mean(values []float64) benchmath.Summary {
-	sample := benchmath.NewSample(slices.Clone(values), &benchmath.DefaultThresholds)
-	return benchmath.AssumeNormal.Summary(sample, confidence)
+// mean returns the arithmetic mean, or 0 for no values.
+func mean(values []float64) (sum float64) {
+	for _, value := range values {
+		sum += value / float64(len(values))
+	}
+	return sum
 }

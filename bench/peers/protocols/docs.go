@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/rig"
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 const (
@@ -58,7 +59,11 @@ type page struct {
 }
 
 func (p *page) get(scenario, backend, figure string) runner.Interval {
-	found := p.results.Find(figure, scenario, backend)
+	return p.figure(scenario, backend, figure).Published()
+}
+
+func (p *page) figure(scenario, backend, figure string) runner.Figure {
+	found := p.results.FindFigure(figure, scenario, backend)
 	if found.Runs == 0 {
 		p.err = errors.Join(p.err, fmt.Errorf("%s has no %s for %s, %s", resultsFile, figure, scenario, backend))
 	}
@@ -69,12 +74,16 @@ func (p *page) median(scenario, backend, figure string) string {
 	return runner.Number(p.get(scenario, backend, figure).Median)
 }
 
-func (p *page) ratio(scenario, backend, other string) runner.Interval {
-	return p.get(scenario, runner.Versus(backend, other), "ratio of "+figureRate)
+// ratio returns the ratio of two backends' throughput.
+func (p *page) ratio(scenario, backend, other string) runner.Figure {
+	return p.figure(scenario, runner.Versus(backend, other), "ratio of "+figureRate)
 }
 
-func formatRatio(r runner.Interval) string {
-	return fmt.Sprintf("%.2f [%.2f, %.2f]", r.Median, r.Low, r.High)
+// formatRatio adds the verdict, unless the ratio is a difference.
+func formatRatio(f runner.Figure) string {
+	r := f.Published()
+	verdict := map[string]string{ratio.Equal: ", equal within 10 %", ratio.Inconclusive: ", inconclusive"}[f.Verdict()]
+	return fmt.Sprintf("%.2f [%.2f, %.2f]%s", r.Median, r.Low, r.High, verdict)
 }
 
 func labelOf(backend string) string {
@@ -88,16 +97,12 @@ func (p *page) throughputTable() string {
 	for _, s := range []string{oneProposer, manyProposers} {
 		var rows [][]string
 		for i, b := range allBackends() {
-			change, ratio := []string{"", "log store", "library", "protocol"}[i], ""
+			change, step := []string{"", "log store", "library", "protocol"}[i], ""
 			if i > 0 {
-				r := p.ratio(s, b, allBackends()[i-1])
-				ratio = formatRatio(r)
-				if r.Low <= 1 && 1 <= r.High {
-					ratio += ", within noise"
-				}
+				step = formatRatio(p.ratio(s, b, allBackends()[i-1]))
 			}
 			rows = append(rows, []string{
-				labelOf(b), change, p.median(s, b, figureRate), ratio,
+				labelOf(b), change, p.median(s, b, figureRate), step,
 				p.median(s, b, "fsyncs/op"), p.median(s, b, "messages/op"), p.median(s, b, figureCPU),
 			})
 		}
@@ -108,9 +113,9 @@ func (p *page) throughputTable() string {
 }
 
 func (p *page) backendsSentence() string {
-	ratio := func(scenario string) string { return formatRatio(p.ratio(scenario, vrWAL, hashicorpWAL)) }
-	return fmt.Sprintf("Of the two backends that you can choose, VR has %s times the throughput of hashicorp/raft\n"+
-		"with one proposer, and %s times with 64.\n", ratio(oneProposer), ratio(manyProposers))
+	of := func(scenario string) string { return formatRatio(p.ratio(scenario, vrWAL, hashicorpWAL)) }
+	return fmt.Sprintf("With one proposer, the ratio of VR's throughput to that of hashicorp/raft is %s.\n"+
+		"With 64, it is %s.\n", of(oneProposer), of(manyProposers))
 }
 
 func (p *page) throughputPlot() string {
@@ -119,7 +124,7 @@ func (p *page) throughputPlot() string {
 		for _, b := range allBackends() {
 			bar := runner.Bar{Group: s, Series: labelOf(b), Interval: runner.Interval{Median: 1, Low: 1, High: 1}}
 			if b != hashicorpBolt {
-				bar.Interval = p.ratio(s, b, hashicorpBolt)
+				bar.Interval = p.ratio(s, b, hashicorpBolt).Published()
 			}
 			bars = append(bars, bar)
 		}

@@ -109,5 +109,5 @@ func TestResume(t *testing.T) {
 
 func TestRatiosArePairedByRound(t *testing.T) {
 	ratios := samples{figureRate: {20, 300}}.ratiosTo(samples{figureRate: {10, 100}})
-	require.Equal(t, runner.Ratio(figureRate, runner.Summarize([]float64{2, 3})), ratios[0])
+	require.Equal(t, runner.RatioOf(figureRate, []float64{2, 3}), ratios[0])
 }

@@ -83,7 +83,7 @@ func (s samples) ratiosTo(other samples) (figures []runner.Figure) {
 		for round, value := range s[name] {
 			ratios = append(ratios, value/other[name][round])
 		}
-		figures = append(figures, runner.Ratio(name, runner.Summarize(ratios)))
+		figures = append(figures, runner.RatioOf(name, ratios))
 	}
 	return figures
 }
@@ -124,7 +124,7 @@ func notesOf(p plan, records []record) (notes []string) {
 			}
 		}
 	}
-	return append(notes, runner.BracketsNote)
+	return append(notes, runner.EstimatesNote)
 }
 
 func describeDisturbances(records []record) string {

@@ -44,11 +44,10 @@ The scenarios are:
   catchup     time and bytes that a replica needs to catch up after missing --behind-mib of writes,
               and the group's performance meanwhile
 
-The tables show the median ratio of each backend's runs to the first backend's, with its 95% confidence
-interval (with fewer than 6 runs, the smallest and largest ratio). vr/wal and raft/wal use the log of
-new clusters. vr and raft keep their logs in bbolt, which needs two fsyncs per batch instead of one. Only
-equal kinds of log get a ratio. To compare whole clusters with the default settings, run 'viewline bench
-backends'.
+The tables show the ratio of each backend's runs to the first backend's: the geometric mean and, from 3
+runs, its 95% confidence interval. vr/wal and raft/wal use the log of new clusters. vr and raft keep their
+logs in bbolt, which needs two fsyncs per batch instead of one. Only equal kinds of log get a ratio. To
+compare whole clusters with the default settings, run 'viewline bench backends'.
 
 --regions delays the messages between replicas, with the file format of 'viewline bench'. The first
 primary is in the primaries' region, or else is replica 1. The clients' region has no effect.

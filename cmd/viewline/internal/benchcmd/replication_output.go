@@ -9,7 +9,7 @@ import (
 
 	"github.com/viewline/viewline/bench/backends"
 	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 // writeReplication prints a warning if the machine was busy, and then a table and a sentence for each scenario.
@@ -44,8 +44,8 @@ func (a *app) writeReplication(records []backends.Record, wide bool) error {
 		}
 		fmt.Fprintf(a.Out, "\n%s\n", rows.sentence())
 	}
-	if slices.ContainsFunc(summaries, func(s backends.Summary) bool { return len(s.Ratios) > 0 }) && !wide {
-		fmt.Fprintln(a.Out, benchcli.MarksLegend)
+	if slices.ContainsFunc(summaries, func(s backends.Summary) bool { return len(s.Ratios) > 0 }) {
+		fmt.Fprintln(a.Out, ratio.Legend)
 	}
 	if slices.ContainsFunc(summaries, func(s backends.Summary) bool { return usesBbolt(s.Backend) }) {
 		fmt.Fprintln(a.Out, "new clusters do not use bbolt; for their log, pass --backends vr/wal,raft/wal")
@@ -67,11 +67,7 @@ func backendLabel(backend string) string {
 type backendRow struct {
 	backends.Summary
 	baseline string // empty if there is no ratio
-	ratio    backends.Figure
-}
-
-func (r backendRow) finding() benchcli.Finding {
-	return benchcli.Judge(r.ratio.Low, r.ratio.High, r.ratio.Confidence >= 0.95)
+	ratio    ratio.Estimate
 }
 
 // backendRows are the rows of one scenario.
@@ -85,9 +81,8 @@ func backendRowsOf(summaries []backends.Summary, scenario string) (rows backendR
 		row := backendRow{Summary: s}
 		if len(s.Ratios) > 0 {
 			first := slices.IndexFunc(summaries, func(other backends.Summary) bool { return other.Cell == s.Cell })
-			row.baseline, row.ratio = summaries[first].Backend, s.Ratios[0]
-			// A summary divides the baseline by its own backend.
-			row.ratio.Median, row.ratio.Low, row.ratio.High = 1/row.ratio.Median, 1/row.ratio.High, 1/row.ratio.Low
+			row.baseline = summaries[first].Backend
+			row.ratio = ratio.OfInverses(s.Ratios[0].Values) // a summary divides the baseline by its own backend
 		}
 		rows = append(rows, row)
 	}
@@ -118,7 +113,7 @@ func (rows backendRows) narrowTable() backends.Table {
 		if r.baseline == "" {
 			return ""
 		}
-		return r.finding().Mark() + r.ratio.ShownSpread() + " x " + r.baseline
+		return r.ratio.Mark() + r.ratio.String() + " x " + r.baseline
 	})
 	for i, f := range rows[0].Figures {
 		if slices.Contains([]string{"p50 ms", "p99 ms", "MiB received"}, f.Name) {
@@ -128,7 +123,7 @@ func (rows backendRows) narrowTable() backends.Table {
 	return table
 }
 
-// sentence names the largest difference that exceeds the noise or, without ratios, the best result.
+// sentence names the largest difference that holds for all ratios together or, without ratios, the best result.
 func (rows backendRows) sentence() string {
 	quantity, best := rows[0].Scenario+" time", slices.MinFunc[backendRows]
 	if rows[0].Scenario == backends.Throughput {
@@ -139,19 +134,37 @@ func (rows backendRows) sentence() string {
 		r := best(rows, func(a, b backendRow) int { return cmp.Compare(a.Figures[0].Median, b.Figures[0].Median) })
 		return fmt.Sprintf("%s reached %s %s.", backendLabel(r.Backend), r.Figures[0].Shown(), r.Figures[0].Name)
 	}
-	if !slices.ContainsFunc(compared, func(r backendRow) bool { return r.finding() != benchcli.TooFewRepeats }) {
-		return fmt.Sprintf("There are too few repeats to tell any ratio of %s from noise; that takes 6 runs.", quantity)
+	var different backendRows
+	open, rounds := 0, 0
+	for _, r := range compared {
+		r.ratio = r.ratio.Among(len(compared))
+		switch r.ratio.Verdict {
+		case ratio.Differs:
+			different = append(different, r)
+		case ratio.Inconclusive:
+			open++
+			rounds = max(rounds, r.ratio.Rounds)
+		}
 	}
-	different := slices.DeleteFunc(compared, func(r backendRow) bool { return !r.finding().IsDifference() })
-	if len(different) == 0 {
-		return fmt.Sprintf("Every ratio of %s is within noise.", quantity)
+	var sentences []string
+	if len(different) > 0 {
+		sentences = append(sentences, different.largestDifference(quantity, len(compared)))
 	}
-	factor := func(r backendRow) float64 { return max(r.ratio.Median, 1/r.ratio.Median) }
-	r := slices.MaxFunc(different, func(a, b backendRow) int { return cmp.Compare(factor(a), factor(b)) })
-	clauses := []string{fmt.Sprintf("%s has %s times the %s of %s",
-		backendLabel(r.Backend), r.ratio.Shown(), quantity, backendLabel(r.baseline))}
-	if len(compared) > 1 {
-		clauses = append(clauses, "the largest consistent difference")
+	if open > 0 {
+		sentences = append(sentences, fmt.Sprintf("Inconclusive: %d of %d ratios of %s; about %d rounds would settle that.",
+			open, len(compared), quantity, rounds))
 	}
-	return strings.Join(clauses, ", ") + "."
+	return cmp.Or(strings.Join(sentences, " "), fmt.Sprintf("The backends are equal in %s within 10 %%.", quantity))
+}
+
+// largestDifference describes the largest ratio of the rows, which are the differences among so many ratios.
+func (rows backendRows) largestDifference(quantity string, among int) string {
+	factor := func(r backendRow) float64 { return max(r.ratio.Mean, 1/r.ratio.Mean) }
+	r := slices.MaxFunc(rows, func(a, b backendRow) int { return cmp.Compare(factor(a), factor(b)) })
+	text := fmt.Sprintf("%s has %v times the %s of %s",
+		backendLabel(r.Backend), r.ratio, quantity, backendLabel(r.baseline))
+	if among > 1 {
+		text += fmt.Sprintf(", the largest difference; this interval allows for all %d ratios", among)
+	}
+	return text + "."
 }

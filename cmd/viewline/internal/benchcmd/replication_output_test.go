@@ -32,14 +32,20 @@ func TestReplicationOutput(t *testing.T) {
 		want   string
 	}{
 		"alone":     {nil, `^BACKEND +OPS/S +P50 MS +P99 MS\n.*\n\nvr \(bbolt\) reached 100 ops/s.\nnew clusters do not use bbolt.*\n$`},
-		"ratio":     {slower, `raft \(bbolt\) +50 +0.50 \[0.40, 0.80\] x vr .*\n\nraft \(bbolt\) has 0.50 times the throughput of vr \(bbolt\).\n`},
-		"noise":     {replicationRuns("raft", 1, 50, 110, 50, 50, 50, 50), `Every ratio of throughput is within noise`},
-		"few runs":  {slower[:5], `\?0.50 .*\n\nThere are too few repeats`},
+		"ratio":     {slower, `\) +50 +0.52 \(0.41 to 0.66\) x vr .*\n\nraft \(bbolt\) has 0.52 .* of vr \(bbolt\).\n`},
+		"noise":     {replicationRuns("raft", 1, 50, 200, 50, 200, 60, 150), `\?0.98 .*\n\nInconclusive: 1 of 1 .* rounds`},
+		"equal":     {replicationRuns("raft", 1, 99, 101, 98, 102, 100, 100), `=1.00 .*\n\nThe backends are equal`},
+		"few runs":  {slower[:2], `\?0.45 .*\n\nInconclusive`},
 		"other log": {replicationRuns("raft/wal", 1, 200), `raft/wal reached 200 ops/s`},
 		"busy":      {busy, `^warning: `},
+		"a difference only if taken alone": {
+			slices.Concat(replicationRuns("raft", 1, 98, 105, 115, 125, 130, 140),
+				replicationRuns("vr", 64, 1, 1, 1), replicationRuns("raft", 64, 1, 1, 1)),
+			`(?s) 1.18 \(1.0\d to .*\n\nInconclusive: 1 of 2 `,
+		},
 		"two cells": {
 			slices.Concat(slower, replicationRuns("vr", 64, 1, 1, 1, 1, 1, 1), replicationRuns("raft", 64, 3, 3, 3, 3, 3, 3)),
-			`(?s)^PROPOSERS .*raft \(bbolt\) has 3.00 times the throughput of vr \(bbolt\), the largest`,
+			`(?s)^PROPOSERS .*raft \(bbolt\) has 3.00 .* times the throughput of vr \(bbolt\), the largest`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
