@@ -77,7 +77,7 @@ type Run struct {
 	Setting
 	// Knobs has the value of each axis.
 	Knobs map[string]string `json:"knobs"`
-	// Repeat is the round, from 1.
+	// Repeat is the round, from 1. Each round derives its own seed from the setting's, and Result.Options has it.
 	Repeat int       `json:"repeat"`
 	Began  time.Time `json:"began"`
 	// LoadAverage is the machine's load before the run. A busy machine distorts the result.
@@ -87,6 +87,9 @@ type Run struct {
 	BusyRetries int `json:"busy_retries,omitempty"`
 	// NewCluster is set if the cluster was started for this run, so that its memory is due to this run alone.
 	NewCluster bool `json:"new_cluster,omitempty"`
+	// Took is what the run used of Options.Budget. It includes the start of its cluster, and any discarded attempts since
+	// the previous run. It is 0 in the files of release 1.3.0 and earlier.
+	Took time.Duration `json:"took_ns,omitempty"`
 }
 
 // Read returns the header and the runs in a sweep's directory. It ignores a truncated last line.

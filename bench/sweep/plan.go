@@ -64,6 +64,9 @@ func newPlan(o Options) (*Plan, []step, error) {
 	if o.Repeats < 1 {
 		return nil, nil, fmt.Errorf("%w: %d repeats", bench.ErrOptions, o.Repeats)
 	}
+	if o.Budget < 0 {
+		return nil, nil, fmt.Errorf("%w: a negative budget of %v", bench.ErrOptions, o.Budget)
+	}
 	runs := o.Repeats
 	for i, axis := range o.Axes {
 		runs *= len(axis.Values)
@@ -163,4 +166,13 @@ func fields(setting Setting) map[string]string {
 	// Show durations as in the flags, not in nanoseconds.
 	all["load.duration"], all["load.warm_up"] = setting.Load.Duration.String(), setting.Load.WarmUp.String()
 	return all
+}
+
+// roundSeed returns the seed that the settings of a round share. The first round has the sweep's own, so that a single
+// run with that seed repeats it. The others have 53 bits, which every reader of JSON can represent.
+func roundSeed(seed uint64, round int) uint64 {
+	if round == 1 {
+		return seed
+	}
+	return rand.NewPCG(seed, uint64(round)).Uint64() >> 11
 }

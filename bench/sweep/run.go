@@ -23,7 +23,14 @@ const consecutiveVoidMax = 3
 type Options struct {
 	Directory string
 	Axes      []Axis
-	Repeats   int
+	// Repeats is the number of rounds, unless Budget or IsPrecise ends the sweep earlier.
+	Repeats int
+	// Budget limits the time of all runs, including the stored ones. A round begins only if it is the first, or is
+	// expected to end within the budget. 0 means no limit.
+	Budget time.Duration
+	// IsPrecise ends the sweep if it returns true after a round, from round RepeatsForInterval on. It should test the
+	// width of the intervals: a sweep that ends once it sees a difference finds too many. It may be nil.
+	IsPrecise func([]Run) bool
 	// Setting returns the setting for one value of each axis, or an error if the combination is invalid.
 	Setting func(knobs map[string]string) (Setting, error)
 	// Binary is the viewline program whose clusters are measured, and Viewline its version. By default, Measure asks the
@@ -44,7 +51,7 @@ type Options struct {
 // Step is the progress of a sweep.
 type Step struct {
 	Number int // of the next run, from 1, counting stored runs
-	Of     int
+	Of     int // the most runs that the sweep can have
 	Repeat int
 	Knobs  map[string]string
 	Left   time.Duration // the estimated remaining time
@@ -111,7 +118,9 @@ type host struct {
 	running   system // nil: none
 	options   bench.OwnOptions
 	spent     bool // the running cluster must not be measured again
-	// prefix is that of all runs on an existing cluster, which others may be using too. It is empty for temporary ones.
+	round     int  // of the last run
+	// prefix is that of a round's runs on an existing cluster, which others may be using too. It is empty for temporary
+	// ones.
 	prefix string
 }
 
@@ -146,8 +155,13 @@ func (h *host) close() error {
 
 // run measures one step.
 func (h *host) run(ctx context.Context, s step) (Run, error) {
-	// A node keeps memory from earlier runs, so the first round starts a cluster for each setting.
-	h.spent = h.spent || s.Round == 1
+	// A node keeps memory from earlier runs, so the first round starts a cluster for each setting. Rounds share nothing
+	// that is drawn at random, or the intervals would omit its effect.
+	h.spent = h.spent || s.Round == 1 || s.Round != h.round
+	if s.Round != h.round && h.prefix != "" {
+		h.prefix = bench.NewPrefix()
+	}
+	h.round = s.Round
 	isNew := !h.canReuse(s.Setting.Cluster) && h.prefix == ""
 	cluster, err := h.get(ctx, s.Setting.Cluster)
 	if err != nil {
@@ -157,6 +171,7 @@ func (h *host) run(ctx context.Context, s step) (Run, error) {
 	run.LoadAverage, _ = strconv.ParseFloat(runner.LoadAverage(), 64) // 0 if unknown
 	run.BusyRetries, run.NewCluster = s.BusyRetries, isNew
 	load := run.Load
+	load.Seed = roundSeed(load.Seed, s.Round)
 	load.Prefix = cmp.Or(load.Prefix, h.prefix, benchcli.SeededPrefix(load.Seed)) // compared runs have the same placement
 	run.Result, err = cluster.run(ctx, load)
 	if err != nil && h.prefix != "" { // its keys may remain
@@ -172,7 +187,7 @@ func measure(ctx context.Context, options Options, start starter) (header *Heade
 		return nil, nil, err
 	}
 	header = &Header{Format: Format, Began: time.Now().UTC(), Machine: CurrentMachine(options.Viewline), Plan: *plan}
-	file, runs, err := open(options.Directory, header)
+	file, runs, err := open(options.Directory, header, options.certainRounds(nil))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -185,9 +200,10 @@ func measure(ctx context.Context, options Options, start starter) (header *Heade
 	for _, run := range runs {
 		stored[step{Setting: variant{knobs: run.Knobs}, Round: run.Repeat}.String()] = &run
 	}
-	progress := estimate{began: time.Now()}
+	progress := estimate{began: time.Now(), budget: options.Budget - timeOf(runs), hasBudget: options.Budget > 0}
+	var clock runClock
 	runs, err = runner.Run(ctx, runner.Job[variant, Run]{
-		Steps: steps, File: file, Void: bench.ErrVoid, VoidMax: consecutiveVoidMax,
+		Steps: steps, File: file, Void: bench.ErrVoid, VoidMax: consecutiveVoidMax, Enough: options.enough,
 		Stolen: func(r Run) float64 { return r.Result.Interference.Stolen }, BusyRetries: options.BusyRetries,
 		Stored: func(s step) (*Run, error) {
 			run := stored[s.String()]
@@ -206,27 +222,12 @@ func measure(ctx context.Context, options Options, start starter) (header *Heade
 				progress.planned += loadTime(s)
 			}
 			progress.done += loadTime(s)
-			return clusters.run(ctx, s)
+			return clock.time(s, func() (Run, error) { return clusters.run(ctx, s) })
 		},
 	})
+	header.Plan.Repeats = options.certainRounds(runs)
 	if errors.Is(err, ErrIncompatible) {
 		header = nil // the directory is not this sweep's
 	}
 	return header, runs, errors.Join(err, clusters.close(), file.Close())
-}
-
-// estimate predicts the remaining time of a sweep.
-type estimate struct {
-	began         time.Time
-	planned, done time.Duration // the load time of all steps to run, and of the completed ones
-}
-
-func loadTime(s step) time.Duration { return s.Setting.Load.WarmUp + s.Setting.Load.Duration }
-
-// left assumes that the overhead of starting, loading and checking stays the same.
-func (e *estimate) left() time.Duration {
-	if e.done == 0 {
-		return e.planned
-	}
-	return time.Duration(float64(e.planned-e.done) * float64(time.Since(e.began)) / float64(e.done))
 }

@@ -320,21 +320,36 @@ func TestDirectoryIsLocked(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestComparedRunsHaveTheSameKeys(t *testing.T) {
-	prefixes := func(target *bench.Target) (all []string) {
-		for range 2 {
-			o := planned(t.TempDir())
-			o.Target = target
-			_, runs, err := measure(t.Context(), o, (&fake{}).start)
-			require.NoError(t, err)
-			for _, run := range runs {
-				all = append(all, run.Result.Options.Prefix)
+// The runs of a round have the same seed and keys. Rounds share neither these nor a cluster.
+func TestRoundsAreIndependent(t *testing.T) {
+	draws := func(target *bench.Target) (prefixes []string, seeds []uint64) {
+		o := planned(t.TempDir())
+		o.Target = target
+		_, runs, err := measure(t.Context(), o, (&fake{}).start)
+		require.NoError(t, err)
+		for round := range slices.Chunk(runs, 6) {
+			require.Equal(t, target == nil, round[0].NewCluster)
+			first := round[0].Result.Options
+			for _, run := range round {
+				require.Equal(t, first.Prefix, run.Result.Options.Prefix)
+				require.Equal(t, first.Seed, run.Result.Options.Seed)
 			}
+			require.NotContains(t, prefixes, first.Prefix)
+			require.NotContains(t, seeds, first.Seed)
+			prefixes = append(prefixes, first.Prefix)
+			seeds = append(seeds, first.Seed)
 		}
-		return slices.Compact(all)
+		return prefixes, seeds
 	}
-	require.Equal(t, []string{"bench/0000000000000000"}, prefixes(nil))
-	require.Len(t, prefixes(&bench.Target{}), 2, "two sweeps may share an existing cluster")
+	prefixes, seeds := draws(nil)
+	require.Equal(t, "bench/0000000000000000", prefixes[0], "as in a single run with this seed")
+	prefixesAgain, seedsAgain := draws(nil)
+	require.Equal(t, prefixes, prefixesAgain)
+	require.Equal(t, seeds, seedsAgain)
+
+	prefixes, _ = draws(&bench.Target{})
+	prefixesAgain, _ = draws(&bench.Target{})
+	require.NotEqual(t, prefixes[0], prefixesAgain[0], "two sweeps may share an existing cluster")
 }
 
 func TestVersionOfTheProgram(t *testing.T) {

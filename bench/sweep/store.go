@@ -17,8 +17,8 @@ import (
 var ErrIncompatible = sentinel.New("sweep: use another directory")
 
 // open locks the sweep's file in a directory, and creates both if necessary. If the file has comparable runs, open returns them and
-// replaces header with the stored one.
-func open(directory string, header *Header) (*runner.File, []Run, error) {
+// replaces header with the stored one. A new file promises only the certain rounds, which may be fewer than the plan's.
+func open(directory string, header *Header, certainRounds int) (*runner.File, []Run, error) {
 	if err := os.MkdirAll(directory, 0o755); err != nil {
 		return nil, nil, fmt.Errorf("sweep: %w", err)
 	}
@@ -51,7 +51,9 @@ func open(directory string, header *Header) (*runner.File, []Run, error) {
 		header.Began = stored.header.Began // it names the cluster directory that a killed sweep left behind
 		file.Reset()
 	}
-	if err := file.Append(storedHeader{Header: header, RaftLeases: true}); err != nil {
+	promised := *header
+	promised.Plan.Repeats = certainRounds
+	if err := file.Append(storedHeader{Header: &promised, RaftLeases: true}); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("sweep: %w", err), file.Close())
 	}
 	return file, nil, nil

@@ -82,6 +82,9 @@ type Job[S fmt.Stringer, R any] struct {
 	// is 0, every run counts. The job cannot wait for a quiet host instead: an idle machine has no time to steal.
 	Stolen      func(R) float64
 	BusyRetries int
+	// Enough ends the job early. It receives the results of the earlier rounds, before each round after the last one
+	// that has a stored result. A round that has begun is therefore completed.
+	Enough func(results []R) bool
 }
 
 // Run executes the steps that have no stored result. It returns the stored and the new results in the order of the steps, also with an
@@ -105,12 +108,22 @@ func Run[S fmt.Stringer, R any](ctx context.Context, job Job[S, R]) (results []R
 		}
 	}
 	err = job.runMissing(ctx, byStep, number)
+	return completed(byStep), err
+}
+
+func completed[R any](byStep []*R) (results []R) {
 	for _, result := range byStep {
 		if result != nil {
 			results = append(results, *result)
 		}
 	}
-	return results, err
+	return results
+}
+
+// endsBefore reports whether Enough ends the job before a step.
+func (job Job[S, R]) endsBefore(i int, byStep []*R) bool {
+	beginsRound := i > 0 && job.Steps[i].Round != job.Steps[i-1].Round
+	return job.Enough != nil && beginsRound && len(completed(byStep[i:])) == 0 && job.Enough(completed(byStep))
 }
 
 func (job Job[S, R]) runMissing(ctx context.Context, byStep []*R, number int) (skipped error) {
@@ -118,6 +131,9 @@ func (job Job[S, R]) runMissing(ctx context.Context, byStep []*R, number int) (s
 	for i, step := range job.Steps {
 		if byStep[i] != nil {
 			continue
+		}
+		if job.endsBefore(i, byStep) {
+			break
 		}
 		for byStep[i] == nil {
 			result, err := job.runOnQuietHost(ctx, &step, number)

@@ -76,7 +76,7 @@ func (e Estimate) Among(count int) Estimate {
 		return e
 	}
 	rate := errorRate / float64(max(count, 1))
-	e.Low, e.High = e.interval(e.Pairs, rate)
+	e.Low, e.High = e.interval(rate)
 	e.Verdict = verdict(e.Pairs, e.Low, e.High)
 	e.Rounds = 0
 	if e.Verdict == Inconclusive {
@@ -85,14 +85,13 @@ func (e Estimate) Among(count int) Estimate {
 	return e
 }
 
-// interval returns the bounds that this many pairs would give.
-func (e Estimate) interval(pairs int, rate float64) (low, high float64) {
-	if pairs < 2 {
+func (e Estimate) interval(rate float64) (low, high float64) {
+	if e.Pairs < 2 {
 		return 0, 0
 	}
-	quantile := stats.InvCDF(stats.TDist{V: float64(pairs - 1)})(1 - rate/2)
+	quantile := stats.InvCDF(stats.TDist{V: float64(e.Pairs - 1)})(1 - rate/2)
 	// Two pairs among many ratios can exceed the range of a float64, which JSON could not encode.
-	factor := min(math.Exp(quantile*e.Deviation/math.Sqrt(float64(pairs))), 1e6)
+	factor := min(math.Exp(quantile*e.Deviation/math.Sqrt(float64(e.Pairs))), 1e6)
 	return e.Mean / factor, e.Mean * factor
 }
 
@@ -109,11 +108,14 @@ func verdict(pairs int, low, high float64) string {
 	}
 }
 
+// roundsToSettle returns the fewest pairs whose interval excludes 1, or is within Margin.
 func (e Estimate) roundsToSettle(rate float64) int {
+	distance := math.Abs(math.Log(e.Mean))
+	halfWidth := max(distance, math.Log(Margin)-distance)
 	first := max(e.Pairs+1, PairsMin)
 	return first + sort.Search(max(roundsMax-first, 0), func(more int) bool {
-		low, high := e.interval(first+more, rate)
-		return verdict(first+more, low, high) != Inconclusive
+		pairs := float64(first + more)
+		return e.Deviation == 0 || stats.TDist{V: pairs - 1}.CDF(halfWidth*math.Sqrt(pairs)/e.Deviation) > 1-rate/2
 	})
 }
 

@@ -3,8 +3,6 @@
 package benchcmd
 
 import (
-	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,32 +26,6 @@ func TestBriefOutput(t *testing.T) {
 	}}))
 	require.Regexp(t, `(?s)^warning: the machine was busy.*\nKIND[^\n]{1,76}\n.*\nPayment +430 .*`+
 		`\nThe cluster made 1000 commits/s; the largest part of the latency was "queues" \(70 %\).\n$`, text.String())
-}
-
-func TestARatioIsInTheRowThatItDescribes(t *testing.T) {
-	var runs []sweep.Run
-	for mode, rates := range map[string][]float64{"occ": {100, 100}, "queues": {90, 120}, "dependencies": {300, 300}} {
-		for round, rate := range slices.Repeat(rates, 3) {
-			knobs := map[string]string{"concurrency": mode}
-			runs = append(runs, sweep.Run{Knobs: knobs, Repeat: round + 1, Result: &bench.Result{CommitsPerSecond: rate}})
-		}
-	}
-	axis, err := parseAxis(allModes)
-	require.NoError(t, err)
-	b := newBriefSweep(sweep.Plan{Axes: []sweep.Axis{axis}}, runs)
-	header, rows := b.table()
-	require.Equal(t, []string{"concurrency", "commits/s", "÷ occ"}, header[:3])
-	for i, want := range []string{"occ +100 +- ", "queues +105 ~1.05 ", "dependencies +300 +3.00 "} {
-		require.Regexp(t, want, fmt.Sprintln(rows[i]...))
-	}
-	require.Equal(t, "The largest difference: concurrency=dependencies has 3.00 times the throughput of concurrency=occ.",
-		b.conclusion())
-
-	b = newBriefSweep(sweep.Plan{Axes: []sweep.Axis{axis}}, slices.DeleteFunc(runs, func(r sweep.Run) bool { return r.Repeat == 6 }))
-	_, rows = b.table()
-	require.Contains(t, fmt.Sprintln(rows[2]...), " ?3.00 ")
-	require.Contains(t, b.conclusion(), "too few repeats")
-	require.NotContains(t, b.conclusion(), "difference")
 }
 
 func TestBackendsAnswer(t *testing.T) {

@@ -20,7 +20,7 @@ type flagGroup struct {
 
 func flagGroups() []flagGroup {
 	return []flagGroup{
-		{"Sweep", []string{"vary", "repeats", "quick", "busy-retries"}},
+		{"Sweep", []string{"vary", "repeats", "precision", "budget", "quick", "busy-retries"}},
 		{"Workload", []string{"scenario", "kind", "mix", "ycsb", "warehouses", "keys", "theta", "value-bytes", "seed"}},
 		{"Transaction", []string{
 			"reads", "writes", "write-fraction", "read-only-fraction", "sequential", "bounded",

@@ -21,7 +21,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 	"github.com/viewline/viewline/internal/text/keytext"
 )
 
@@ -39,6 +39,7 @@ const (
 // sweepFlags are the flags of `viewline bench sweep`, including those of a single run.
 type sweepFlags struct {
 	benchFlags
+	stopping
 	vary     []string
 	repeats  int
 	retries  int // of a run on a busy host
@@ -61,17 +62,20 @@ temporary cluster, one at a time; in the first round each run does, to measure i
 run starts with no stored keys, and is verified as in viewline bench.
 
 After an interrupt or a crash, the same command resumes the sweep. DIR accepts only comparable runs:
-the same flags, the same machine, and the same versions of Go and viewline. A larger --repeats adds
-rounds.
+the same flags, the same machine, and the same versions of Go and viewline.
+
+The sweep ends at the first of three limits: --repeats, --precision and --budget. To add rounds,
+repeat the command with another limit. Each round has its own seed, which is derived from --seed.
 
 With --coordinators on the command line, the sweep measures that cluster instead. It can then vary
 what the clients control, such as the workload, --callers, --theta and --concurrency.
 
 The final table shows medians. For a flag with two values, or with names such as vr and raft, a
-column divides each row's throughput by that with the first value, paired by round. A ratio counts
-as a difference only if its 95% confidence interval excludes 1, which needs six repeats. --wide
-prints the intervals, and more figures.`,
+column divides each row's throughput by that with the first value, paired by round. A ratio differs
+if its 95% confidence interval excludes 1. Otherwise it is equal if the interval is within 10% of 1,
+or else inconclusive. --wide prints the intervals, and more figures.`,
 		Example: `  viewline bench sweep results --quick   # both backends and three modes, within three minutes
+  viewline bench sweep results --vary concurrency=occ,dependencies --theta 0.9 --precision 5% --budget 10m
   viewline bench sweep results --vary ` + quickSkews + ` --vary callers=1,16,64 --duration 3s \
     --vary ` + bothBackends,
 		Args: cobra.ExactArgs(1),
@@ -90,7 +94,8 @@ prints the intervals, and more figures.`,
 	flags := command.Flags()
 	f.addSingle(flags)
 	flags.StringArrayVar(&f.vary, "vary", nil, "flag to vary and its values, such as theta=0,0.9; repeat to run all combinations; join flags that change together with +, as in backend+log=vr+wal,raft+bbolt (default: callers=1,16,64 and theta=0,0.9,1.2)")
-	flags.IntVar(&f.repeats, "repeats", 6, "number of runs per combination")
+	flags.IntVar(&f.repeats, "repeats", 6, "number of rounds, each with one run per combination")
+	f.addStopping(flags)
 	flags.IntVar(&f.retries, "busy-retries", 0, "repeat a run up to this many times while a virtual machine's host "+
 		"steals over 5% of the CPU time, and then stop as inconclusive; 0 accepts every run")
 	flags.BoolVar(&f.quick, "quick", false, "default to at most 3 repeats of 1s after 1s of warm-up, on 10,000 keys; "+
@@ -115,6 +120,10 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 	if f.quick && !cmd.Flags().Changed("repeats") {
 		f.repeats = quickRepeats(axes)
 	}
+	if err := f.applyStopping(cmd.Flags().Changed); err != nil {
+		return err
+	}
+	f.intervals = func(runs []sweep.Run) []ratio.Estimate { return throughputEstimates(axes, runs) }
 	if f.spansShards(cmd.Flags().Changed) {
 		fixed["spread"] = []string{"2"}
 	}
@@ -138,6 +147,7 @@ func (a *app) measureSweep(
 	progress := a.Progress()
 	defer progress.Clear()
 	options := sweep.Options{Directory: directory, Axes: axes, Repeats: f.repeats, BusyRetries: f.retries}
+	f.limit(&options)
 	if f.existing != nil {
 		options.Target, options.TargetName = &f.existing.target, f.existing.String()
 	}
@@ -153,7 +163,7 @@ func (a *app) measureSweep(
 		return err
 	}
 	options.Progress = func(s sweep.Step) {
-		line := fmt.Sprintf("run %d of %d: %s, repeat %d; about %v left", s.Number, s.Of, sweep.KnobsOf(s.Knobs), s.Repeat, s.Left.Round(time.Second))
+		line := f.progressLine(s)
 		if !cli.IsTerminal(a.Err) {
 			fmt.Fprintln(a.Err, line)
 			return
@@ -176,6 +186,7 @@ func (a *app) measureSweep(
 		}
 		return withResumeNote(cli.Interrupted(ctx, err, resume), resume)
 	}
+	fmt.Fprint(a.Err, f.stoppingNote(header.Plan.Repeats, runs))
 	return write(header, runs)
 }
 
@@ -385,10 +396,11 @@ func measuredVersion(binary string) (string, error) {
 // writeSweep prints the medians and ratios of a sweep.
 func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Run, wide bool) error {
 	if a.Output == "json" {
-		ratios, _ := comparedRatios(header.Plan, runs)
+		ratios, _ := comparedRatios(header.Plan, runs, firstOverLater)
 		return a.WriteJSON(map[string]any{
 			"machine": header.Machine, "plan": header.Plan, "points": sweep.Summarise(runs),
 			"ratios": slices.Concat(ratios...), "warning": sweep.Warning(runs),
+			"conclusion": newBriefSweep(header.Plan, runs).conclusion(),
 		})
 	}
 	a.warn(sweep.Warning(runs))
@@ -404,14 +416,22 @@ func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Ru
 	return err
 }
 
+// direction is the index of the dividend in sweep.Comparison.Values.
+type direction int
+
+const (
+	firstOverLater direction = iota // in JSON, whose ratios name both values
+	laterOverFirst                  // in tables
+)
+
 // comparedRatios returns the ratios and the caveat of each comparison.
-func comparedRatios(plan sweep.Plan, runs []sweep.Run) (ratios [][]sweep.Ratio, caveats []string) {
+func comparedRatios(plan sweep.Plan, runs []sweep.Run, d direction) (ratios [][]sweep.Ratio, caveats []string) {
 	for _, axis := range plan.Axes {
 		if !isCompared(axis) {
 			continue
 		}
 		for _, c := range sweep.Comparisons(runs, axis) {
-			ratios = append(ratios, sweep.Ratios(runs, c.Knob, c.Values[0], c.Values[1]))
+			ratios = append(ratios, sweep.Ratios(runs, c.Knob, c.Values[d], c.Values[1-d]))
 			caveats = append(caveats, c.Caveat())
 		}
 	}
@@ -438,7 +458,7 @@ func (a *app) writeWideSweep(plan sweep.Plan, runs []sweep.Run) error {
 	if err := a.writeDetails(names, points, true); err != nil {
 		return err
 	}
-	ratios, caveats := comparedRatios(plan, runs)
+	ratios, caveats := comparedRatios(plan, runs, laterOverFirst)
 	for i, of := range ratios {
 		if err := a.writeRatios(names, of, caveats[i]); err != nil {
 			return err
@@ -448,7 +468,11 @@ func (a *app) writeWideSweep(plan sweep.Plan, runs []sweep.Run) error {
 	if plan.Repeats < sweep.RepeatsForInterval {
 		interval = fmt.Sprintf("smallest to largest value; a confidence interval needs %d repeats", sweep.RepeatsForInterval)
 	}
-	_, err := fmt.Fprintf(a.Out, "\nmedian (%s)\n%s\n", interval, benchcli.MarksLegend)
+	legend := fmt.Sprintf("median (%s)\n", interval)
+	if len(ratios) > 0 {
+		legend += "ratios: geometric mean of the rounds (95% confidence interval)\n" + marksLegend
+	}
+	_, err := fmt.Fprintf(a.Out, "\n%s\n\n%s", brief.conclusion(), legend)
 	return err
 }
 
@@ -507,12 +531,10 @@ func formatIntervalOrDash(i sweep.Interval) string {
 	return formatInterval(i, 2)
 }
 
-// formatRatio is formatIntervalOrDash with the mark of a ratio that is no difference.
-func formatRatio(ratio sweep.Interval) string {
-	if ratio.High == 0 {
-		return "-"
-	}
-	return judge(ratio).Mark() + formatInterval(ratio, 2)
+// formatRatio formats the estimate of a ratio, with its mark.
+func formatRatio(i sweep.Interval) string {
+	e := ratio.Estimate(i.Estimate)
+	return e.Mark() + e.String()
 }
 
 // parseAxis parses a value of --vary, such as theta=0,0.9. Flags that change together form one axis:

@@ -4,16 +4,17 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
-// briefSweep is the default output of a sweep: one narrow table, and one sentence.
+// briefSweep is the default output of a sweep: one narrow table, and its conclusion.
 type briefSweep struct {
+	runs    []sweep.Run
 	names   []string
 	points  []sweep.Point
 	columns []ratioColumn
@@ -31,8 +32,22 @@ func isCompared(axis sweep.Axis) bool {
 	return len(axis.Values) == 2 || len(axis.Values) > 2 && !axis.Numbers()
 }
 
+func ratioColumns(axes []sweep.Axis, runs []sweep.Run) (columns []ratioColumn) {
+	for _, axis := range axes {
+		if !isCompared(axis) {
+			continue
+		}
+		column := ratioColumn{axis: axis}
+		for _, value := range axis.Values[1:] {
+			column.ratios = append(column.ratios, sweep.Ratios(runs, axis.Knob, value, axis.Values[0])...)
+		}
+		columns = append(columns, column)
+	}
+	return columns
+}
+
 func newBriefSweep(plan sweep.Plan, runs []sweep.Run) briefSweep {
-	b := briefSweep{points: sweep.Summarise(runs)}
+	b := briefSweep{runs: runs, points: sweep.Summarise(runs), columns: ratioColumns(plan.Axes, runs)}
 	for _, axis := range slices.Backward(plan.Axes) { // into the order of the command line
 		position := func(p sweep.Point) int { return slices.Index(axis.Values, p.Knobs[axis.Knob]) }
 		slices.SortStableFunc(b.points, func(p, q sweep.Point) int { return position(p) - position(q) })
@@ -42,11 +57,6 @@ func newBriefSweep(plan sweep.Plan, runs []sweep.Run) briefSweep {
 		if !isCompared(axis) {
 			continue
 		}
-		column := ratioColumn{axis: axis}
-		for _, value := range axis.Values[1:] {
-			column.ratios = append(column.ratios, sweep.Ratios(runs, axis.Knob, value, axis.Values[0])...)
-		}
-		b.columns = append(b.columns, column)
 		for _, c := range sweep.Comparisons(runs, axis) {
 			if c.Backends() {
 				b.caveats = append(b.caveats, c.Caveat())
@@ -73,8 +83,14 @@ func (c ratioColumn) cell(point sweep.Point) string {
 	if i < 0 {
 		return "-"
 	}
-	return judge(c.ratios[i].Throughput).Mark() + formatMedian(c.ratios[i].Throughput, 2)
+	e := throughputOf(c.ratios[i])
+	if e.Pairs == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%s%.2f", e.Mark(), e.Mean)
 }
+
+func throughputOf(r sweep.Ratio) ratio.Estimate { return ratio.Estimate(r.Throughput.Estimate) }
 
 func judge(ratio sweep.Interval) benchcli.Finding {
 	return benchcli.Judge(ratio.Low, ratio.High, ratio.Known)
@@ -95,53 +111,15 @@ func (b briefSweep) table() (header []string, rows [][]any) {
 	return append(header, "p99 ms", "aborts/commit"), rows
 }
 
-// conclusion names the largest ratio that is not noise, or else the range of the throughput.
-func (b briefSweep) conclusion() string {
-	var ratios []sweep.Ratio
-	for _, column := range b.columns {
-		ratios = append(ratios, column.ratios...)
-	}
-	if len(ratios) == 0 {
-		return b.throughputRange()
-	}
-	if !slices.ContainsFunc(ratios, func(r sweep.Ratio) bool { return r.Throughput.Known }) {
-		return fmt.Sprintf("%s\nThere are too few repeats to tell any ratio from noise; measure with --repeats %d.",
-			b.throughputRange(), sweep.RepeatsForInterval)
-	}
-	ratios = slices.DeleteFunc(ratios, func(r sweep.Ratio) bool { return !judge(r.Throughput).IsDifference() })
-	if len(ratios) == 0 {
-		return "No ratio of throughput differs from 1 by more than the noise."
-	}
-	size := func(r sweep.Ratio) float64 { return math.Abs(math.Log(r.Throughput.Median)) }
-	r := slices.MaxFunc(ratios, func(p, q sweep.Ratio) int { return cmp.Compare(size(p), size(q)) })
-	where := ""
-	if len(r.Others) > 0 {
-		where = " at " + sweep.KnobsOf(r.Others)
-	}
-	return fmt.Sprintf("The largest difference: %s=%s has %.2f times the throughput of %[1]s=%[4]s%s.",
-		r.Knob, cmp.Or(r.First, sweep.None), r.Throughput.Median, cmp.Or(r.Second, sweep.None), where)
-}
-
-func (b briefSweep) throughputRange() string {
-	if len(b.points) == 1 {
-		return fmt.Sprintf("The cluster made %.0f commits/s.", b.points[0].Throughput.Median)
-	}
-	order := func(p, q sweep.Point) int { return cmp.Compare(p.Throughput.Median, q.Throughput.Median) }
-	slowest, fastest := slices.MinFunc(b.points, order), slices.MaxFunc(b.points, order)
-	return fmt.Sprintf("Throughput ranges from %.0f commits/s (%s) to %.0f commits/s (%s).",
-		slowest.Throughput.Median, sweep.KnobsOf(slowest.Knobs), fastest.Throughput.Median, sweep.KnobsOf(fastest.Knobs))
-}
+// marksLegend explains the marks of ratios.
+const marksLegend = ratio.Legend + "\nchance alone leaves up to one in 20 ratios of equal settings without a mark; " +
+	"the conclusion allows for that\n"
 
 // legend explains the table.
 func (b briefSweep) legend() string {
 	text := "medians; for intervals and more figures, repeat the command with --wide\n"
 	if len(b.columns) > 0 {
-		text += "÷ X: the row's commits/s divided by those with X; " + benchcli.MarksLegend + "\n"
-		text += "chance alone leaves up to one in 20 ratios of equal settings without a mark\n"
-	}
-	if slices.ContainsFunc(b.points, func(p sweep.Point) bool { return !p.Throughput.Known }) {
-		text += fmt.Sprintf("any difference may be noise: a confidence interval needs %d repeats\n",
-			sweep.RepeatsForInterval)
+		text += "÷ X: the row's commits/s divided by those with X, as the geometric mean of the rounds\n" + marksLegend
 	}
 	if slices.Contains(b.names, "theta") {
 		text += "THETA: the Zipf skew of the keys; 0 is uniform, and higher values concentrate the load on a few hot keys\n"

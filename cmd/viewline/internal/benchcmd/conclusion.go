@@ -1,0 +1,154 @@
+package benchcmd
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/testkit/ratio"
+)
+
+// conclusion says what the ratios of a sweep show. Its sentences choose among all of them, so their intervals are wider
+// than those of the table.
+func (b briefSweep) conclusion() string {
+	var ratios []sweep.Ratio
+	for _, column := range b.columns {
+		ratios = append(ratios, column.ratios...)
+	}
+	if len(ratios) == 0 {
+		return b.throughputRange()
+	}
+	if !slices.ContainsFunc(ratios, func(r sweep.Ratio) bool { return throughputOf(r).Pairs >= ratio.PairsMin }) {
+		return fmt.Sprintf("%s\nThere are too few repeats to tell any ratio from noise; measure with --repeats %d.",
+			b.throughputRange(), sweep.RepeatsForInterval)
+	}
+	sentences := []string{largestDifference(ratios)}
+	for _, column := range b.columns {
+		if slices.Contains(flagsOf(column.axis.Knob), "concurrency") && len(ratios) > 1 {
+			sentences = append(sentences, b.fastestModes(column.axis, len(ratios))...)
+		}
+	}
+	sentences = append(sentences, inconclusiveRatios(ratios))
+	return strings.Join(slices.DeleteFunc(sentences, func(s string) bool { return s == "" }), "\n")
+}
+
+func (b briefSweep) throughputRange() string {
+	if len(b.points) == 1 {
+		return fmt.Sprintf("The cluster made %.0f commits/s.", b.points[0].Throughput.Median)
+	}
+	order := func(p, q sweep.Point) int { return cmp.Compare(p.Throughput.Median, q.Throughput.Median) }
+	slowest, fastest := slices.MinFunc(b.points, order), slices.MaxFunc(b.points, order)
+	return fmt.Sprintf("The measured throughput ranges from %.0f commits/s (%s) to %.0f commits/s (%s).",
+		slowest.Throughput.Median, sweep.KnobsOf(slowest.Knobs), fastest.Throughput.Median, sweep.KnobsOf(fastest.Knobs))
+}
+
+// largestDifference names the largest ratio that differs, or says why there is none.
+func largestDifference(ratios []sweep.Ratio) string {
+	chosen := func(r sweep.Ratio) ratio.Estimate { return throughputOf(r).Among(len(ratios)) }
+	differing := slices.DeleteFunc(slices.Clone(ratios), func(r sweep.Ratio) bool {
+		return chosen(r).Verdict != ratio.Differs
+	})
+	if len(differing) > 0 {
+		size := func(r sweep.Ratio) float64 { return math.Abs(math.Log(throughputOf(r).Mean)) }
+		r := slices.MaxFunc(differing, func(p, q sweep.Ratio) int { return cmp.Compare(size(p), size(q)) })
+		return fmt.Sprintf("The largest difference: %s=%s has %v times the throughput of %[1]s=%[4]s%s.",
+			r.Knob, cmp.Or(r.First, sweep.None), chosen(r), cmp.Or(r.Second, sweep.None), atKnobs(r.Others))
+	}
+	if !slices.ContainsFunc(ratios, func(r sweep.Ratio) bool { return chosen(r).Verdict != ratio.Equal }) {
+		return "The compared settings have equal throughput, within 10 %."
+	}
+	if slices.ContainsFunc(ratios, func(r sweep.Ratio) bool { return throughputOf(r).Verdict == ratio.Differs }) {
+		return fmt.Sprintf("No difference is established: among %d ratios, those without a mark may be chance.", len(ratios))
+	}
+	return "No difference is established."
+}
+
+func atKnobs(knobs map[string]string) string {
+	if len(knobs) == 0 {
+		return ""
+	}
+	return " at " + sweep.KnobsOf(knobs)
+}
+
+// inconclusiveRatios counts the ratios that the table marks as inconclusive, or returns "".
+func inconclusiveRatios(ratios []sweep.Ratio) string {
+	var rounds []int
+	for _, r := range ratios {
+		if e := throughputOf(r); e.Verdict == ratio.Inconclusive {
+			rounds = append(rounds, e.Rounds)
+		}
+	}
+	switch {
+	case len(rounds) == 0:
+		return ""
+	case len(ratios) == 1:
+		return fmt.Sprintf("The ratio is inconclusive; about %d rounds would settle it.", rounds[0])
+	case len(rounds) == 1:
+		return fmt.Sprintf("1 of %d ratios is inconclusive; about %d rounds would settle it.", len(ratios), rounds[0])
+	default:
+		return fmt.Sprintf("%d of %d ratios are inconclusive; about %d rounds would settle them.",
+			len(rounds), len(ratios), slices.Max(rounds))
+	}
+}
+
+// fastestModes returns a sentence for each setting of the other knobs in which every mode was measured.
+func (b briefSweep) fastestModes(axis sweep.Axis, among int) (sentences []string) {
+	for _, point := range b.points {
+		if point.Knobs[axis.Knob] != axis.Values[0] {
+			continue
+		}
+		others := maps.Clone(point.Knobs)
+		delete(others, axis.Knob)
+		runs := slices.DeleteFunc(slices.Clone(b.runs), func(run sweep.Run) bool {
+			knobs := maps.Clone(run.Knobs)
+			delete(knobs, axis.Knob)
+			return !maps.Equal(knobs, others)
+		})
+		if leads := leadsOf(axis, runs); leads != nil {
+			sentences = append(sentences, fastestMode(leads, among))
+		}
+	}
+	return sentences
+}
+
+// leadsOf returns the ratios of the leading value of an axis to each of the others. It returns nil if no value leads,
+// because runs are missing.
+func leadsOf(axis sweep.Axis, runs []sweep.Run) []sweep.Ratio {
+	for _, leader := range axis.Values {
+		var leads []sweep.Ratio
+		for _, other := range axis.Values {
+			if other != leader {
+				leads = append(leads, sweep.Ratios(runs, axis.Knob, leader, other)...)
+			}
+		}
+		isBehind := slices.ContainsFunc(leads, func(r sweep.Ratio) bool { return throughputOf(r).Mean < 1 })
+		if len(leads) == len(axis.Values)-1 && !isBehind {
+			return leads
+		}
+	}
+	return nil
+}
+
+// fastestMode describes the weakest of a mode's leads. The mode is fastest only if that one is a difference too.
+func fastestMode(leads []sweep.Ratio, among int) string {
+	chosen := func(r sweep.Ratio) ratio.Estimate { return throughputOf(r).Among(among) }
+	r := slices.MaxFunc(leads, func(p, q sweep.Ratio) int {
+		a, b := chosen(p), chosen(q)
+		isEqual := map[string]int{ratio.Equal: 1}
+		return cmp.Or(a.Rounds-b.Rounds, isEqual[a.Verdict]-isEqual[b.Verdict], cmp.Compare(b.Mean, a.Mean))
+	})
+	switch e, where := chosen(r), atKnobs(r.Others); e.Verdict {
+	case ratio.Differs:
+		return fmt.Sprintf("The fastest mode%s is %s, with %v times the throughput of the next, %s.",
+			where, r.First, e, r.Second)
+	case ratio.Equal:
+		return fmt.Sprintf("The leading modes%s, %s and %s, are equal within 10 %%.", where, r.First, r.Second)
+	default:
+		return fmt.Sprintf("Whether %s or %s is faster%s is inconclusive; about %d rounds would settle it.",
+			r.First, r.Second, where, e.Rounds)
+	}
+}
