@@ -42,7 +42,8 @@ func driftWarning(runs []Run) string {
 		bound = "up to "
 	}
 	return fmt.Sprintf("%s may be too short for the throughput to settle, which %s by %s%.0f %% "+
-		"from the first half to the second: raise --warm-up", nameRuns(count, len(runs)), verb, bound, 100*math.Abs(largest-1))
+		"from the first half to the second: raise --warm-up",
+		nameRuns(count, len(runs)), verb, bound, 100*math.Abs(largest-1))
 }
 
 // driftRatios divides the commits of each block in the second half of a run by those of its counterpart in the first.

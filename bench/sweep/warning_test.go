@@ -97,7 +97,8 @@ func TestPointHasTheWeakestSample(t *testing.T) {
 	runs[1].Result.Starved = 0.5
 	runs[2].Result.Starved = 0.25
 	point := Summarise(runs)[0]
-	require.Equal(t, &bench.Sample{Finished: 40, Unfinished: 16, P99IsLowerBound: true, MaxIsLowerBound: true}, point.Sample)
+	want := &bench.Sample{Finished: 40, Unfinished: 16, P99IsLowerBound: true, MaxIsLowerBound: true}
+	require.Equal(t, want, point.Sample)
 	require.Equal(t, Interval{Median: 0.25, High: 0.5}, point.Starved)
 }
 

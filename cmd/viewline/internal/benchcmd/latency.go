@@ -2,9 +2,11 @@ package benchcmd
 
 import (
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/testkit/benchcli"
 )
 
@@ -38,6 +40,27 @@ func starvedCell(load bench.Options, s *bench.Sample, share float64) string {
 		return "-"
 	}
 	return benchcli.FormatShare(share)
+}
+
+// pointStarvedCell is starvedCell for the median of several runs. It does not hide starvation in a minority of them.
+func pointStarvedCell(p sweep.Point) string {
+	if p.Sample != nil && p.Starved.Median == 0 && p.Starved.High > 0 {
+		return "up to " + benchcli.FormatShare(p.Starved.High)
+	}
+	return starvedCell(p.Setting.Load, p.Sample, p.Starved.Median)
+}
+
+// p99RatioCell formats the ratio of two p99s, or returns a dash if either lacks calls or is only a lower bound.
+func p99RatioCell(points []sweep.Point, r sweep.Ratio) string {
+	for _, p := range points {
+		others := maps.Clone(p.Knobs)
+		delete(others, r.Knob)
+		isCompared := maps.Equal(others, r.Others) && (p.Knobs[r.Knob] == r.First || p.Knobs[r.Knob] == r.Second)
+		if isCompared && p.Sample != nil && (!p.Sample.SupportsP99() || p.Sample.P99IsLowerBound) {
+			return "-"
+		}
+	}
+	return formatRatio(r.P99)
 }
 
 // latencyCells returns the p50, the p99 and the maximum of a run, in milliseconds.

@@ -68,6 +68,46 @@ func TestFewCallsHaveNoP99(t *testing.T) {
 	require.Regexp(t, `"p99_ns": ?19000000000`, out)
 }
 
+func TestSweepTablesShowStarvationAndLowerBounds(t *testing.T) {
+	modes := []string{"dependencies", "queues", "occ", "no-wait"}
+	var runs []sweep.Run
+	for round := range 3 {
+		for _, mode := range modes {
+			result := starvedResult()
+			result.Types = nil
+			result.Reads = nil
+			if mode != "occ" {
+				result.Starved = 0
+				result.Sample = &bench.Sample{Finished: 100}
+			}
+			if mode == "no-wait" && round == 0 {
+				result.Starved = 0.25
+				result.Sample.Finished = 99
+			}
+			runs = append(runs, sweep.Run{Knobs: map[string]string{"concurrency": mode}, Repeat: round + 1, Result: result})
+		}
+	}
+	header := &sweep.Header{Plan: sweep.Plan{Axes: []sweep.Axis{{Knob: "concurrency", Values: modes}}, Repeats: 3}}
+	for wide, patterns := range map[bool][]string{
+		false: {
+			`P99 MS +STARVED `, `\nqueues .* 19000.0 +0 % `, `\nocc .* at least 19000.0 +94 % `, `\nno-wait .* - +up to 25 % `,
+		},
+		true: {
+			`\nocc .* at least 19000.00 .* at least 20640.00 +94 % `, `\nno-wait .* - +20640.00 +up to 25 % `,
+			`queues divided by dependencies\n.*\n *3 +(=1.00 \(1.00 to 1.00\) +){3}`,
+			`occ divided by dependencies\n.*\n *3 +(=1.00 \(1.00 to 1.00\) +){2}- `,
+			`no-wait divided by dependencies\n.*\n *3 +(=1.00 \(1.00 to 1.00\) +){2}- `,
+		},
+	} {
+		var text strings.Builder
+		a := &app{&cli.App{Streams: cli.Streams{Out: &text, Err: &text}}}
+		require.NoError(t, a.writeSweep("results", header, runs, wide))
+		for _, pattern := range patterns {
+			require.Regexp(t, pattern, text.String())
+		}
+	}
+}
+
 // This is what `viewline bench merge` prints for the histories of release 1.3.
 func TestResultOfAnEarlierReleaseHasACaveat(t *testing.T) {
 	result := starvedResult()

@@ -443,12 +443,15 @@ func (a *app) writeWideSweep(plan sweep.Plan, runs []sweep.Run) error {
 	names, points := brief.names, brief.points
 	rows := make([][]any, len(points))
 	for i, p := range points {
-		rows[i] = append(knobCells(names, p.Knobs), p.Runs, formatInterval(p.Throughput, 0), formatInterval(p.P50, 2),
-			formatInterval(p.P99, 2), formatInterval(p.AbortsPerCommit, 2), formatIntervalOrDash(p.CPU),
+		rows[i] = append(knobCells(names, p.Knobs), p.Runs, formatInterval(p.Throughput, 0),
+			p50Cell(p.Sample, formatInterval(p.P50, 2)), p99Cell(p.Sample, formatInterval(p.P99, 2)),
+			maxCell(p.Sample, formatMedian(p.Max, 2)), pointStarvedCell(p),
+			formatInterval(p.AbortsPerCommit, 2), formatIntervalOrDash(p.CPU),
 			formatMeasured(p.HottestKey.High > 0, "%.1f %%", 100*p.HottestKey.Median))
 	}
 	columns := slices.Concat(names,
-		[]string{"runs", "commits/s", "p50 ms", "p99 ms", "aborts/commit", "cpu ms/commit", "hottest key"})
+		[]string{"runs", "commits/s", "p50 ms", "p99 ms", "max ms", "starved"},
+		[]string{"aborts/commit", "cpu ms/commit", "hottest key"})
 	if err := a.WriteTable(columns, rows); err != nil {
 		return err
 	}
@@ -460,7 +463,7 @@ func (a *app) writeWideSweep(plan sweep.Plan, runs []sweep.Run) error {
 	}
 	ratios, caveats := comparedRatios(plan, runs, laterOverFirst)
 	for i, of := range ratios {
-		if err := a.writeRatios(names, of, caveats[i]); err != nil {
+		if err := a.writeRatios(names, points, of, caveats[i]); err != nil {
 			return err
 		}
 	}
@@ -481,14 +484,15 @@ func readRows(names []string, points []sweep.Point) (rows [][]any) {
 	for _, p := range points {
 		if r := p.Reads; r != nil {
 			rows = append(rows, append(knobCells(names, p.Knobs),
-				formatInterval(r.P50, 2), formatInterval(r.P99, 2), formatInterval(r.Max, 2), formatInterval(r.Served, 0), formatInterval(r.Failed, 0)))
+				p50Cell(r.Sample, formatInterval(r.P50, 2)), p99Cell(r.Sample, formatInterval(r.P99, 2)),
+				maxCell(r.Sample, formatInterval(r.Max, 2)), formatInterval(r.Served, 0), formatInterval(r.Failed, 0)))
 		}
 	}
 	return rows
 }
 
 // writeRatios prints the ratios between two values of a varied flag.
-func (a *app) writeRatios(names []string, ratios []sweep.Ratio, caveat string) error {
+func (a *app) writeRatios(names []string, points []sweep.Point, ratios []sweep.Ratio, caveat string) error {
 	if len(ratios) == 0 {
 		return nil
 	}
@@ -497,7 +501,7 @@ func (a *app) writeRatios(names []string, ratios []sweep.Ratio, caveat string) e
 	rows := make([][]any, len(ratios))
 	for i, r := range ratios {
 		rows[i] = append(knobCells(others, r.Others), r.Pairs,
-			formatRatio(r.Throughput), formatRatio(r.P50), formatRatio(r.P99), formatRatio(r.CPU))
+			formatRatio(r.Throughput), formatRatio(r.P50), p99RatioCell(points, r), formatRatio(r.CPU))
 	}
 	title := fmt.Sprintf("%s: %s divided by %s", knob, cmp.Or(ratios[0].First, sweep.None), cmp.Or(ratios[0].Second, sweep.None))
 	if caveat != "" {

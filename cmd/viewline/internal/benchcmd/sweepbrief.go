@@ -101,14 +101,23 @@ func (b briefSweep) table() (header []string, rows [][]any) {
 	for _, column := range b.columns {
 		header = append(header, column.heading())
 	}
+	hasStarvation := slices.ContainsFunc(b.points, func(p sweep.Point) bool { return p.Starved.High > 0 })
 	for _, p := range b.points {
 		row := append(knobCells(b.names, p.Knobs), fmt.Sprintf("%9.0f", p.Throughput.Median))
 		for _, column := range b.columns {
 			row = append(row, fmt.Sprintf("%5s", column.cell(p)))
 		}
-		rows = append(rows, append(row, fmt.Sprintf("%6.1f", p.P99.Median), fmt.Sprintf("%13.3f", p.AbortsPerCommit.Median)))
+		row = append(row, fmt.Sprintf("%6s", p99Cell(p.Sample, formatMedian(p.P99, 1))))
+		if hasStarvation {
+			row = append(row, fmt.Sprintf("%7s", pointStarvedCell(p)))
+		}
+		rows = append(rows, append(row, fmt.Sprintf("%13.3f", p.AbortsPerCommit.Median)))
 	}
-	return append(header, "p99 ms", "aborts/commit"), rows
+	header = append(header, "p99 ms")
+	if hasStarvation {
+		header = append(header, "starved")
+	}
+	return append(header, "aborts/commit"), rows
 }
 
 // marksLegend explains the marks of ratios.
