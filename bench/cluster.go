@@ -144,6 +144,7 @@ func startIn(ctx context.Context, binary, directory string, options OwnOptions) 
 	c.Target = TargetOf(access, nil)
 	c.Meter = func(ctx context.Context) (Cost, error) { return MeterOf(c.cluster.Survey(ctx)) }
 	c.Inflict, c.Repair, c.Memory = c.inject, c.repair, c.processes.residentBytes
+	c.cpuTime = c.processes.cpuTime
 	return c, nil
 }
 

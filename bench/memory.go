@@ -43,6 +43,14 @@ func (p *nodeProcesses) add(node process.Node, command *exec.Cmd) {
 	p.pids.Store(name, command.Process.Pid)
 }
 
+// cpuTime returns the CPU time of the running nodes. It is 0 on systems without /proc.
+func (p *nodeProcesses) cpuTime() (total time.Duration) {
+	for _, pid := range p.pids.Range {
+		total += hostload.ReadProcess(pid.(int)).CPU
+	}
+	return total
+}
+
 // residentBytes returns the resident set size of each running node. It returns none on systems without /proc.
 func (p *nodeProcesses) residentBytes() map[string]uint64 {
 	sizes := map[string]uint64{}

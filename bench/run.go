@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/callopt"
@@ -34,7 +35,8 @@ type Target struct {
 	// Memory returns the resident set size of each node in bytes, by name. It is called often, and may be nil.
 	Memory func() map[string]uint64
 
-	clock env.Env // of the clerks; nil except in tests of clock offsets
+	clock   env.Env              // of the clerks; nil except in tests of clock offsets
+	cpuTime func() time.Duration // of the nodes so far, without a request to them; nil except for a Cluster
 }
 
 // operationTimeout bounds a transaction that loads keys, and the wait for operations in flight at the end of a run.
@@ -143,13 +145,21 @@ func (r *run) close() {
 	}
 }
 
+// withCallOptions returns the context of the callers.
+func (r *run) withCallOptions(ctx context.Context) context.Context {
+	ctx = callopt.WithMode(ctx, r.options.Concurrency.clerkMode())
+	return callopt.WithBackoffLimit(callopt.WithBackoff(ctx, r.options.Backoff), r.options.BackoffLimit)
+}
+
 // measure starts the callers, and measures them after the warm-up.
 func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
+	if seat := alternate.SeatOf(ctx); seat != nil {
+		return r.measureInTurns(ctx, target, seat)
+	}
 	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+r.options.Deadline+operationTimeout)
 	defer cancel()
 	defer r.startVerifier(limited)()
-	calling := callopt.WithMode(limited, r.options.Concurrency.clerkMode())
-	calling = callopt.WithBackoffLimit(callopt.WithBackoff(calling, r.options.Backoff), r.options.BackoffLimit)
+	calling := r.withCallOptions(limited)
 	driver := workload.NewDriver(calling)
 	r.callers, r.stopped = make([]*caller, r.options.Callers), make(chan struct{})
 	stop := sync.OnceFunc(func() { r.stopCallers(driver) })

@@ -87,6 +87,10 @@ type Run struct {
 	BusyRetries int `json:"busy_retries,omitempty"`
 	// NewCluster is set if the cluster was started for this run, so that its memory is due to this run alone.
 	NewCluster bool `json:"new_cluster,omitempty"`
+	// InTurns is set if the run took short turns with another; see Options.Alternate. Its throughput, latency and series
+	// are then those of the turns' timed parts. RestCores is the number of cores that its nodes used between them.
+	InTurns   bool    `json:"in_turns,omitempty"`
+	RestCores float64 `json:"rest_cores,omitempty"`
 	// Took is what the run used of Options.Budget. It includes the start of its cluster, and any discarded attempts since
 	// the previous run. It is 0 in the files of release 1.3.0 and earlier.
 	Took time.Duration `json:"took_ns,omitempty"`

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/internal/testkit/benchcli"
 )
@@ -31,6 +32,9 @@ type Options struct {
 	// IsPrecise ends the sweep if it returns true after a round, from round RepeatsForInterval on. It should test the
 	// width of the intervals: a sweep that ends once it sees a difference finds too many. It may be nil.
 	IsPrecise func([]Run) bool
+	// Alternate optionally names an axis with two values. Their clusters then run at once and take short turns, which
+	// cancels more of the machine's drift. Only closed loops without faults do so, and their calls must be short.
+	Alternate string
 	// Setting returns the setting for one value of each axis, or an error if the combination is invalid.
 	Setting func(knobs map[string]string) (Setting, error)
 	// Binary is the viewline program whose clusters are measured, and Viewline its version. By default, Measure asks the
@@ -67,6 +71,9 @@ type system interface {
 type localCluster struct{ *bench.Cluster }
 
 func (c localCluster) run(ctx context.Context, load bench.Options) (*bench.Result, error) {
+	if alternate.SeatOf(ctx) != nil { // no run follows on this cluster
+		return bench.Run(ctx, c.Target, load)
+	}
 	return runAndDelete(ctx, c.Target, load)
 }
 
@@ -186,6 +193,10 @@ func measure(ctx context.Context, options Options, start starter) (header *Heade
 	if err != nil {
 		return nil, nil, err
 	}
+	alternated, err := options.alternateAxis()
+	if err != nil {
+		return nil, nil, err
+	}
 	header = &Header{Format: Format, Began: time.Now().UTC(), Machine: CurrentMachine(options.Viewline), Plan: *plan}
 	file, runs, err := open(options.Directory, header, options.certainRounds(nil))
 	if err != nil {
@@ -196,6 +207,8 @@ func measure(ctx context.Context, options Options, start starter) (header *Heade
 	if options.Target != nil {
 		clusters.prefix = bench.NewPrefix()
 	}
+	turns := newAlternation(alternated, clusters)
+	steps = turns.pairUp(steps)
 	stored := map[string]*Run{}
 	for _, run := range runs {
 		stored[step{Setting: variant{knobs: run.Knobs}, Round: run.Repeat}.String()] = &run
@@ -222,7 +235,7 @@ func measure(ctx context.Context, options Options, start starter) (header *Heade
 				progress.planned += loadTime(s)
 			}
 			progress.done += loadTime(s)
-			return clock.time(s, func() (Run, error) { return clusters.run(ctx, s) })
+			return clock.time(s, func() (Run, error) { return turns.run(ctx, s) })
 		},
 	})
 	header.Plan.Repeats = options.certainRounds(runs)

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -308,4 +309,28 @@ func TestBenchBackends(t *testing.T) {
 	require.Regexp(t, `\nfailover +ms +\d{3,} +\d{3,} +\?`, got.out)
 	require.Contains(t, got.out, "too few repeats to compare: throughput, median latency, p99 latency, failover.")
 	requireEmpty(t, temporary)
+}
+
+func TestBenchBackendsIsASweepInTurns(t *testing.T) {
+	directory := t.TempDir()
+	command := []string{"bench", "backends", directory, "--budget", "1ms", "--duration", "500ms"}
+	first := execute(t, "", command...)
+	require.Equal(t, cli.ExitOK, first.code, first.err)
+	_, runs, err := sweep.Read(directory)
+	require.NoError(t, err)
+	require.Len(t, runs, 6, "the budget allows only the first round")
+	for _, run := range runs {
+		require.Equal(t, bench.Serializable, run.Result.Verdict)
+		require.Equal(t, len(run.Load.Faults) == 0, run.InTurns)
+		require.True(t, run.NewCluster)
+	}
+	if runtime.GOOS == "linux" {
+		require.True(t, slices.ContainsFunc(runs, func(run sweep.Run) bool { return run.RestCores > 0 }))
+	}
+
+	again := execute(t, "", command...)
+	require.Equal(t, first.out, again.out)
+	require.NotContains(t, again.err, " left")
+	report := execute(t, "", "bench", "report", directory)
+	require.Equal(t, cli.ExitOK, report.code, report.err)
 }

@@ -38,6 +38,8 @@ func TestBenchUsageErrors(t *testing.T) {
 		{"bench backends --repeats 0", "0 repeats"},
 		{"bench backends --duration 0", "must be greater than 200ms"},
 		{"bench backends --duration 1ms", "must be greater than 200ms"},
+		{"bench backends --budget 0", "must be positive"},
+		{"bench backends --precision 5", "must be a percentage"},
 		{"bench backends --replicas 2", "needs 3 replicas or more"},
 		{"bench backends --coordinators 127.0.0.1:1", "omit --coordinators"},
 		{"bench replicatoin", "did you mean replication"},

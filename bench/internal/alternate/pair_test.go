@@ -107,7 +107,7 @@ func TestRestWarning(t *testing.T) {
 	names := [2]string{"VR", "Raft"}
 	require.Empty(t, RestWarning(names, [2]float64{0.5, 0.53}, 2))
 	require.Empty(t, RestWarning(names, [2]float64{0.1, 0.3}, 16))
-	require.Equal(t, "between its turns, Raft used 0.30 cores and VR 0.10, which may favor Raft by about 10 %",
+	require.Equal(t, "between its turns, Raft used 0.30 cores and VR 0.10, which may favor Raft by up to 10 %",
 		RestWarning(names, [2]float64{0.1, 0.3}, 2))
 	require.Contains(t, RestWarning(names, [2]float64{0.3, 0.1}, 2), "favor VR")
 }

@@ -17,6 +17,6 @@ func RestWarning(names [2]string, restCores [2]float64, cores int) string {
 	if share <= restShareMax {
 		return ""
 	}
-	return fmt.Sprintf("between its turns, %s used %.2f cores and %s %.2f, which may favor %[1]s by about %.0[5]f %%",
+	return fmt.Sprintf("between its turns, %s used %.2f cores and %s %.2f, which may favor %[1]s by up to %.0[5]f %%",
 		names[favored], restCores[favored], names[1-favored], restCores[1-favored], 100*share)
 }

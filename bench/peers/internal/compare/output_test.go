@@ -78,7 +78,7 @@ func TestNotesNameTheTurnsAndTheWorkAtRest(t *testing.T) {
 	r := resultsOf(1, 100, 100)
 	require.Equal(t, []string{"The systems took short turns in these rows: put."}, r.summary().Notes[2:])
 	r.Rows[0].Pairs[0].Peer.RestCores = 0.4
-	require.Equal(t, "put: between its turns, etcd used 0.20 cores and viewline 0.00, which may favor etcd by about 10 %.",
+	require.Equal(t, "put: between its turns, etcd used 0.20 cores and viewline 0.00, which may favor etcd by up to 10 %.",
 		r.summary().Notes[3])
 }
 

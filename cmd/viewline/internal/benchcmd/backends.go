@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 // The loads of `viewline bench backends`, as values of loadKnob. They differ in their callers.
@@ -26,26 +25,42 @@ const (
 // failoverAt is the time of the fault in failoverLoad.
 const failoverAt = 200 * time.Millisecond
 
-const backendsHelp = `Answer "VR or Raft?" for this machine, in about six minutes. Both backends run the same
+// The defaults favor many short rounds, because new clusters differ more than the turns of one do. The budget leaves
+// room for a last round that takes longer than expected.
+const (
+	backendsDuration = 1500 * time.Millisecond
+	backendsBudget   = 270 * time.Second
+)
+
+const backendsHelp = `Answer "VR or Raft?" for this machine, within five minutes. Both backends run the same
 transactions, which read and write one key on each of two shards, in temporary clusters with the
-settings of a new cluster. The runs are interleaved, and verified as in viewline bench:
+settings of a new cluster. The runs are verified as in viewline bench:
 
   throughput  commits per second with 64 callers
   latency     the median and the 99th percentile with one caller
   failover    the longest call when the primary of a shard is killed
 
-A backend is called better only if the 95% confidence interval of the ratio excludes 1.
+Each round has its own seed and new clusters. For throughput and latency, both clusters run at once
+and take turns of about 0.2s, so that a drift in machine speed affects them equally.
+
+The rounds end at the first of three limits: --repeats, --precision and --budget. Without any of
+them, the budget is 4m30s. --precision applies to the ratio of throughput.
+
+A backend is better in a figure if the ratio's 95% confidence interval excludes 1, even when it is
+widened to hold for all four figures. Otherwise the backends are equal if that interval is within
+10% of 1, or else the figure is inconclusive.
 
 The runs are a sweep. With DIR they are saved there, so that the same command resumes after an
-interrupt, or prints the result again. viewline bench report plots their throughput and latency,
-but does not compare failover.`
+interrupt, or prints the result again, and a higher limit adds rounds. viewline bench report plots
+their throughput and latency, but does not compare failover.`
 
 func (a *app) benchBackendsCommand() *cobra.Command {
 	f, s := &sweepFlags{}, newSingleRun()
 	command := &cobra.Command{
 		Use: "backends [DIR]", Short: "Compare VR and Raft in throughput, latency and failover", Long: backendsHelp,
 		Example: `  viewline bench backends
-  viewline bench backends results --replicas 5`,
+  viewline bench backends results --replicas 5
+  viewline bench backends results --precision 2% --budget 20m`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			defer a.CancelOnClosedOutput(cmd)()
@@ -58,12 +73,20 @@ func (a *app) benchBackendsCommand() *cobra.Command {
 				return cli.Usagef("invalid --duration %v: must be greater than %v, when the failover runs kill a primary",
 					f.Duration, failoverAt)
 			}
+			changed := cmd.Flags().Changed
+			if !slices.ContainsFunc([]string{"repeats", "precision", "budget"}, changed) {
+				f.budget = backendsBudget
+			}
+			if err := f.applyStopping(changed); err != nil {
+				return err
+			}
 			return a.benchBackends(cmd, f, arguments)
 		},
 	}
 	flags := command.Flags()
-	flags.IntVar(&f.repeats, "repeats", 9, "number of runs of each backend and load")
-	flags.DurationVar(&f.Duration, "duration", 3*time.Second, "measured time of each run")
+	flags.IntVar(&f.repeats, "repeats", openEndedRepeats, "number of rounds, each with one run per backend and load")
+	f.addStopping(flags)
+	flags.DurationVar(&f.Duration, "duration", backendsDuration, "time of each run after its warm-up")
 	flags.AddFlag(s.flags.Lookup("replicas"))
 	flags.AddFlag(s.flags.Lookup("regions"))
 	return command
@@ -77,6 +100,8 @@ func (a *app) benchBackends(cmd *cobra.Command, f *sweepFlags, arguments []strin
 		{Knob: "backend", Values: []string{"vr", "raft"}},
 		{Knob: loadKnob, Values: []string{throughputLoad, latencyLoad, failoverLoad}},
 	}
+	f.alternate = "backend"
+	f.intervals = backendThroughput
 	if len(arguments) > 0 {
 		return a.measureSweep(cmd.Context(), f, fixed, axes, arguments[0], a.writeBackends)
 	}
@@ -89,88 +114,14 @@ func (a *app) benchBackends(cmd *cobra.Command, f *sweepFlags, arguments []strin
 	return errors.Join(err, os.RemoveAll(directory))
 }
 
-// backendFigure is a row of the comparison.
-type backendFigure struct {
-	Name string         `json:"name"`
-	Unit string         `json:"unit"`
-	VR   sweep.Interval `json:"vr"`
-	Raft sweep.Interval `json:"raft"`
-	// Ratio divides Raft's runs by VR's, round by round.
-	Ratio sweep.Interval `json:"raft_over_vr"`
-	// Better is "VR", "Raft", or empty unless the ratio is a difference.
-	Better string `json:"better"`
+// backendThroughput returns the estimate to which --precision applies, if there is one.
+func backendThroughput(runs []sweep.Run) (estimates []ratio.Estimate) {
+	for _, r := range sweep.Ratios(runsOfLoad(runs, throughputLoad), "backend", "raft", "vr") {
+		estimates = append(estimates, throughputOf(r))
+	}
+	return estimates
 }
 
-// backendFigures omits a load that lacks a run on either backend.
-func backendFigures(runs []sweep.Run) (figures []backendFigure) {
-	for _, ratio := range sweep.Ratios(runs, "backend", "raft", "vr") {
-		load := ratio.Others[loadKnob]
-		otherLoad := func(run sweep.Run) bool { return run.Knobs[loadKnob] != load }
-		points := sweep.Summarise(slices.DeleteFunc(slices.Clone(runs), otherLoad)) // sorted by name
-		raft, vr := points[0], points[1]
-		switch load {
-		case throughputLoad:
-			figures = slices.Insert(figures, 0,
-				newBackendFigure("throughput", "commits/s", vr.Throughput, raft.Throughput, ratio.Throughput))
-		case latencyLoad:
-			figures = append(figures, newBackendFigure("median latency", "ms", vr.P50, raft.P50, ratio.P50),
-				newBackendFigure("p99 latency", "ms", vr.P99, raft.P99, ratio.P99))
-		case failoverLoad:
-			figures = append(figures, newBackendFigure("failover", "ms", vr.Max, raft.Max, ratio.Max))
-		}
-	}
-	return figures
-}
-
-func newBackendFigure(name, unit string, vr, raft, ratio sweep.Interval) backendFigure {
-	f := backendFigure{Name: name, Unit: unit, VR: vr, Raft: raft, Ratio: ratio}
-	switch finding := judge(ratio); {
-	case !finding.IsDifference():
-	case (finding == benchcli.Lower) == (unit == "ms"):
-		f.Better = "Raft"
-	default:
-		f.Better = "VR"
-	}
-	return f
-}
-
-// writeBackends prints a row for each figure, and the answer.
-func (a *app) writeBackends(header *sweep.Header, runs []sweep.Run) error {
-	figures := backendFigures(runs)
-	if a.Output == "json" {
-		return a.WriteJSON(map[string]any{"machine": header.Machine, "figures": figures, "warning": sweep.Warning(runs)})
-	}
-	a.warn(sweep.Warning(runs))
-	var rows [][]any
-	var sentences []string
-	names := map[string][]string{} // of the figures, by sentence
-	for _, f := range figures {
-		digits := 0
-		if f.VR.Median < 100 {
-			digits = 2
-		}
-		rows = append(rows, []any{
-			f.Name, f.Unit, formatMedian(f.VR, digits), formatMedian(f.Raft, digits), formatRatio(f.Ratio),
-		})
-		sentence := f.Better + " is better in"
-		if judge(f.Ratio) == benchcli.TooFewRepeats {
-			sentence = "There are too few repeats to compare"
-		} else if f.Better == "" {
-			sentence = "The runs show no difference in"
-		}
-		if names[sentence] == nil {
-			sentences = append(sentences, sentence)
-		}
-		names[sentence] = append(names[sentence], f.Name)
-	}
-	if err := a.WriteTable([]string{"figure", "unit", "vr", "raft", "raft ÷ vr"}, rows); err != nil {
-		return err
-	}
-	text := "\n"
-	for _, sentence := range sentences {
-		text += sentence + ": " + strings.Join(names[sentence], ", ") + ".\n"
-	}
-	_, err := fmt.Fprintf(a.Out, "%s\nmedians, and from %d repeats the ratio's 95%% confidence interval; %s\n",
-		text, sweep.RepeatsForInterval, benchcli.MarksLegend)
-	return err
+func runsOfLoad(runs []sweep.Run, load string) []sweep.Run {
+	return slices.DeleteFunc(slices.Clone(runs), func(run sweep.Run) bool { return run.Knobs[loadKnob] != load })
 }

@@ -28,31 +28,6 @@ func TestBriefOutput(t *testing.T) {
 		`\nThe cluster made 1000 commits/s; the largest part of the latency was "queues" \(70 %\).\n$`, text.String())
 }
 
-func TestBackendsAnswer(t *testing.T) {
-	var runs []sweep.Run
-	for round := 1; round <= 6; round++ {
-		for _, load := range []string{throughputLoad, latencyLoad, failoverLoad} {
-			for backend, result := range map[string]*bench.Result{
-				"vr":   {CommitsPerSecond: 1000, P50: 2 * time.Millisecond, P99: 4 * time.Millisecond, Max: 400 * time.Millisecond},
-				"raft": {CommitsPerSecond: 800, P50: time.Millisecond, P99: time.Duration(round) * time.Millisecond, Max: time.Second},
-			} {
-				runs = append(runs, sweep.Run{Knobs: map[string]string{"backend": backend, loadKnob: load}, Repeat: round, Result: result})
-			}
-		}
-	}
-	for count, want := range map[int]string{
-		36: `(?s)\nthroughput +commits/s +1000 +800 +0.80\n.*\nfailover +ms +400 +1000 +2.50\n\nVR is better in: throughput, failover.\n` +
-			`Raft is better in: median latency.\nThe runs show no difference in: p99 latency.\n`,
-		30: `\n\nThere are too few repeats to compare: throughput, median latency, p99 latency, failover.\n\n`,
-		3:  `\n\nThere are too few repeats to compare: throughput.\n`,
-	} {
-		var text strings.Builder
-		a := &app{&cli.App{Streams: cli.Streams{Out: &text, Err: &text}}}
-		require.NoError(t, a.writeBackends(&sweep.Header{}, runs[:count]))
-		require.Regexp(t, want, text.String())
-	}
-}
-
 func TestAnOldClusterRefusesModesThatItLacks(t *testing.T) {
 	old := existingCluster{replicas: []operator.Replica{{Group: 1, Serving: true, Format: 4}}}
 	require.NoError(t, old.checkMode(bench.OCC))

@@ -47,6 +47,8 @@ type sweepFlags struct {
 	discards bool             // the directory is temporary, so the sweep cannot resume
 	note     func(string)     // reports ignored properties of a YCSB file; may be nil
 	existing *existingCluster // nil: the sweep starts its clusters
+
+	alternate string // as in sweep.Options
 }
 
 func (a *app) benchSweepCommand() *cobra.Command {
@@ -148,6 +150,7 @@ func (a *app) measureSweep(
 	defer progress.Clear()
 	options := sweep.Options{Directory: directory, Axes: axes, Repeats: f.repeats, BusyRetries: f.retries}
 	f.limit(&options)
+	options.Alternate = f.alternate
 	if f.existing != nil {
 		options.Target, options.TargetName = &f.existing.target, f.existing.String()
 	}

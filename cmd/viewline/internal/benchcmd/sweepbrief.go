@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
 	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
@@ -91,10 +90,6 @@ func (c ratioColumn) cell(point sweep.Point) string {
 }
 
 func throughputOf(r sweep.Ratio) ratio.Estimate { return ratio.Estimate(r.Throughput.Estimate) }
-
-func judge(ratio sweep.Interval) benchcli.Finding {
-	return benchcli.Judge(ratio.Low, ratio.High, ratio.Known)
-}
 
 func (b briefSweep) table() (header []string, rows [][]any) {
 	header = slices.Concat(b.names, []string{"commits/s"})
