@@ -90,3 +90,38 @@ func TestRatios(t *testing.T) {
 	stuck := []Run{sample(1, 5, "a", "1"), sample(1, 0, "a", "2")}
 	require.Equal(t, Interval{}, Ratios(stuck, "a", "1", "2")[0].Throughput, "nothing is divided by 0")
 }
+
+// One caller completes two calls of 450 ms in a second, and one of 510 ms. The true ratio is 0.88.
+func TestRatioOfFewCallsIsWide(t *testing.T) {
+	for _, callers := range []int64{1, 64} {
+		var runs []Run
+		for round := 1; round <= 6; round++ {
+			for _, think := range []time.Duration{450 * time.Millisecond, 510 * time.Millisecond} {
+				calls := callers * int64(time.Second/think)
+				run := sample(round, float64(calls), "think", think.String())
+				run.Result.Seconds = 1
+				run.Result.Sample = &bench.Sample{Finished: uint64(calls)}
+				run.Result.Time = &bench.Breakdown{Operations: calls, Function: think}
+				runs = append(runs, run)
+			}
+		}
+		r := Ratios(runs, "think", "510ms", "450ms")[0]
+		require.Greater(t, r.Throughput.Estimate.High, 0.88)
+		require.Zero(t, r.P99.Estimate, "too few calls")
+		require.Equal(t, 0.5, r.P99.Median)
+	}
+}
+
+func TestRatioOfLowerBounds(t *testing.T) {
+	for cutOff, isKept := range map[string]bool{"slow": true, "fast": false} {
+		var runs []Run
+		for round := 1; round <= 3; round++ {
+			runs = append(runs, sample(round, 300, "mode", "slow"), sample(round, 100, "mode", "fast"))
+		}
+		for _, run := range runs {
+			run.Result.Sample = &bench.Sample{Finished: 100, P99IsLowerBound: run.Knobs["mode"] == cutOff}
+		}
+		require.Equal(t, isKept, Ratios(runs, "mode", "slow", "fast")[0].P99.Estimate.Pairs > 0)
+		require.Equal(t, isKept, Ratios(runs, "mode", "fast", "slow")[0].P99.Estimate.Pairs > 0)
+	}
+}

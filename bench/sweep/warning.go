@@ -64,20 +64,10 @@ func doubts() []doubt {
 	}
 }
 
-// edgeCallsMin is the number of calls in sequence that a measurement must have room for. Each end of it cuts through a
-// call, so a count may be off by one for each sequence.
-const edgeCallsMin = 10
+// resolutionMax is the resolution above which a run has too few calls.
+const resolutionMax = 0.1
 
-// hasCoarseThroughput reports whether the calls at the ends of the measurement may change the throughput by a tenth.
-// Waiting does not count, because callers that wait for each other form one sequence.
-func hasCoarseThroughput(r Run) bool {
-	b := r.Result.Time
-	if r.Result.Sample == nil || b == nil {
-		return false
-	}
-	work := b.Function + b.Reads + b.Timestamp + b.Commit
-	return b.Operations < edgeCallsMin || edgeCallsMin*work.Seconds() > r.Result.Seconds
-}
+func hasCoarseThroughput(r Run) bool { return resolution(r) > resolutionMax }
 
 // hasUnfinishedTail reports whether the end of the measurement cut off a call so long that it may have lasted much
 // longer still. The warning of starvation includes that.

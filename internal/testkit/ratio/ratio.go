@@ -45,8 +45,12 @@ type Estimate struct {
 	High float64 `json:"high"`
 	// Deviation is the standard deviation of the ratios' natural logarithms.
 	Deviation float64 `json:"log_deviation"`
-	Verdict   string  `json:"verdict"`
-	// Rounds is the total that would give a verdict, if Mean and Deviation stay as they are. It is 0 if there is one.
+	// Resolution is the relative error of rounding to whole calls. It may be the same in every round, so the interval
+	// is at least this wide on each side.
+	Resolution float64 `json:"resolution,omitempty"`
+	Verdict    string  `json:"verdict"`
+	// Rounds is the total that would give a verdict, if Mean and Deviation stay as they are. It is 0 if there is one,
+	// or if Resolution allows none.
 	Rounds int `json:"rounds_to_settle,omitempty"`
 }
 
@@ -64,6 +68,14 @@ func Of(ratios []float64) Estimate {
 	e := Estimate{Pairs: len(logs), Mean: math.Exp(stats.Mean(logs))}
 	if e.Pairs > 1 {
 		e.Deviation = stats.StdDev(logs)
+	}
+	return e.Among(1)
+}
+
+// WithResolution returns the estimate of ratios whose figures were rounded by up to this fraction.
+func (e Estimate) WithResolution(resolution float64) Estimate {
+	if e.Pairs > 0 {
+		e.Resolution = resolution
 	}
 	return e.Among(1)
 }
@@ -92,6 +104,7 @@ func (e Estimate) interval(rate float64) (low, high float64) {
 	quantile := stats.InvCDF(stats.TDist{V: float64(e.Pairs - 1)})(1 - rate/2)
 	// Two pairs among many ratios can exceed the range of a float64, which JSON could not encode.
 	factor := min(math.Exp(quantile*e.Deviation/math.Sqrt(float64(e.Pairs))), 1e6)
+	factor = max(factor, 1+e.Resolution)
 	return e.Mean / factor, e.Mean * factor
 }
 
@@ -112,6 +125,9 @@ func verdict(pairs int, low, high float64) string {
 func (e Estimate) roundsToSettle(rate float64) int {
 	distance := math.Abs(math.Log(e.Mean))
 	halfWidth := max(distance, math.Log(Margin)-distance)
+	if halfWidth <= math.Log1p(e.Resolution) {
+		return 0
+	}
 	first := max(e.Pairs+1, PairsMin)
 	return first + sort.Search(max(roundsMax-first, 0), func(more int) bool {
 		pairs := float64(first + more)
@@ -126,6 +142,23 @@ func (e Estimate) Precision() float64 {
 		return math.Inf(1)
 	}
 	return e.High/e.Mean - 1
+}
+
+// IsCoarse reports whether Resolution determines the interval, so that more rounds would not narrow it.
+func (e Estimate) IsCoarse() bool {
+	return e.Resolution > 0 && e.Pairs >= PairsMin && e.High <= e.Mean*(1+e.Resolution)
+}
+
+// Remedy says what would settle all of these estimates that are inconclusive, as in "about 30 rounds".
+func Remedy(estimates ...Estimate) string {
+	rounds := 0
+	for _, e := range estimates {
+		if e.Verdict == Inconclusive && e.Rounds == 0 {
+			return "only a longer --duration"
+		}
+		rounds = max(rounds, e.Rounds)
+	}
+	return fmt.Sprintf("about %d rounds", rounds)
 }
 
 // Mark returns the sign that precedes the ratio in a table. Legend explains it.

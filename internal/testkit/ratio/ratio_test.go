@@ -78,3 +78,16 @@ func TestWidestIntervalHasJSON(t *testing.T) {
 	_, err := json.Marshal(ratio.Of([]float64{1e-3, 1e3}).Among(1000))
 	assert.NoError(t, err)
 }
+
+func TestRoundsDoNotRemoveAnErrorOfRounding(t *testing.T) {
+	exact := ratio.Of(slices.Repeat([]float64{0.75}, 50))
+	assert.False(t, exact.IsCoarse())
+	coarse := exact.WithResolution(0.5).Among(3)
+	assert.Equal(t, "?0.75 (0.50 to 1.12)", coarse.Mark()+coarse.String())
+	assert.True(t, coarse.IsCoarse())
+
+	noisy := ratio.Of([]float64{0.5, 1, 2}).WithResolution(0.01)
+	assert.False(t, noisy.IsCoarse())
+	assert.Regexp(t, `^about \d+ rounds$`, ratio.Remedy(exact, noisy))
+	assert.Equal(t, "only a longer --duration", ratio.Remedy(noisy, coarse))
+}

@@ -76,23 +76,26 @@ func atKnobs(knobs map[string]string) string {
 
 // inconclusiveRatios counts the ratios that the table marks as inconclusive, or returns "".
 func inconclusiveRatios(ratios []sweep.Ratio) string {
-	var rounds []int
-	for _, r := range ratios {
-		if e := throughputOf(r); e.Verdict == ratio.Inconclusive {
-			rounds = append(rounds, e.Rounds)
-		}
-	}
-	switch {
-	case len(rounds) == 0:
+	estimates := slices.DeleteFunc(throughputsOf(ratios), func(e ratio.Estimate) bool {
+		return e.Verdict != ratio.Inconclusive
+	})
+	switch remedy := ratio.Remedy(estimates...); {
+	case len(estimates) == 0:
 		return ""
 	case len(ratios) == 1:
-		return fmt.Sprintf("The ratio is inconclusive; about %d rounds would settle it.", rounds[0])
-	case len(rounds) == 1:
-		return fmt.Sprintf("1 of %d ratios is inconclusive; about %d rounds would settle it.", len(ratios), rounds[0])
+		return fmt.Sprintf("The ratio is inconclusive; %s would settle it.", remedy)
+	case len(estimates) == 1:
+		return fmt.Sprintf("1 of %d ratios is inconclusive; %s would settle it.", len(ratios), remedy)
 	default:
-		return fmt.Sprintf("%d of %d ratios are inconclusive; about %d rounds would settle them.",
-			len(rounds), len(ratios), slices.Max(rounds))
+		return fmt.Sprintf("%d of %d ratios are inconclusive; %s would settle them.", len(estimates), len(ratios), remedy)
 	}
+}
+
+func throughputsOf(ratios []sweep.Ratio) (estimates []ratio.Estimate) {
+	for _, r := range ratios {
+		estimates = append(estimates, throughputOf(r))
+	}
+	return estimates
 }
 
 // fastestModes returns a sentence for each setting of the other knobs in which every mode was measured.
@@ -138,8 +141,8 @@ func fastestMode(leads []sweep.Ratio, among int) string {
 	chosen := func(r sweep.Ratio) ratio.Estimate { return throughputOf(r).Among(among) }
 	r := slices.MaxFunc(leads, func(p, q sweep.Ratio) int {
 		a, b := chosen(p), chosen(q)
-		isEqual := map[string]int{ratio.Equal: 1}
-		return cmp.Or(a.Rounds-b.Rounds, isEqual[a.Verdict]-isEqual[b.Verdict], cmp.Compare(b.Mean, a.Mean))
+		weakness := map[string]int{ratio.Equal: 1, ratio.Inconclusive: 2}
+		return cmp.Or(weakness[a.Verdict]-weakness[b.Verdict], a.Rounds-b.Rounds, cmp.Compare(b.Mean, a.Mean))
 	})
 	switch e, where := chosen(r), atKnobs(r.Others); e.Verdict {
 	case ratio.Differs:
@@ -148,7 +151,7 @@ func fastestMode(leads []sweep.Ratio, among int) string {
 	case ratio.Equal:
 		return fmt.Sprintf("The leading modes%s, %s and %s, are equal within 10 %%.", where, r.First, r.Second)
 	default:
-		return fmt.Sprintf("Whether %s or %s is faster%s is inconclusive; about %d rounds would settle it.",
-			r.First, r.Second, where, e.Rounds)
+		return fmt.Sprintf("Whether %s or %s is faster%s is inconclusive; %s would settle it.",
+			r.First, r.Second, where, ratio.Remedy(e))
 	}
 }

@@ -23,7 +23,7 @@ func modeRuns(rounds int, occ, queues, dependencies []float64) (sweep.Plan, []sw
 			if rates != nil {
 				runs = append(runs, sweep.Run{
 					Knobs: map[string]string{axis.Knob: axis.Values[i]}, Repeat: round + 1,
-					Result: &bench.Result{CommitsPerSecond: rates[round%len(rates)]},
+					Result: &bench.Result{CommitsPerSecond: rates[round%len(rates)], Seconds: 1},
 				})
 			}
 		}

@@ -2,7 +2,6 @@ package benchcmd
 
 import (
 	"fmt"
-	"maps"
 	"time"
 
 	"github.com/viewline/viewline/bench"
@@ -48,19 +47,6 @@ func pointStarvedCell(p sweep.Point) string {
 		return "up to " + benchcli.FormatShare(p.Starved.High)
 	}
 	return starvedCell(p.Setting.Load, p.Sample, p.Starved.Median)
-}
-
-// p99RatioCell formats the ratio of two p99s, or returns a dash if either lacks calls or is only a lower bound.
-func p99RatioCell(points []sweep.Point, r sweep.Ratio) string {
-	for _, p := range points {
-		others := maps.Clone(p.Knobs)
-		delete(others, r.Knob)
-		isCompared := maps.Equal(others, r.Others) && (p.Knobs[r.Knob] == r.First || p.Knobs[r.Knob] == r.Second)
-		if isCompared && p.Sample != nil && (!p.Sample.SupportsP99() || p.Sample.P99IsLowerBound) {
-			return "-"
-		}
-	}
-	return formatRatio(r.P99)
 }
 
 // latencyCells returns the p50, the p99 and the maximum of a run, in milliseconds.

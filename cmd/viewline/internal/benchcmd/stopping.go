@@ -1,9 +1,11 @@
 package benchcmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -76,8 +78,16 @@ func (s *stopping) isOpenEnded() bool { return s.precision > 0 || s.budget > 0 }
 func (s *stopping) limit(options *sweep.Options) {
 	options.Budget = s.budget
 	if s.precision > 0 {
-		options.IsPrecise = func(runs []sweep.Run) bool { return s.widest(runs) <= float64(s.precision) }
+		options.IsPrecise = func(runs []sweep.Run) bool {
+			estimates := s.intervals(runs)
+			return len(estimates) > 0 && !slices.ContainsFunc(estimates, s.needsRounds)
+		}
 	}
+}
+
+// needsRounds reports whether an interval is too wide, and more rounds would narrow it.
+func (s *stopping) needsRounds(e ratio.Estimate) bool {
+	return e.Precision() > float64(s.precision) && !e.IsCoarse()
 }
 
 // widest returns the precision that the runs have reached, which is infinite unless they have intervals.
@@ -95,9 +105,7 @@ func (s *stopping) widest(runs []sweep.Run) (widest float64) {
 // throughputEstimates returns the ratios of a sweep's table or, if it has none, the throughput of each setting.
 func throughputEstimates(axes []sweep.Axis, runs []sweep.Run) (estimates []ratio.Estimate) {
 	for _, column := range ratioColumns(axes, runs) {
-		for _, r := range column.ratios {
-			estimates = append(estimates, throughputOf(r))
-		}
+		estimates = append(estimates, throughputsOf(column.ratios)...)
 	}
 	if len(estimates) > 0 {
 		return estimates
@@ -105,7 +113,8 @@ func throughputEstimates(axes []sweep.Axis, runs []sweep.Run) (estimates []ratio
 	rates := map[string][]float64{}
 	for _, run := range runs {
 		setting := sweep.KnobsOf(run.Knobs)
-		rates[setting] = append(rates[setting], run.Result.CommitsPerSecond)
+		rate := cmp.Or(run.Result.CommitsPerSecond, 1/run.Result.Seconds) // as in a ratio, 0 counts as one commit
+		rates[setting] = append(rates[setting], rate)
 	}
 	for _, of := range rates {
 		estimates = append(estimates, ratio.Of(of))
@@ -132,7 +141,9 @@ func (f *sweepFlags) stoppingNote(rounds int, runs []sweep.Run) string {
 		return ""
 	}
 	limit := "--budget"
-	if rounds >= f.repeats {
+	if !slices.ContainsFunc(f.intervals(runs), f.needsRounds) {
+		limit = "--duration, in a new directory"
+	} else if rounds >= f.repeats {
 		limit = "--repeats"
 	}
 	reached := fmt.Sprintf("the widest interval is ±%.1f%%", 100*widest)

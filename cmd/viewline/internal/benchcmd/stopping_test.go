@@ -65,3 +65,19 @@ func TestPrecisionTestsTheWidthOfEveryInterval(t *testing.T) {
 		}
 	}
 }
+
+func TestPrecisionThatNoRoundCanReach(t *testing.T) {
+	f, err := parseStopping("--precision", "5%")
+	require.NoError(t, err)
+	var options sweep.Options
+	f.limit(&options)
+	f.intervals = func([]sweep.Run) []ratio.Estimate {
+		return []ratio.Estimate{ratio.Of([]float64{2, 2, 2}).WithResolution(0.2)}
+	}
+	assert.True(t, options.IsPrecise(nil))
+	assert.Contains(t, f.stoppingNote(6, nil), "±20.0%; raise --duration")
+
+	_, runs := modeRuns(6, []float64{0}, nil, nil)
+	f.intervals = func(runs []sweep.Run) []ratio.Estimate { return throughputEstimates(nil, runs) }
+	assert.True(t, options.IsPrecise(runs), "a goodput that is always 0")
+}

@@ -466,7 +466,7 @@ func (a *app) writeWideSweep(plan sweep.Plan, runs []sweep.Run) error {
 	}
 	ratios, caveats := comparedRatios(plan, runs, laterOverFirst)
 	for i, of := range ratios {
-		if err := a.writeRatios(names, points, of, caveats[i]); err != nil {
+		if err := a.writeRatios(names, of, caveats[i]); err != nil {
 			return err
 		}
 	}
@@ -495,7 +495,7 @@ func readRows(names []string, points []sweep.Point) (rows [][]any) {
 }
 
 // writeRatios prints the ratios between two values of a varied flag.
-func (a *app) writeRatios(names []string, points []sweep.Point, ratios []sweep.Ratio, caveat string) error {
+func (a *app) writeRatios(names []string, ratios []sweep.Ratio, caveat string) error {
 	if len(ratios) == 0 {
 		return nil
 	}
@@ -504,7 +504,7 @@ func (a *app) writeRatios(names []string, points []sweep.Point, ratios []sweep.R
 	rows := make([][]any, len(ratios))
 	for i, r := range ratios {
 		rows[i] = append(knobCells(others, r.Others), r.Pairs,
-			formatRatio(r.Throughput), formatRatio(r.P50), p99RatioCell(points, r), formatRatio(r.CPU))
+			formatRatio(r.Throughput), formatRatio(r.P50), formatRatio(r.P99), formatRatio(r.CPU))
 	}
 	title := fmt.Sprintf("%s: %s divided by %s", knob, cmp.Or(ratios[0].First, sweep.None), cmp.Or(ratios[0].Second, sweep.None))
 	if caveat != "" {
