@@ -90,7 +90,7 @@ func (t *timeline) countCall(due, begun, now time.Time, call CallStats) activity
 		return activity{}
 	}
 	// Only the arrivals of an open loop are independent of how long the calls take.
-	if (t.isOpenLoop && !begun.Before(t.began)) || (!t.isOpenLoop && t.isMeasuring()) {
+	if (t.isOpenLoop && !due.Before(t.began)) || (!t.isOpenLoop && t.isMeasuring()) {
 		t.calls.add(call)
 	}
 	if call.InTime+call.Dropped > 0 {

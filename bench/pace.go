@@ -47,12 +47,31 @@ func (p pace) backlog(end time.Time) (first time.Time, count int64) {
 // backlogStepsMax bounds the work of recordBacklog, which treats neighboring operations of a long backlog as equal.
 const backlogStepsMax = 1000
 
+// backlogDivisor is the number of calls for which one may be left waiting in a run that has kept up with its rate.
+const backlogDivisor = 100
+
+// markAsBehind makes every latency a lower bound. The backlog's calls have no type yet, so any may be among them.
+func (t *timeline) markAsBehind() {
+	t.latency.IsBehind = true
+	t.readLatency.IsBehind = true
+	for _, counters := range t.types {
+		counters.latency.IsBehind = true
+	}
+}
+
 // recordBacklog records the waiting of the operations that found no free caller before the measurement ended. With a
-// deadline, the percentiles include only the calls that met it.
+// deadline, they count as dropped, and the percentiles include only the calls that met it.
 func (t *timeline) recordBacklog(p pace, hasDeadline bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	due, left := p.backlog(t.ended)
+	if !hasDeadline && left > max(1, t.latency.TotalCount()/backlogDivisor) {
+		t.markAsBehind()
+	}
+	if hasDeadline && left > 0 {
+		dueInWarmUp := max(0, int64((t.began.Sub(due)+p.interval-1)/p.interval))
+		t.calls.add(CallStats{Dropped: uint64(max(0, left-dueInWarmUp))})
+	}
 	for step := left/backlogStepsMax + 1; left > 0; left -= step {
 		step = min(step, left)
 		if !hasDeadline {

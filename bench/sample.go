@@ -16,7 +16,7 @@ type Sample struct {
 	// Unfinished counts those that were still waiting at its end. The load stops then, so their latency is only a lower
 	// bound: their age when they ended unopposed or, if they never started, at the end of the measurement.
 	Unfinished uint64 `json:"unfinished"`
-	// A figure is a lower bound if unfinished calls determine it.
+	// A figure is a lower bound if unfinished calls determine it, or if the run has fallen behind Options.Rate.
 	P50IsLowerBound bool `json:"p50_is_lower_bound"`
 	P99IsLowerBound bool `json:"p99_is_lower_bound"`
 	MaxIsLowerBound bool `json:"max_is_lower_bound"`
@@ -35,6 +35,8 @@ type latencyRecord struct {
 type censoring struct {
 	Unfinished      uint64        `json:"unfinished"`
 	LongestFinished time.Duration `json:"longest_finished_ns"`
+	// IsBehind means that a backlog of calls never started. Their waiting would have raised every figure.
+	IsBehind bool `json:"is_behind,omitempty"`
 }
 
 func newLatencyRecord() *latencyRecord { return &latencyRecord{Histogram: newHistogram(3)} }
@@ -54,6 +56,7 @@ func (l *latencyRecord) addClient(counts buckets, c censoring) {
 	counts.addTo(l.Histogram)
 	l.Unfinished += c.Unfinished
 	l.LongestFinished = max(l.LongestFinished, c.LongestFinished)
+	l.IsBehind = l.IsBehind || c.IsBehind
 }
 
 func (l *latencyRecord) quantile(share float64) time.Duration { return quantile(l.Histogram, share) }
@@ -62,7 +65,7 @@ func (l *latencyRecord) sample() *Sample {
 	finished := uint64(l.TotalCount()) - l.Unfinished
 	longest := l.LongestFinished + l.LongestFinished/100 // a histogram rounds up
 	isLowerBound := func(share float64) bool {
-		return l.Unfinished > finished || (l.Unfinished > 0 && l.quantile(share) > longest)
+		return l.IsBehind || l.Unfinished > finished || (l.Unfinished > 0 && l.quantile(share) > longest)
 	}
 	return &Sample{
 		Finished: finished, Unfinished: l.Unfinished,

@@ -199,6 +199,25 @@ func TestBacklogOfARateCounts(t *testing.T) {
 	})
 }
 
+// One caller serves 10 of 14 calls a second, so most calls finish, and the unfinished ones are younger than those.
+func TestSmallBacklogMakesEveryFigureALowerBound(t *testing.T) {
+	options := bench.Options{Callers: 1, Rate: 14, Duration: 3 * time.Second, Staleness: new(time.Duration(0))}
+	runOnBothBackends(t, withSleepers(options, 98*time.Millisecond, 0), func(t *testing.T, r *bench.Result) {
+		require.Greater(t, r.Sample.Finished, r.Sample.Unfinished)
+		for _, sample := range []*bench.Sample{r.Sample, r.Reads.Sample, r.Types[0].Sample} {
+			require.True(t, sample.P50IsLowerBound)
+		}
+	})
+}
+
+// The caller is still working on the calls of the warm-up when the measurement ends.
+func TestBacklogWithADeadlineIsDropped(t *testing.T) {
+	options := bench.Options{Callers: 1, Rate: 40, Deadline: time.Minute, WarmUp: time.Second, Duration: time.Second}
+	runOnBothBackends(t, withSleepers(options, 98*time.Millisecond, 0), func(t *testing.T, r *bench.Result) {
+		require.Equal(t, &bench.CallStats{Offered: 40, Dropped: 40}, r.Calls)
+	})
+}
+
 func TestIdleCallersAreNotStarved(t *testing.T) {
 	options := bench.Options{Callers: 16, Rate: 4, Duration: time.Second}
 	const took = 300 * time.Millisecond

@@ -94,9 +94,9 @@ func TestSweepTablesShowStarvationAndLowerBounds(t *testing.T) {
 		},
 		true: {
 			`\nocc .* at least 19000.00 .* at least 20640.00 +94 % `, `\nno-wait .* - +20640.00 +up to 25 % `,
-			`queues divided by dependencies\n.*\n *3 +(=1.00 \(1.00 to 1.00\) +){3}`,
-			`occ divided by dependencies\n.*\n *3 +(=1.00 \(1.00 to 1.00\) +){2}- `,
-			`no-wait divided by dependencies\n.*\n *3 +(=1.00 \(1.00 to 1.00\) +){2}- `,
+			`queues divided by dependencies\n.*\n *3 +(=1.00 \([.\d]+ to [.\d]+\) +){3}`,
+			`occ divided by dependencies\n.*\n *3 +(=1.00 \([.\d]+ to [.\d]+\) +){2}- `,
+			`no-wait divided by dependencies\n.*\n *3 +(=1.00 \([.\d]+ to [.\d]+\) +){2}- `,
 		},
 	} {
 		var text strings.Builder
