@@ -34,7 +34,16 @@ type Figure struct {
 	Interval
 	// Estimate is zero unless the figure is a ratio. The files of release 1.3.0 and earlier have none.
 	Estimate ratio.Estimate
+	// IsLowerBound is set for a latency of calls that had not ended.
+	IsLowerBound bool
 }
+
+const (
+	// LowerBoundMark precedes a lower bound in a table.
+	LowerBoundMark = "≥"
+	// lowerBoundSuffix names the CSV record that follows that of a lower bound.
+	lowerBoundSuffix = " is a lower bound"
+)
 
 // Published returns the interval to show: that of the Estimate, with its mean in place of the median, if there is one.
 // With too few pairs for a verdict, it is the range of the ratios.
@@ -57,8 +66,13 @@ func (f Figure) Verdict() string {
 	return ratio.VerdictOfMedian(f.Runs, f.Low, f.High)
 }
 
-// Text formats the Published interval, after the mark of an Estimate.
-func (f Figure) Text() string { return f.Estimate.Mark() + f.Published().Text() }
+// Text formats the Published interval, after the mark of an Estimate or a lower bound.
+func (f Figure) Text() string {
+	if f.IsLowerBound {
+		return LowerBoundMark + f.Interval.Text()
+	}
+	return f.Estimate.Mark() + f.Published().Text()
+}
 
 // Versus is the value that a row of ratios has for the compared parameter.
 func Versus(first, second string) string { return first + " : " + second }
@@ -189,9 +203,9 @@ func (r Results) CSV() string {
 	records := [][]string{header}
 	for _, row := range r.Rows {
 		for _, f := range row.Figures {
-			if f.Runs > 0 {
+			for _, stored := range f.records() {
 				record := make([]string, len(header))
-				copy(record, slices.Concat(row.Setting, f.fields()))
+				copy(record, slices.Concat(row.Setting, stored.fields()))
 				records = append(records, record)
 			}
 		}
@@ -204,6 +218,18 @@ func (r Results) hasEstimates() bool {
 	return slices.ContainsFunc(r.Rows, func(row Row) bool {
 		return slices.ContainsFunc(row.Figures, func(f Figure) bool { return f.Estimate.Pairs > 0 })
 	})
+}
+
+// records returns what a CSV file has for a figure.
+func (f Figure) records() []Figure {
+	switch {
+	case f.Runs == 0:
+		return nil
+	case f.IsLowerBound:
+		flag := Interval{Runs: f.Runs, Median: 1, Low: 1, High: 1}
+		return []Figure{f, {Name: f.Name + lowerBoundSuffix, Interval: flag}}
+	}
+	return []Figure{f}
 }
 
 // fields returns the figure's part of a CSV record.
@@ -259,6 +285,10 @@ func ParseCSV(text string) (r Results, err error) {
 			r.Rows = append(r.Rows, Row{Setting: record[:n]})
 		}
 		row := &r.Rows[len(r.Rows)-1]
+		if last := len(row.Figures) - 1; last >= 0 && f.Name == row.Figures[last].Name+lowerBoundSuffix {
+			row.Figures[last].IsLowerBound = true
+			continue
+		}
 		row.Figures = append(row.Figures, f)
 	}
 	return r, nil

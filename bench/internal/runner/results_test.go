@@ -37,3 +37,13 @@ func TestRatiosWithoutAnEstimateHaveAVerdict(t *testing.T) {
 		require.Equal(t, want, got.FindFigure("ratio of rate").Verdict(), record)
 	}
 }
+
+func TestCSVKeepsLowerBounds(t *testing.T) {
+	longest := Figure{Name: "max", Interval: Summarize([]float64{7}), IsLowerBound: true}
+	results := Results{Parameters: []string{"system"}, Rows: []Row{{[]string{"a"}, []Figure{longest}}}}
+	require.Equal(t, "system,figure,runs,median,low,high\na,max,1,7,7,7\na,max is a lower bound,1,1,1,1\n",
+		results.CSV())
+	parsed, err := ParseCSV(results.CSV())
+	require.NoError(t, err)
+	require.Equal(t, [][][]string{{{"system", "max"}, {"a", "≥7"}}}, parsed.Tables())
+}
