@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
 )
@@ -33,7 +34,6 @@ func (d *data) aborts() (Plot, bool) {
 	chart := Chart{Kind: "bars", X: label(across.knob), Y: "retries per commit", XNames: across.values, Series: reasons}
 	chart.Panels, _ = v.names()
 	t := newTable(d, "reason", "aborts_per_commit")
-	worst, share, where := 0.0, map[string]float64{}, sweep.Point{}
 	for _, point := range d.points {
 		all := 0.0
 		each := d.abortsOf(point, reasons)
@@ -47,26 +47,42 @@ func (d *data) aborts() (Plot, bool) {
 			}
 		}
 		if shown {
-			chart.Totals = append(chart.Totals, Row{Panel: panel, X: x, Y: all})
-		}
-		if all > worst {
-			worst, share, where = all, each, point
+			chart.Totals = append(chart.Totals, d.totalOf(point, panel, x, all, abortsMetric().of))
 		}
 	}
-	main := reasons[0]
+	answer, main := d.answerAborts(reasons)
+	return Plot{
+		ID: "aborts", Title: "Why are transactions retried?", Answer: answer, Chart: chart, CSV: t.String(),
+		Notes: slices.Concat(explain(reasons, main), []string{noteTotals}, v.notes()),
+	}, true
+}
+
+// answerAborts describes the setting with the most retries, and returns their main reason.
+func (d *data) answerAborts(reasons []string) (text, main string) {
+	most := abortsMetric()
+	most.lower = false
+	r := d.rank(most, d.points, 1)
+	share, all := d.abortsOf(r.leader, reasons), 0.0
+	main = reasons[0]
 	for _, reason := range reasons {
+		all += share[reason]
 		if share[reason] > share[main] {
 			main = reason
 		}
 	}
-	answer := fmt.Sprintf("At worst (%s), there are %s retries per commit, %.0f %% of them for “%s”",
-		d.describe(where.Knobs), number(worst), 100*share[main]/worst, main)
-	if text := meaning(main); text != "" {
-		answer += ": " + text
+	text = fmt.Sprintf("%s, there are %s retries per commit",
+		upper(strings.TrimSpace(with(d.describe(r.leader.Knobs)))), number(all))
+	if all > 0 {
+		text += fmt.Sprintf(", %.0f %% of them for “%s”", 100*share[main]/all, main)
+		if meaning(main) != "" {
+			text += ": " + meaning(main)
+		}
 	}
-	return Plot{
-		ID: "aborts", Title: "Why are transactions retried?", Answer: answer + ".", Chart: chart, Notes: append(explain(reasons, main), v.notes()...), CSV: t.String(),
-	}, true
+	if r.hasWinner() {
+		return text + ". All other settings have fewer.", main
+	}
+	rivals := count(fmt.Sprint(len(r.equal)+len(r.open)), "other setting")
+	return fmt.Sprintf("%s. %s may have as many.", text, rivals), main
 }
 
 func explain(reasons []string, except string) (notes []string) {

@@ -56,10 +56,18 @@ func (m meanTime) largestPart() string {
 	return fmt.Sprintf("%.0f %% of its time in %s", 100*largest/m.latency, name)
 }
 
+func meanMillis(run sweep.Run) float64 { return 1000 * run.Result.Time.Mean.Seconds() }
+
 // breakdownAxis returns the knob whose values get a bar each. Without one, each panel has a single bar.
 func (d *data) breakdownAxis() (across axis, names []string) {
 	if across, ok := d.firstAxis(knobTheta, knobWarehouses, knobCallers, d.modeKnob, d.compared); ok {
-		return across, across.values
+		if across.isQuantity() {
+			return across, across.values
+		}
+		for _, value := range across.values {
+			names = append(names, describeValue(across.knob, value))
+		}
+		return across, names
 	}
 	return axis{values: []string{""}}, []string{"all operations"}
 }
@@ -97,7 +105,7 @@ func (d *data) breakdown() (Plot, bool) {
 			continue
 		}
 		x := slices.Index(across.values, point.Knobs[across.knob])
-		chart.Totals = append(chart.Totals, Row{Panel: panel, X: float64(x), Y: m.latency})
+		chart.Totals = append(chart.Totals, d.totalOf(point, panel, float64(x), m.latency, meanMillis))
 		for i, part := range m.parts {
 			chart.Rows = append(chart.Rows, Row{Panel: panel, Series: i, X: float64(x), Y: part})
 		}
@@ -110,6 +118,7 @@ func (d *data) breakdown() (Plot, bool) {
 			"The parts add up to it within %.1f %%.%s", mean, math.Ceil(1000*gap)/10, scope),
 		"The gray parts belong to the run that committed; its reads and commit include waits for undecided writers. " +
 			"“Queues” covers all runs, and “failed runs” is the remaining time of those that aborted.",
+		noteTotals,
 	}
 	return Plot{
 		ID: "time", Title: "Where does a transaction's time go?", Answer: answerBreakdown(across, largest),

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 )
 
@@ -61,6 +62,15 @@ type Mark struct {
 
 func rowOf(panel, series int, x float64, y sweep.Interval) Row {
 	return Row{Panel: panel, Series: series, X: x, Y: y.Median, Low: y.Low, High: y.High}
+}
+
+// noteTotals explains the intervals of totalOf.
+const noteTotals = "The vertical line of a bar spans the minimum and the maximum of the runs."
+
+// totalOf returns the total of a stacked bar, with the range of that figure in the runs of its setting.
+func (d *data) totalOf(point sweep.Point, panel int, x, total float64, of func(sweep.Run) float64) Row {
+	values := append(runner.Values(d.runsOf(point.Knobs), of), total)
+	return Row{Panel: panel, X: x, Y: total, Low: slices.Min(values), High: slices.Max(values)}
 }
 
 // table is the data of a plot, in CSV.

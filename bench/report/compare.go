@@ -53,12 +53,14 @@ func Compare(before, after Sweep) (Page, error) {
 	}
 	d := newData(runs)
 	d.compared = knobSweep
+	d.planned = []sweep.Axis{{Knob: knobSweep, Values: []string{before.Name, after.Name}}}
 	if i := slices.IndexFunc(d.axes, func(a axis) bool { return a.knob == knobSweep }); i >= 0 {
 		d.axes[i].values = []string{after.Name, before.Name}
 	}
 	page := Page{Title: fmt.Sprintf("%s compared with %s", after.Name, before.Name), Checked: checked(d), Plots: d.plots()}
 	page.Facts = []Fact{machineFact(after.Header.Machine), describeSweep(before), describeSweep(after), d.noise(), {Name: "Different", Value: strings.Join(changed, ", ")}}
 	page.Warning, page.Types = sweep.Warning(runs), d.typeRows()
+	page.waits = d.waitRows()
 	if left > 0 {
 		page.Facts = append(page.Facts, Fact{Name: "Left out", Value: fmt.Sprintf("%d runs whose setting only one of the sweeps has", left)})
 	}

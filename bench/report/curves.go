@@ -3,13 +3,13 @@ package report
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 const (
@@ -49,14 +49,14 @@ func (d *data) curve(across axis) (Plot, bool) {
 	v := d.view(across.knob)
 	throughput := func(p sweep.Point) sweep.Interval { return p.Throughput }
 	chart, lines := d.lineChart(&v, across.knob, "commits per second", throughput)
-	trends := answerTrends(&v, across.knob, lines)
-	if trends == "" {
+	trends := d.answerTrends(&v, across.knob, lines)
+	if trends.text == "" {
 		return Plot{}, false
 	}
 	if len(v.highlighted()) > 2 { // too many trends for a paragraph
-		trends = ""
+		trends = answer{}
 		for _, end := range ends(len(across.values)) {
-			trends += throughputFigure().best(&v, lines, len(v.shown)-1, across.knob, across.values[end])
+			d.sayBest(&trends, throughputFigure(), &v, len(v.shown)-1, across.knob, across.values[end], 2)
 		}
 	}
 	if !(sweep.Axis{Values: across.values}).Numbers() {
@@ -68,40 +68,48 @@ func (d *data) curve(across axis) (Plot, bool) {
 		Chart: chart, Notes: slices.Concat(d.noteBands(), v.notes()), CSV: d.throughputTable(),
 	}
 	d.addCrossovers(&plot, &v, across)
-	plot.Answer = strings.TrimSpace(cmp.Or(plot.Answer, trends) + d.caveatRepeats())
+	plot.Answer = strings.TrimSpace(cmp.Or(plot.Answer, trends.String()))
 	return plot, true
 }
 
-// answerTrends gives the ends of the lines in the last panel. The text has a leading space.
-func answerTrends(v *view, knob string, lines map[[2]int][]sweep.Point) (text string) {
+// answerTrends gives the ends of the lines in the last panel.
+func (d *data) answerTrends(v *view, knob string, lines map[[2]int][]sweep.Point) (a answer) {
 	panels, series := v.names()
-	last := len(panels) - 1
-	for _, i := range v.highlighted() {
+	last, highlighted := len(panels)-1, v.highlighted()
+	for _, i := range highlighted {
 		if line := lines[[2]int{last, i}]; len(line) > 1 {
 			from, to := line[0], line[len(line)-1]
-			text += fmt.Sprintf(" %s, throughput goes from %s commits/s%s to %s%s.",
-				upper(cmp.Or(strings.TrimSpace(with(panels[last])+with(series[i])), "overall")),
-				number(from.Throughput.Median), with(describeValue(knob, from.Knobs[knob])),
-				number(to.Throughput.Median), with(describeValue(knob, to.Knobs[knob])))
+			e := d.judge(throughputMetric(), to.Knobs, from.Knobs, len(highlighted))
+			a.say("%s, throughput goes from %s commits/s%s to %s%s%s.",
+				cmp.Or(strings.TrimSpace(with(panels[last])+with(series[i])), "overall"),
+				number(from.Throughput.Median), with(valuesOf(knob, from)),
+				number(to.Throughput.Median), with(valuesOf(knob, to)), caveat(e))
+			a.restOn(e)
 		}
 	}
-	return text
+	return a
 }
 
-// lead returns which side of a ratio is larger throughout its interval, and by what factor, or else noWinner.
-func lead(ratio sweep.Interval) (side int, factor float64) {
+// noLead is the side of a ratio that is no difference.
+const noLead = -1
+
+// lead returns which side of a ratio is larger, 0 for the numerator, and that side divided by the other.
+func lead(e ratio.Estimate) (side int, factor ratio.Estimate) {
 	switch {
-	case ratio.Low > 1:
-		return 0, ratio.Median
-	case ratio.High < 1 && ratio.Median > 0:
-		return 1, 1 / ratio.Median
+	case e.Verdict != ratio.Differs:
+		return noLead, e
+	case e.Mean > 1:
+		return 0, e
 	}
-	return noWinner, 1
+	factor = e
+	factor.Mean = 1 / e.Mean
+	factor.Low, factor.High = 1/e.High, 1/e.Low
+	return 1, factor
 }
 
 // precisely is times for a factor that may be close to 1.
 func precisely(factor float64) string {
-	if factor < 1.1 {
+	if factor >= 0.1 && factor < 2 {
 		return fmt.Sprintf("%.2f", factor)
 	}
 	return times(factor)
@@ -123,9 +131,8 @@ func (d *data) addCrossovers(plot *Plot, v *view, across axis) {
 	for i, first := range v.series.values {
 		for _, second := range v.series.values[i+1:] {
 			pair := axis{knob: v.series.knob, values: []string{first, second}}
-			ratios := d.ratios(pair)
 			for _, panel := range v.shown {
-				all = append(all, crossovers(pair, across, ratios, panel, v.name(panel))...)
+				all = append(all, d.crossovers(v, pair, across, panel)...)
 			}
 		}
 	}
@@ -142,27 +149,29 @@ func (d *data) addCrossovers(plot *Plot, v *view, across axis) {
 	}
 }
 
-// crossovers follows the ratio of a pair of lines through one panel. It skips the values at which neither leads.
-func crossovers(pair, across axis, ratios []sweep.Ratio, panel map[string]string, where string) (all []crossover) {
-	lastSide, lastFactor, lastValue := noWinner, 0.0, ""
+// crossovers follows the ratio of a pair of lines through one panel. It skips the values at which neither leads. The
+// intervals allow for every pair of lines, at every value and in every panel.
+func (d *data) crossovers(v *view, pair, across axis, panel map[string]string) (all []crossover) {
+	among := pairsOf(len(v.series.values)) * len(across.values) * len(v.shown)
+	lastSide, lastFactor, lastValue := noLead, ratio.Estimate{}, ""
 	for _, value := range across.values {
-		knobs := maps.Clone(panel)
-		knobs[across.knob] = value
-		i := slices.IndexFunc(ratios, func(r sweep.Ratio) bool { return includes(r.Others, knobs) })
+		knobs := withKnob(withKnob(panel, across.knob, value), pair.knob, pair.values[0])
+		i := slices.IndexFunc(d.points, func(p sweep.Point) bool { return includes(p.Knobs, knobs) })
 		if i < 0 {
 			continue
 		}
-		side, factor := lead(ratios[i].Throughput)
-		if side == noWinner {
+		first := d.points[i].Knobs
+		side, factor := lead(d.judge(throughputMetric(), first, withKnob(first, pair.knob, pair.values[1]), among))
+		if side == noLead {
 			continue
 		}
-		if lastSide != noWinner && side != lastSide {
-			all = append(all, crossover{size: min(lastFactor, factor), text: fmt.Sprintf(
-				" Between %s and %s%s, %s and %s cross over: the first is %s times as fast before, "+
-					"and the second %s times after.",
-				describeValue(across.knob, lastValue), describeValue(across.knob, value), with(where),
+		if lastSide != noLead && side != lastSide {
+			all = append(all, crossover{size: min(lastFactor.Mean, factor.Mean), text: fmt.Sprintf(
+				" Between %s and %s%s, %s and %s cross over: the first is %v times as fast before, "+
+					"and the second %v times after.",
+				describeValue(across.knob, lastValue), describeValue(across.knob, value), with(v.name(panel)),
 				describeValue(pair.knob, pair.values[lastSide]), describeValue(pair.knob, pair.values[side]),
-				precisely(lastFactor), precisely(factor))})
+				lastFactor, factor)})
 		}
 		lastSide, lastFactor, lastValue = side, factor, value
 	}

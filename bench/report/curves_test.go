@@ -42,10 +42,11 @@ func TestCrossoverIsNamed(t *testing.T) {
 	require.Equal(t, []string{"plain OCC", "dependencies"}, curve.Chart.Series)
 	require.Equal(t, []float64{0.1, 0.5, 1}, curve.Chart.Ticks)
 	require.Equal(t, "Between write-fraction 0.1 and write-fraction 1, plain OCC and dependencies cross over: "+
-		"the first is 1.5 times as fast before, and the second 2 times after.", curve.Answer)
+		"the first is 1.50 (1.50 to 1.50) times as fast before, and the second 2.00 (2.00 to 2.00) times after.",
+		curve.Answer)
 	require.Contains(t, plotOf(t, page, "ratios").Answer, "The higher throughput depends on the setting: "+
-		"plain OCC does 1.5 times as much with write-fraction 0.1, "+
-		"but dependencies does 2 times as much with write-fraction 1.")
+		"dependencies does 2.00 (2.00 to 2.00) times as much with write-fraction 1, "+
+		"but plain OCC does 1.50 (1.50 to 1.50) times as much with write-fraction 0.1.")
 
 	for i, run := range runs { // the lead of plain OCC becomes noise
 		if run.Knobs[knobConcurrency] == "occ" && run.Repeat == 1 {
@@ -137,9 +138,9 @@ func TestFiguresOfSeveralSettingsAreRanges(t *testing.T) {
 	require.Contains(t, text, "differs by 0 to 40 % between its runs")
 
 	header, runs = modeSweep(t, "reads", []string{"2", "8"},
-		map[string][]float64{"occ": {50, 150}, "dependencies": {100, 100}})
+		map[string][]float64{"occ": {50, 80}, "dependencies": {100, 100}})
 	page, _ = pageOf(t, "ratio-ranges.html", header, runs)
-	require.Contains(t, plotOf(t, page, "ratios").Answer, "gives 50 % less to 50 % more throughput")
+	require.Contains(t, plotOf(t, page, "ratios").Answer, "higher in 2 of 2 settings (1.25 to 2 times as much)")
 
 	g := generated{backends: []string{"vr"}, callers: []int{16, 64}, thetas: []float64{0}, repeats: 1, factor: 1}
 	g.faults = true

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,10 @@ type data struct {
 	runs   []sweep.Run // the serializable runs
 	points []sweep.Point
 	axes   []axis // knobs with at least two values
+	// bySetting has the serializable runs, by sweep.KnobsOf.
+	bySetting map[string][]sweep.Run
+	// planned has the axes with their values in the order of the command line, which sets the direction of ratios.
+	planned []sweep.Axis
 	// compared is the knob whose values appear side by side in each plot; empty: none.
 	compared string
 	// modeKnob is the knob that selects the concurrency mode, alone or with other flags.
@@ -43,10 +48,12 @@ type axis struct {
 }
 
 func newData(runs []sweep.Run) *data {
-	d := &data{all: runs, modeKnob: knobConcurrency}
+	d := &data{all: runs, modeKnob: knobConcurrency, bySetting: map[string][]sweep.Run{}}
 	for _, run := range runs {
 		if run.Result.Verdict == serializable {
 			d.runs = append(d.runs, run)
+			setting := sweep.KnobsOf(run.Knobs)
+			d.bySetting[setting] = append(d.bySetting[setting], run)
 		}
 	}
 	d.points = sweep.Summarise(d.runs)
@@ -245,6 +252,13 @@ func (v *view) locate(knobs map[string]string) (panel, series int, shown bool) {
 		series = slices.Index(v.series.values, knobs[v.series.knob])
 	}
 	return panel, series, panel >= 0 && series >= 0
+}
+
+// withKnob returns a copy of some knobs in which one has this value.
+func withKnob(knobs map[string]string, knob, value string) map[string]string {
+	changed := maps.Clone(knobs)
+	changed[knob] = value
+	return changed
 }
 
 // includes reports whether the knobs have all these values.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 )
 
@@ -62,8 +63,10 @@ func (d *data) readFacts() (facts []Fact) {
 	for _, p := range d.points {
 		if r := p.Reads; r != nil {
 			facts = append(facts, Fact{Name: "Reads" + with(d.describe(p.Knobs)), Value: fmt.Sprintf(
-				"p50 %s ms, p99 %s ms, longest wait %s ms; %s served and %s failed, with a deadline of %v (medians of the runs)",
-				number(r.P50.Median), number(r.P99.Median), number(r.Max.Median), number(r.Served.Median), number(r.Failed.Median), p.Setting.Load.ReadDeadline)})
+				"p50 %s, p99 %s, longest wait %s; %s served and %s failed, with a deadline of %v (medians of the runs)",
+				p50Support(r.Sample).millis(r.P50), p99Support(r.Sample).millis(r.P99),
+				maxSupport(r.Sample).millis(r.Max),
+				number(r.Served.Median), number(r.Failed.Median), p.Setting.Load.ReadDeadline)})
 		}
 	}
 	return facts
@@ -109,7 +112,8 @@ func (d *data) noise() Fact {
 	var widths []float64
 	for _, point := range d.points {
 		if point.Runs > 1 && point.Throughput.Median > 0 {
-			widths = append(widths, 100*(point.Throughput.High-point.Throughput.Low)/point.Throughput.Median)
+			rates := runner.Values(d.runsOf(point.Knobs), throughputMetric().of)
+			widths = append(widths, 100*(slices.Max(rates)-slices.Min(rates))/point.Throughput.Median)
 		}
 	}
 	if len(widths) == 0 {

@@ -1,10 +1,7 @@
 package report
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
 )
@@ -26,35 +23,39 @@ func (d *data) goodput() (Plot, bool) {
 	}
 	note := "Goodput counts the calls that were due during the measurement and succeeded within their deadline."
 	plot := Plot{
-		ID: "goodput", Title: "What happens under overload?", Answer: answerGoodput(&v, across.knob, lines),
+		ID: "goodput", Title: "What happens under overload?", Answer: d.answerGoodput(&v, across.knob, lines),
 		Chart: chart, Notes: slices.Concat([]string{note}, d.noteBands(), v.notes()), CSV: t.String(),
 	}
 	answered := plot.Answer != ""
 	d.addCrossovers(&plot, &v, across)
-	plot.Answer += d.caveatRepeats()
 	return plot, answered
 }
 
 // answerGoodput gives the peak goodput and that at the highest load, for each series of the last panel.
-func answerGoodput(v *view, knob string, lines map[[2]int][]sweep.Point) string {
+func (d *data) answerGoodput(v *view, knob string, lines map[[2]int][]sweep.Point) string {
 	panels, series := v.names()
 	last := len(panels) - 1
-	var sentences []string
+	var a answer
 	for i, name := range series {
 		line := lines[[2]int{last, i}]
 		if len(line) < 2 {
 			continue
 		}
 		end := line[len(line)-1]
-		peak := slices.MaxFunc(line, func(a, b sweep.Point) int {
-			return cmp.Compare(a.Calls.Goodput.Median, b.Calls.Goodput.Median)
-		})
-		sentences = append(sentences, fmt.Sprintf(
-			"Goodput%s%s peaks at %s commits/s, and is %s when %s per second are offered.",
+		peak := d.rank(goodputMetric(), line, 1).leader
+		offered := count(end.Knobs[knob], "call")
+		if peak.Knobs[knob] == end.Knobs[knob] {
+			a.say("goodput%s%s reaches %s commits/s when %s per second are offered.",
+				with(panels[last]), with(name), number(end.Calls.Goodput.Median), offered)
+			continue
+		}
+		e := d.judge(goodputMetric(), end.Knobs, peak.Knobs, len(series)*(len(line)-1))
+		a.say("goodput%s%s reaches %s commits/s, and is %s when %s per second are offered%s.",
 			with(panels[last]), with(name), number(peak.Calls.Goodput.Median), number(end.Calls.Goodput.Median),
-			count(end.Knobs[knob], "call")))
+			offered, caveat(e))
+		a.restOn(e)
 	}
-	return strings.Join(sentences, " ")
+	return a.String()
 }
 
 // rateFacts lists the settings whose load was not delivered.

@@ -30,7 +30,8 @@ func TestGoodputAgainstOfferedLoad(t *testing.T) {
 	}
 	page, text := pageOf(t, "goodput.html", &sweep.Header{}, runs)
 	require.Equal(t, []float64{50, 100, 200}, page.Charts()["goodput"].Ticks)
-	require.Contains(t, text, "Goodput with dependencies peaks at 100 commits/s, and is 0 when 200 calls per second are offered.")
+	require.Contains(t, text, "Goodput with dependencies reaches 100 commits/s, "+
+		"and is 0 when 200 calls per second are offered (inconclusive).")
 	require.NotContains(t, text, "not reached", "the load was delivered")
 	require.Equal(t, "mean time of all calls in ms", page.Charts()["time"].Y)
 	ratios := sweep.Ratios(runs, knobConcurrency, "occ", "dependencies")

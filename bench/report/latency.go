@@ -26,7 +26,8 @@ func (d *data) latency() (Plot, bool) {
 			}
 		}
 		if shown && panel == len(chart.Panels)-1 {
-			parts[series] = fmt.Sprintf("%s ms%s (p99: %s ms)", number(point.P50.Median), with(chart.Series[series]), number(point.P99.Median))
+			parts[series] = fmt.Sprintf("%s%s (p99: %s)", p50Support(point.Sample).millis(point.P50),
+				with(chart.Series[series]), p99Support(point.Sample).millis(point.P99))
 		}
 	}
 	var mentioned []string
@@ -41,7 +42,8 @@ func (d *data) latency() (Plot, bool) {
 	return Plot{
 		ID: "latency", Title: "How long does a caller wait?", Chart: chart, CSV: t.String(),
 		Answer: fmt.Sprintf("The median latency%s is %s.", with(chart.Panels[len(chart.Panels)-1]), list(mentioned)),
-		Notes:  append([]string{"The tail is on the right: at 99 %, one operation in 100 takes longer."}, v.notes()...),
+		Notes: slices.Concat([]string{"The tail is on the right: at 99 %, one operation in 100 takes longer."},
+			d.noteTails(), v.notes()),
 	}, true
 }
 

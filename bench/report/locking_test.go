@@ -41,7 +41,7 @@ func TestLockingStatesItsTermsAndStaleReads(t *testing.T) {
 			if want {
 				check = require.Contains
 			}
-			for _, output := range []any{page.Facts, comparison.Facts, resultsOf(s).Markdown(), resultsOf(s).CSV()} {
+			for _, output := range []any{page.Facts, comparison.Facts, markdownOf(s), csvOf(s)} {
 				check(t, fmt.Sprint(output), text, m.name)
 			}
 		}
@@ -63,7 +63,7 @@ func TestDefaultBackoffsAreNamed(t *testing.T) {
 		s := backoffSweep(t, mode, "0s")
 		page, _ := pageOf(t, "default-backoff.html", s.Header, s.Runs)
 		require.Contains(t, page.Facts, Fact{Name: "Backoff", Value: want})
-		require.Contains(t, resultsOf(s).CSV(), "# Backoff: "+want)
+		require.Contains(t, csvOf(s), "# Backoff: "+want)
 	}
 	require.Equal(t, "1ms or 30ms for occ", sweep.Backoffs(backoffSweep(t, bench.OCC, "30ms", "0s", "1ms").Runs))
 }
@@ -103,7 +103,7 @@ func TestBackoffHasACurve(t *testing.T) {
 func TestBackoffIsPartOfTheLoad(t *testing.T) {
 	short, long := backoffSweep(t, bench.WaitDie, "2ms"), backoffSweep(t, bench.WaitDie, "8ms")
 	short.Header.Plan.Axes, long.Header.Plan.Axes = nil, nil
-	require.Contains(t, resultsOf(short).Markdown(), "--concurrency wait-die --backoff 2ms ")
+	require.Contains(t, markdownOf(short), "--concurrency wait-die --backoff 2ms ")
 	_, err := Compare(short, long)
 	require.ErrorIs(t, err, ErrIncomparable)
 	require.ErrorContains(t, err, "--backoff 2ms, and 8ms")

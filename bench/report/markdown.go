@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/base/sentinel"
@@ -22,7 +23,7 @@ func Insert(document []byte, sweeps []Sweep) ([]byte, error) {
 			return nil, fmt.Errorf("%w: %s: no run has completed yet", ErrNothing, s.Name)
 		}
 		var err error
-		if document, err = InsertText(document, s.Name, resultsOf(s).Markdown()); err != nil {
+		if document, err = InsertText(document, s.Name, markdownOf(s)); err != nil {
 			return nil, err
 		}
 	}
@@ -43,12 +44,11 @@ func CSV(s Sweep) (string, error) {
 	if len(s.Runs) == 0 {
 		return "", fmt.Errorf("%w: %s: no run has completed yet", ErrNothing, s.Name)
 	}
-	return resultsOf(s).CSV(), nil
+	return csvOf(s), nil
 }
 
-// resultsOf returns a row for each setting, and rows of ratios for each axis whose values are names, such as vr and raft.
-func resultsOf(s Sweep) (r runner.Results) {
-	d := newData(s.Runs)
+// resultsOf returns a row for each setting.
+func (d *data) resultsOf(s Sweep) (r runner.Results) {
 	if warning := sweep.Warning(s.Runs); warning != "" {
 		r.Notes = []string{"Warning: " + warning + "."}
 	}
@@ -65,10 +65,7 @@ func resultsOf(s Sweep) (r runner.Results) {
 		r.Parameters = append(r.Parameters, axis.Knob)
 	}
 	add := func(knobs map[string]string, figures ...runner.Figure) {
-		row := runner.Row{Figures: figures}
-		for _, knob := range r.Parameters {
-			row.Setting = append(row.Setting, cmp.Or(knobs[knob], sweep.None))
-		}
+		row := runner.Row{Setting: settingOf(r.Parameters, knobs), Figures: figures}
 		if cpu := &figures[len(figures)-1]; cpu.High == 0 && strings.HasSuffix(cpu.Name, "CPU ms/commit") {
 			cpu.Runs = 0 // runs with faults do not measure it
 		}
@@ -78,10 +75,14 @@ func resultsOf(s Sweep) (r runner.Results) {
 		of := func(name string, i sweep.Interval) runner.Figure {
 			return runner.Figure{Name: name, Interval: intervalOf(i, p.Runs)}
 		}
-		figures := []runner.Figure{of("commits/s", p.Throughput), of("p50 ms", p.P50), of("p99 ms", p.P99), of("max ms", p.Max)}
+		figures := append([]runner.Figure{of("commits/s", p.Throughput)},
+			latencyFigures("", p.Runs, p.Sample, p.P50, p.P99, p.Max)...)
+		if p.Sample != nil {
+			figures = append(figures, of("share starved", p.Starved))
+		}
 		if reads := p.Reads; reads != nil {
-			figures = append(figures, of("read p50 ms", reads.P50), of("read p99 ms", reads.P99), of("read max ms", reads.Max),
-				of("reads served", reads.Served), of("reads failed", reads.Failed))
+			figures = append(figures, latencyFigures("read ", p.Runs, reads.Sample, reads.P50, reads.P99, reads.Max)...)
+			figures = append(figures, of("reads served", reads.Served), of("reads failed", reads.Failed))
 		}
 		if calls := p.Calls; calls != nil {
 			figures = append(figures, of("goodput/s", calls.Goodput), of("share refused", calls.Refused),
@@ -92,21 +93,81 @@ func resultsOf(s Sweep) (r runner.Results) {
 			add(p.Knobs, details...)
 		}
 	}
-	for _, axis := range slices.DeleteFunc(slices.Clone(s.Header.Plan.Axes), sweep.Axis.Numbers) {
+	return r
+}
+
+func settingOf(parameters []string, knobs map[string]string) (values []string) {
+	for _, knob := range parameters {
+		values = append(values, cmp.Or(knobs[knob], sweep.None))
+	}
+	return values
+}
+
+// latencyFigures returns the p50, the p99 and, if it is given, the maximum, as far as the sample supports them.
+func latencyFigures(prefix string, runs int, sample *bench.Sample, latencies ...sweep.Interval) (all []runner.Figure) {
+	names := []string{"p50 ms", "p99 ms", "max ms"}
+	supports := []support{p50Support(sample), p99Support(sample), maxSupport(sample)}
+	for i, latency := range latencies {
+		f := runner.Figure{Name: prefix + names[i]}
+		if !supports[i].isMissing {
+			f.Interval, f.IsLowerBound = intervalOf(latency, runs), supports[i].isLowerBound
+		}
+		all = append(all, f)
+	}
+	return all
+}
+
+// addRatios adds rows of ratios for each axis whose values are names, such as vr and raft. If isLaterFirst is set, the
+// later value of the axis is the numerator.
+func (d *data) addRatios(r *runner.Results, axes []sweep.Axis, isLaterFirst bool) {
+	metrics := []metric{throughputMetric(), p50Metric(), p99Metric(), cpuMetric()}
+	names := []string{"commits/s", "p50 ms", "p99 ms", "CPU ms/commit"}
+	var note answer
+	for _, axis := range slices.DeleteFunc(slices.Clone(axes), sweep.Axis.Numbers) {
 		for _, c := range sweep.Comparisons(d.runs, axis) {
-			versus := runner.Versus(cmp.Or(c.Values[0], sweep.None), cmp.Or(c.Values[1], sweep.None))
+			values := c.Values
+			if isLaterFirst {
+				slices.Reverse(values[:])
+			}
+			versus := runner.Versus(cmp.Or(values[0], sweep.None), cmp.Or(values[1], sweep.None))
 			if c.Backends() {
 				r.Notes = append(r.Notes, fmt.Sprintf("%s: %s (%s)", c.Knob, versus, c.Caveat()))
 			}
-			for _, p := range sweep.Ratios(d.runs, c.Knob, c.Values[0], c.Values[1]) {
-				of := func(name string, i sweep.Interval) runner.Figure { return runner.Ratio(name, intervalOf(i, p.Pairs)) }
-				p.Others[c.Knob] = versus
-				add(p.Others, of("commits/s", p.Throughput), of("p50 ms", p.P50), of("p99 ms", p.P99), of("CPU ms/commit", p.CPU))
+			for _, knobs := range d.sharedSettings(c) {
+				row := runner.Row{Setting: settingOf(r.Parameters, withKnob(knobs, c.Knob, versus))}
+				numerator, denominator := withKnob(knobs, c.Knob, values[0]), withKnob(knobs, c.Knob, values[1])
+				for i, m := range metrics {
+					f := runner.Ratio(names[i], runner.Summarize(d.ratios(m, numerator, denominator)))
+					f.Estimate = d.judge(m, numerator, denominator, 1)
+					note.restOn(f.Estimate)
+					row.Figures = append(row.Figures, f)
+				}
+				r.Rows = append(r.Rows, row)
 			}
 		}
 	}
-	r.Notes = append(r.Notes, runner.BracketsNote)
-	return r
+	if len(note.ratios) == 0 {
+		r.Notes = append(r.Notes, runner.BracketsNote)
+		return
+	}
+	note.say("%s By chance, one in 20 ratios of equal settings differs.", runner.EstimatesNote)
+	r.Notes = append(r.Notes, note.String())
+}
+
+// markdownOf returns the tables of a sweep. Its ratios divide as the table of the command does.
+func markdownOf(s Sweep) string {
+	d := newData(s.Runs)
+	r := d.resultsOf(s)
+	d.addRatios(&r, s.Header.Plan.Axes, true)
+	return r.Markdown()
+}
+
+// csvOf returns the records of a sweep. Scripts select ratios by their names, so these keep the direction of the JSON.
+func csvOf(s Sweep) string {
+	d := newData(s.Runs)
+	r := d.resultsOf(s)
+	d.addRatios(&r, s.Header.Plan.Axes, false)
+	return r.CSV()
 }
 
 // detailsOf returns the figures of further tables: one for the parts of the latency, and one for each transaction type.
@@ -125,9 +186,9 @@ func detailsOf(p sweep.Point) (tables [][]runner.Figure) {
 		of := func(name string, i sweep.Interval) runner.Figure {
 			return runner.Figure{Name: t.Name + " " + name, Interval: intervalOf(i, t.Runs)}
 		}
+		latencies := latencyFigures(t.Name+" ", t.Runs, t.Sample, t.P50, t.P99)
 		tables = append(tables, []runner.Figure{
-			of("commits/s", t.Throughput), of("p50 ms", t.P50), of("p99 ms", t.P99),
-			of("retries/commit", t.RetriesPerCommit),
+			of("commits/s", t.Throughput), latencies[0], latencies[1], of("retries/commit", t.RetriesPerCommit),
 		})
 	}
 	return tables

@@ -32,7 +32,8 @@ func TestInsert(t *testing.T) {
 
 	csv, err := CSV(Sweep{Header: header, Runs: runs})
 	require.NoError(t, err)
-	require.Contains(t, csv, "\nbackend,callers,theta,figure,runs,median,low,high\nraft,1,0,commits/s,6,15")
+	require.Contains(t, csv, "\nbackend,callers,theta,figure,runs,median,low,high,geometric_mean,"+
+		"mean_low,mean_high,log_deviation\nraft,1,0,commits/s,6,15")
 	require.Contains(t, csv, "\nvr : raft,1,0,ratio of commits/s,6,1.2")
 
 	again, err := Insert(got, []Sweep{{Name: "contention", Header: header, Runs: runs}})
@@ -46,7 +47,7 @@ func TestInsert(t *testing.T) {
 	}
 	got, err = Insert(got, []Sweep{{Name: "contention", Header: header, Runs: runs}})
 	require.NoError(t, err)
-	require.Contains(t, string(got), "\n- backend: none : &lt;img|src=x> (")
+	require.Contains(t, string(got), "\n- backend: &lt;img|src=x> : none (")
 	require.Regexp(t, `\n\| &lt;img\\\|src=x> \| 64 \| 0.9 \| .* \| - \|\n`, string(got))
 
 	_, err = Insert(got, []Sweep{{Name: "other", Header: header, Runs: runs}})

@@ -54,7 +54,7 @@ func (d *data) memory() (Plot, bool) {
 			}
 		}
 	}
-	notes := []string{"The first run of each setting, on a new cluster."}
+	notes := []string{"The first run of each setting, on a new cluster. Differences between single runs may be noise."}
 	if len(runs) < len(d.points) {
 		notes = append(notes, fmt.Sprintf("Only %d of %d settings have such a run.", len(runs), len(d.points)))
 	}

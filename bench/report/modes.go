@@ -3,13 +3,13 @@ package report
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 // mode describes a value of --concurrency.
@@ -110,7 +110,7 @@ type modeFigure struct {
 	id, title, axis, column string
 	subject, unit           string // of the answer
 	logarithmic             bool
-	moreIsBetter            bool
+	metric                  metric
 	of                      func(sweep.Point) sweep.Interval
 }
 
@@ -118,7 +118,7 @@ func throughputFigure() modeFigure {
 	return modeFigure{
 		id: "throughput", title: "What does contention cost?", axis: "commits per second",
 		column:  "commits_per_second",
-		subject: "throughput is highest", unit: " commits/s", moreIsBetter: true, logarithmic: true,
+		subject: "throughput is highest", unit: " commits/s", metric: throughputMetric(), logarithmic: true,
 		of: func(p sweep.Point) sweep.Interval { return p.Throughput },
 	}
 }
@@ -126,11 +126,11 @@ func throughputFigure() modeFigure {
 func modeFigures() []modeFigure {
 	return []modeFigure{throughputFigure(), {
 		id: "aborts", title: "How often do transactions abort?", axis: "aborts per commit", column: "aborts_per_commit",
-		subject: "aborts are rarest", unit: " per commit",
+		subject: "aborts are rarest", unit: " per commit", metric: abortsMetric(),
 		of: func(p sweep.Point) sweep.Interval { return p.AbortsPerCommit },
 	}, {
 		id: "p99", title: "How slow are the slowest transactions?", axis: "p99 latency in ms", column: "p99_ms",
-		subject: "p99 latency is lowest", unit: " ms", logarithmic: true,
+		subject: "p99 latency is lowest", unit: " ms", metric: p99Metric(), logarithmic: true,
 		of: func(p sweep.Point) sweep.Interval { return p.P99 },
 	}}
 }
@@ -144,31 +144,50 @@ func (d *data) modePlots() (plots []Plot) {
 	v := d.view(across.knob)
 	costs := ""
 	for _, figure := range modeFigures() {
-		chart, lines := d.lineChart(&v, across.knob, figure.axis, figure.of)
-		costs = answerCosts(across, lines) // the points are the same for every figure
+		known := d.having(figure.metric)
+		chart, lines := known.lineChart(&v, across.knob, figure.axis, figure.of)
+		if len(chart.Rows) == 0 {
+			continue
+		}
+		if costs == "" { // the points are the same for every figure
+			costs = d.answerCosts(across, lines)
+		}
 		chart.YLog = chart.YLog && figure.logarithmic
 		t := newTable(d, "runs", figure.column, "low", "high")
-		for _, point := range d.points {
+		for _, point := range known.points {
 			t.add(point.Knobs, point.Runs, figure.of(point))
 		}
+		notes := v.notes()
+		if figure.metric.support != nil {
+			notes = append(d.noteTails(), notes...)
+		}
 		plots = append(plots, Plot{
-			ID: figure.id + "-by-" + across.knob, Title: figure.title, Answer: figure.answer(&v, across, lines),
-			Chart: chart, Notes: v.notes(), CSV: t.String(),
+			ID: figure.id + "-by-" + across.knob, Title: figure.title, Answer: d.answerBest(figure, &v, across),
+			Chart: chart, Notes: notes, CSV: t.String(),
 		})
+	}
+	if len(plots) == 0 {
+		return nil
 	}
 	if costs != "" { // the page opens with one conclusion, and has the figures below the plot
 		plots[0].Notes = append(plots[0].Notes, plots[0].Answer)
 		plots[0].Answer = costs
 	}
 	d.addCrossovers(&plots[0], &v, across)
-	for i := range plots {
-		plots[i].Answer += d.caveatRepeats()
-	}
 	plots[0].Notes = slices.Concat(d.noteBands(), plots[0].Notes)
 	if across.knob == knobTheta {
 		plots[0].Notes = append(plots[0].Notes, d.noteHottest(across)...)
 	}
 	return plots
+}
+
+// having returns the data without the settings that have too few calls for a metric.
+func (d *data) having(m metric) *data {
+	known := *d
+	known.points = slices.DeleteFunc(slices.Clone(d.points), func(p sweep.Point) bool {
+		return d.supportOf(m, p.Knobs).isMissing
+	})
+	return &known
 }
 
 // mostContended returns the index of the value with the most contention.
@@ -180,56 +199,87 @@ func (a axis) mostContended() int {
 }
 
 // answerCosts compares the throughput of each line under the most contention with that under the least.
-func answerCosts(across axis, lines map[[2]int][]sweep.Point) string {
+func (d *data) answerCosts(across axis, lines map[[2]int][]sweep.Point) string {
 	most := across.mostContended()
 	least := len(across.values) - 1 - most
-	var left []float64
+	var a answer
 	for _, line := range lines {
-		if len(line) == len(across.values) && line[least].Throughput.Median > 0 {
-			left = append(left, 100*line[most].Throughput.Median/line[least].Throughput.Median)
+		if len(line) == len(across.values) {
+			a.restOn(d.judge(throughputMetric(), line[most].Knobs, line[least].Knobs, len(lines)))
 		}
 	}
-	if len(left) == 0 {
-		return ""
+	a.ratios = slices.DeleteFunc(a.ratios, func(e ratio.Estimate) bool { return e.Pairs == 0 })
+	where := strings.TrimSpace(with(describeValue(across.knob, across.values[most])))
+	base := describeValue(across.knob, across.values[least])
+	switch {
+	case len(a.ratios) == 0:
+	case slices.ContainsFunc(a.ratios, func(e ratio.Estimate) bool { return finding(e) != "lower" }):
+		a.say("%s, compared with %s, throughput is %s.", where, base, tally(a.ratios))
+	default:
+		a.say("%s, the modes keep %s %% of the throughput that they have%s.",
+			where, span(bounds(a.ratios, 100), formatPercent), with(base))
 	}
-	where := upper(strings.TrimSpace(with(describeValue(across.knob, across.values[most]))))
-	return fmt.Sprintf("%s, the modes keep %s %% of the throughput that they have%s.",
-		where, span(left, formatPercent), with(describeValue(across.knob, across.values[least])))
+	return a.String()
 }
 
-// answer names the best mode under the most contention, for the first and the last panel.
-func (f modeFigure) answer(v *view, across axis, lines map[[2]int][]sweep.Point) string {
-	text := ""
-	for _, panel := range ends(len(v.shown)) {
-		text += f.best(v, lines, panel, across.knob, across.values[across.mostContended()])
+// answerBest compares the modes under the most contention, in the first and the last panel.
+func (d *data) answerBest(f modeFigure, v *view, across axis) string {
+	var a answer
+	panels := ends(len(v.shown))
+	for _, panel := range panels {
+		d.sayBest(&a, f, v, panel, across.knob, across.values[across.mostContended()], len(panels))
 	}
-	return strings.TrimSpace(text)
+	return a.String()
 }
 
-// best names the series with the best median at one value of a knob, or all that share it. The sentence has a leading
-// space.
-func (f modeFigure) best(v *view, lines map[[2]int][]sweep.Point, panel int, knob, value string) string {
-	panels, series := v.names()
-	byMedian := map[float64][]string{}
-	for i, name := range series {
-		for _, point := range lines[[2]int{panel, i}] {
-			if median := f.of(point).Median; point.Knobs[knob] == value && point.Throughput.Median > 0 {
-				byMedian[median] = append(byMedian[median], name)
-			}
+// sayBest names the best series at one value of a knob, if it beats all others, also those that are not drawn.
+// Otherwise it gives their verdicts.
+func (d *data) sayBest(a *answer, f modeFigure, v *view, panel int, knob, value string, rankings int) {
+	place, series := withKnob(v.shown[panel], knob, value), v.series.knob
+	points := slices.DeleteFunc(slices.Clone(d.points), func(p sweep.Point) bool {
+		return !includes(p.Knobs, place) || p.Throughput.Median == 0
+	})
+	if len(points) == 0 {
+		return
+	}
+	slices.SortStableFunc(points, func(p, q sweep.Point) int {
+		return d.rankOf(p.Knobs[series]) - d.rankOf(q.Knobs[series])
+	})
+	r := d.rank(f.metric, points, rankings)
+	where := strings.TrimSpace(with(v.name(place)) + with(describeValue(knob, value)))
+	if d.supportOf(f.metric, r.leader.Knobs).isMissing {
+		a.say("%s, there were too few calls for a %s.", where, f.metric.name)
+		return
+	}
+	a.restOn(r.ratios...)
+	figure := func(p sweep.Point) string {
+		if d.supportOf(f.metric, p.Knobs).isLowerBound {
+			return "at least " + number(f.of(p).Median)
 		}
+		return number(f.of(p).Median)
 	}
-	medians := slices.Sorted(maps.Keys(byMedian))
-	if len(medians) == 0 {
-		return ""
+	leader := valuesOf(series, r.leader)
+	if r.hasWinner() && len(r.worse) > 0 {
+		a.say("%s, %s with %s: %s%s, against %s for the next best.",
+			where, f.subject, leader, figure(r.leader), f.unit, figure(d.rank(f.metric, r.worse, 1).leader))
+	} else {
+		a.say("%s, the %s is %s%s with %s.", where, f.metric.name, figure(r.leader), f.unit, leader)
+		r.sayVerdicts(a, series)
 	}
-	if f.moreIsBetter {
-		slices.Reverse(medians)
+	if starves(r.leader) {
+		a.say("with %s, %s of the callers completed nothing.", leader, starvedShare(r.leader))
 	}
-	where := upper(strings.TrimSpace(with(panels[panel]) + with(describeValue(knob, value))))
-	text := fmt.Sprintf(" %s, %s with %s: %s%s",
-		where, f.subject, list(byMedian[medians[0]]), number(medians[0]), f.unit)
-	if len(medians) > 1 {
-		text += fmt.Sprintf(", against %s for the next best", number(medians[1]))
+}
+
+// sayVerdicts compares each value of a knob with the leader's.
+func (r ranking) sayVerdicts(a *answer, series string) {
+	if len(r.equal) > 0 {
+		a.say("it is %s with %s.", equalPhrase, valuesOf(series, r.equal...))
 	}
-	return text + "."
+	if len(r.worse) > 0 {
+		a.say("it is worse with %s.", valuesOf(series, r.worse...))
+	}
+	if len(r.open) > 0 {
+		a.say("the comparison with %s is inconclusive.", valuesOf(series, r.open...))
+	}
 }

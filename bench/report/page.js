@@ -7,7 +7,7 @@
  *   totals?: Row[], colors?: number[], panelColors?: number[]}} Chart
  * @typedef {{at: object, columns: number, rows: number, label: object[], titles: object[],
  *   options: Record<string, any>}} Layout
- * @typedef {{text: string, i: number, x: number, y: number}} LegendKey
+ * @typedef {{lines: string[], i: number, x: number, y: number}} LegendKey
  * @typedef {(v: number) => string} Format
  */
 (() => {
@@ -22,6 +22,7 @@
   const grey = "#8a929b";
   const dashes = [null, "7 4", "2 3", "10 3 2 3", "4 2", "1 5"];
   const symbols = ["circle", "square", "triangle", "diamond", "star", "cross"];
+  const shapes = [d3.symbolCircle, d3.symbolSquare, d3.symbolTriangle, d3.symbolDiamond, d3.symbolStar, d3.symbolCross];
   const fontSize = 12;
   const dark = window.matchMedia("(prefers-color-scheme: dark)");
   const palette = () => (dark.matches ? palettes.dark : palettes.light);
@@ -31,11 +32,35 @@
   // ink makes a colour readable as text.
   /** @type {(colour: string) => string} */
   const ink = (colour) => (dark.matches ? colour : d3.color(colour).darker(0.4).formatHex());
+  const lineHeight = fontSize + 2;
+  const ruler = /** @type {CanvasRenderingContext2D} */ (document.createElement("canvas").getContext("2d"));
+  ruler.font = `600 ${fontSize}px system-ui, sans-serif`;
+  // widthOf measures bold text, which leaves room for the font of another machine that shows a saved plot.
   /** @type {(text: string) => number} */
-  const widthOf = (text) => 6.9 * text.length;
-  // brief truncates a name to a width. The data below the plot has the full name.
-  /** @type {(text: string, pixels: number) => string} */
-  const brief = (text, pixels) => (widthOf(text) <= pixels ? text : `${text.slice(0, Math.max(1, Math.floor(pixels / widthOf("x")) - 1))}…`);
+  const widthOf = (text) => ruler.measureText(text).width;
+  /** @type {(texts: string[]) => number} */
+  const widestOf = (texts) => Math.max(0, ...texts.map(widthOf));
+
+  // wrap breaks a label into lines of at most a width. It drops nothing, because a saved plot has no other legend.
+  /** @type {(text: string, pixels: number) => string[]} */
+  function wrap(text, pixels) {
+    const words = text.split(/(?<= )/).flatMap((word) => (widthOf(word.trimEnd()) > pixels ? [...word] : [word]));
+    const lines = [""];
+    for (const word of words) {
+      const line = lines[lines.length - 1];
+      if (line !== "" && widthOf((line + word).trimEnd()) > pixels) lines.push(word);
+      else lines[lines.length - 1] += word;
+    }
+    return lines.map((line) => line.trim());
+  }
+
+  // wrapAll returns labels with line breaks, and the height that the tallest one needs beyond a single line.
+  /** @type {(texts: string[], pixels: number) => {texts: string[], extra: number}} */
+  function wrapAll(texts, pixels) {
+    const all = texts.map((text) => wrap(text, pixels));
+    const most = Math.max(1, ...all.map((lines) => lines.length));
+    return { texts: all.map((lines) => lines.join("\n")), extra: (most - 1) * lineHeight };
+  }
   const comma = d3.format(",");
 
   // layout puts the panels side by side if they fit, and otherwise in rows.
@@ -48,8 +73,9 @@
     const titled = chart.panels.some((name) => name !== "");
     /** @type {Channels<{panel: number}>} */
     const at = { fx: (d) => d.panel % columns, fy: (d) => Math.floor(d.panel / columns) };
-    const top = (titled ? 50 : 30) + legend, gap = titled ? 34 : 20, bottom = 42;
-    const label = [Plot.text([{ panel: 0 }], { ...at, text: () => `↑ ${chart.y}${chart.yLog ? " (logarithmic axis)" : ""}`, frameAnchor: "top-left", textAnchor: "start", dx: -48, dy: titled ? -40 : -18 })];
+    const names = wrapAll(chart.panels, (0.9 * (width - 68)) / columns);
+    const top = (titled ? 50 : 30) + legend + names.extra, gap = (titled ? 34 : 20) + names.extra, bottom = 42;
+    const label = [Plot.text([{ panel: 0 }], { ...at, text: () => `↑ ${chart.y}${chart.yLog ? " (logarithmic axis)" : ""}`, frameAnchor: "top-left", textAnchor: "start", dx: -48, dy: titled ? -40 - names.extra : -18 })];
     return {
       at, columns, rows, label,
       options: {
@@ -59,29 +85,48 @@
         fy: { axis: null, padding: rows > 1 ? gap / (height + gap) : 0 },
       },
       titles: titled
-        ? [Plot.text(chart.panels.map((text, panel) => ({ text: brief(text, width / columns - 30), panel })), { ...at, text: "text", frameAnchor: "top-left", dy: -18, fontWeight: 600 })]
+        ? [Plot.text(names.texts.map((text, panel) => ({ text, panel })), {
+          ...at, text: "text", frameAnchor: "top-left", lineAnchor: "bottom", dy: -8, fontWeight: 600,
+        })]
         : [],
     };
   }
 
-  // keys lays out a legend above the panels, for charts without lines to label directly.
+  // keys lays out a legend above the panels, for charts whose series have no labels of their own.
   /** @type {(chart: Chart, width: number) => {all: LegendKey[], height: number}} */
   function keys(chart, width) {
-    let x = 0, y = 14;
+    let x = 0, y = 14, bottom = y;
     const all = chart.series.map((name, i) => {
-      const text = brief(name, width - 30);
-      if (x > 0 && x + 20 + widthOf(text) > width) [x, y] = [0, y + 18];
-      const at = { text, i, x, y };
-      x += 36 + widthOf(text);
+      const lines = wrap(name, width - keyWidth);
+      if (x > 0 && x + keyWidth + widestOf(lines) > width) [x, y] = [0, bottom + 18];
+      const at = { lines, i, x, y };
+      x += keyWidth + widestOf(lines) + 12;
+      bottom = Math.max(bottom, y + (lines.length - 1) * lineHeight);
       return at;
     });
-    return { all, height: y + 8 };
+    return { all, height: bottom + 8 };
   }
-  /** @type {(svg: SVGElement, legend: {all: LegendKey[]}, colour: (i: number) => string, shape: (i: number) => object) => SVGElement} */
-  function withKeys(svg, { all }, colour, shape) {
-    const key = d3.select(svg).append("g").selectAll("g").data(all).join("g").attr("transform", (d) => `translate(${d.x + 6},${d.y - 4})`);
-    key.append("path").attr("d", (d) => d3.symbol(shape(d.i), 90)()).attr("fill", (d) => colour(d.i));
-    key.append("text").attr("x", 12).attr("y", 4).attr("text-anchor", "start").attr("fill", "currentColor").text((d) => d.text);
+  const keyWidth = 36; // pixels, of the symbol before a name in the legend
+
+  /**
+   * Adds a legend to a plot. If the series are lines, each key also shows the dashes of its line.
+   * @type {(svg: SVGElement, legend: {all: LegendKey[]}, colour: (i: number) => string, shape: (i: number) => object,
+   *   areLines?: boolean) => SVGElement}
+   */
+  function withKeys(svg, { all }, colour, shape, areLines = false) {
+    const legend = d3.select(svg).append("g").attr("aria-label", "legend");
+    for (const { lines, i, x, y } of all) {
+      const key = legend.append("g").attr("transform", `translate(${x + keyWidth / 2},${y - 4})`);
+      if (areLines) {
+        key.append("path").attr("d", "M-15,0H15").attr("stroke", colour(i)).attr("stroke-width", 2)
+          .attr("stroke-dasharray", dashes[i] ?? "none");
+      }
+      key.append("path").attr("d", d3.symbol(shape(i), areLines ? 45 : 90)()).attr("fill", colour(i));
+      const text = key.append("text").attr("text-anchor", "start").attr("fill", "currentColor");
+      lines.forEach((line, n) => {
+        text.append("tspan").attr("x", areLines ? keyWidth / 2 : 12).attr("y", 4 + n * lineHeight).text(() => line);
+      });
+    }
     return svg;
   }
 
@@ -135,7 +180,7 @@
     return Plot.initializer(options, (data, facets, { x: { value: X }, y: { value: Y } }, { x, y }, { height, marginBottom }) => {
       const px = Float64Array.from(X, (v) => x(v) + (x.bandwidth ? x.bandwidth() : 0));
       const py = Float64Array.from(Y, (v) => y(v));
-      const line = fontSize + 2;
+      const line = lineHeight;
       for (const facet of facets) {
         const order = Array.from(facet).sort((a, b) => py[a] - py[b]);
         for (let i = 1; i < order.length; i++) py[order[i]] = Math.max(py[order[i]], py[order[i - 1]] + line);
@@ -152,13 +197,10 @@
   // ends writes the name of each series where its line ends.
   /** @type {(chart: Chart, rows: Row[], at: object) => object[]} */
   function ends(chart, rows, at) {
-    if (chart.series.length < 2) return [];
     const last = d3.rollups(rows, (some) => d3.greatest(some, (d) => d.x), (d) => d.panel, (d) => d.series).flatMap(([, s]) => s.map(([, row]) => row));
-    return [Plot.text(last, apart({ ...at, x: "x", y: "y", text: (d) => brief(chart.series[d.series], nameMax), fill: (d) => ink(colourOf(chart, d)), textAnchor: "start", dx: 8, fontWeight: 600, stroke: "var(--plot-background)", strokeWidth: 4 }))];
+    return [Plot.text(last, apart({ ...at, x: "x", y: "y", text: (d) => chart.series[d.series], fill: (d) => ink(colourOf(chart, d)), textAnchor: "start", dx: 8, fontWeight: 600, stroke: "var(--plot-background)", strokeWidth: 4 }))];
   }
-  const nameMax = 150; // pixels, of a series' name at the end of its line
-  /** @type {(chart: Chart) => number} */
-  const labelMargin = (chart) => (chart.series.length < 2 ? 18 : 14 + Math.min(nameMax, widthOf(d3.greatest(chart.series, (s) => s.length))));
+  const nameMax = 150; // pixels, of a series' name at the end of its line; longer ones go into a legend
 
   // scaled returns an axis whose marks have places in the unit of `to`. Plot's own logarithmic axis hides some of the labels.
   /**
@@ -175,7 +217,11 @@
 
   /** @type {(chart: Chart, width: number, options: {ticks: number[], format?: Format, dots?: boolean}) => SVGElement} */
   function lines(chart, width, { ticks, format = comma, dots = true }) {
-    const { at, options, titles, label, columns } = layout(chart, width, 300, 230);
+    const hasLegend = chart.series.length > 1 && widestOf(chart.series) > nameMax;
+    const hasEnds = chart.series.length > 1 && !hasLegend;
+    const names = hasLegend ? keys(chart, width) : { all: [], height: 0 };
+    const margin = hasEnds ? 14 + widestOf(chart.series) : 18;
+    const { at, options, titles, label, columns } = layout(chart, width, 300, 230, names.height);
     const x = scaled(chart.xLog, format), y = scaled(chart.yLog, comma);
     const reach = [d3.min(chart.rows, (d) => d.low || d.y || undefined) / 1.2, 1.2 * d3.max(chart.rows, (d) => d.high)];
     /** @type {(v: number) => number} */
@@ -186,39 +232,53 @@
       const rows = all.filter((d) => d.series === i).sort((a, b) => a.x - b.x);
       const stroke = (/** @type {Row} */ d) => colourOf(chart, d);
       return [
-        Plot.areaY(rows, { ...at, x: "x", y1: "low", y2: "high", z: "series", fill: stroke, fillOpacity: 0.2 }),
+        Plot.areaY(rows, { ...at, x: "x", y1: "low", y2: "high", z: "series", fill: stroke, fillOpacity: 0.15 }),
+        ...(dots ? [Plot.ruleX(rows, { ...at, x: "x", y1: "low", y2: "high", stroke, marker: "tick" })] : []),
         Plot.lineY(rows, { ...at, x: "x", y: "y", z: "series", stroke, strokeWidth: 2, strokeDasharray: dashes[i] }),
         ...(dots ? [Plot.dot(rows, { ...at, x: "x", y: "y", fill: stroke, symbol: symbols[i], r: 3.5 })] : []),
       ];
     });
-    const shown = spaced(ticks.filter((v) => v >= first && v <= last), x.to, (width - 56) / columns - labelMargin(chart) - 20);
-    return Plot.plot({
+    const shown = spaced(ticks.filter((v) => v >= first && v <= last), x.to, (width - 56) / columns - margin - 20);
+    const svg = Plot.plot({
       ...options, marginLeft: 56,
-      x: { label: chart.x, insetRight: labelMargin(chart), insetLeft: 6, labelAnchor: "center", ...x.options(shown) },
+      x: { label: chart.x, insetRight: margin, insetLeft: 6, labelAnchor: "center", ...x.options(shown) },
       y: { label: null, grid: true, ...(chart.yLog ? { domain: reach.map(y.to) } : { zero: true, nice: true }), ...y.options(chart.yLog ? ticksIn(reach, 7) : 5) },
-      marks: [Plot.ruleY(chart.yLog ? [] : [0]), ...marks, ...ends(chart, all, at), ...titles, ...label],
+      marks: [
+        Plot.ruleY(chart.yLog ? [] : [0]), ...marks, ...(hasEnds ? ends(chart, all, at) : []), ...titles, ...label,
+      ],
     });
+    return withKeys(svg, names, (i) => colourOf(chart, { series: i }), (i) => shapes[i], true);
   }
+
+  // withRoomBelow enlarges the bottom margin of a layout, for labels of several lines.
+  /** @type {(options: Record<string, any>, pixels: number) => Record<string, any>} */
+  const withRoomBelow = (options, pixels) =>
+    ({ ...options, height: options.height + pixels, marginBottom: options.marginBottom + pixels });
 
   // stacks draws stacked bars, and their totals if the chart has them.
   /** @type {(chart: Required<Chart>, width: number, colours: string[]) => SVGElement} */
   function stacks(chart, width, colours) {
     const names = keys(chart, width);
     const widest = Math.max(480, 160 * chart.xNames.length * chart.panels.length);
-    const { at, options, titles, label } = layout(chart, width, 300, 200, names.height);
+    const { at, options, titles, label, columns } = layout(chart, width, 300, 200, names.height);
+    const ticks = wrapAll(chart.xNames, (0.8 * (Math.min(width, widest) - 68)) / columns / chart.xNames.length);
     const colour = (/** @type {number} */ i) => colours[i % colours.length];
     const place = { ...at, x: "x", y: "y" }, totals = chart.totals ?? [];
     const svg = Plot.plot({
-      ...options, marginLeft: 56, marginRight: Math.max(options.marginRight, width - widest),
+      ...withRoomBelow(options, ticks.extra), marginLeft: 56,
+      marginRight: Math.max(options.marginRight, width - widest),
       x: {
-        type: "band", domain: d3.range(chart.xNames.length), tickFormat: (i) => chart.xNames[i],
+        type: "band", domain: d3.range(chart.xNames.length), tickFormat: (i) => ticks.texts[i],
         label: chart.x, labelAnchor: "center", padding: 0.25,
       },
       y: { label: null, grid: true, ticks: 5, insetTop: 16 },
       marks: [
         Plot.barY(chart.rows.filter((d) => d.y > 0), { ...place, order: "series", fill: (d) => colour(d.series) }),
         Plot.tickY(totals, { ...place, strokeWidth: 1.5, inset: -3 }),
-        Plot.text(totals, { ...place, text: (d) => comma(+(d.y < 1 ? d.y.toFixed(3) : d.y.toPrecision(3))), dy: -9 }),
+        Plot.ruleX(totals, { ...at, x: "x", y1: "low", y2: "high", marker: "tick" }),
+        Plot.text(totals, {
+          ...place, y: "high", text: (d) => comma(+(d.y < 1 ? d.y.toFixed(3) : d.y.toPrecision(3))), dy: -9,
+        }),
         Plot.ruleY([0]), ...titles, ...label,
       ],
     });
@@ -274,18 +334,35 @@
     },
 
     ratios(chart, width) {
-      const left = Math.min(0.4 * width, 16 + widthOf(d3.greatest(chart.yNames, (s) => s.length)));
-      const names = keys(chart, width);
-      const { at, options, titles, columns } = layout(chart, width - left, (width - left) / 3 < 180 ? width : 180, 18 * chart.yNames.length + 10, names.height);
-      const colour = (/** @type {number} */ i) => (i === 2 ? grey : colourOf(chart, { series: i }));
+      const left = Math.min(0.4 * width, 16 + widestOf(chart.yNames));
+      const settings = wrapAll(chart.yNames, left - 12), axisName = wrapAll([chart.x], width - left - 12);
+      const names = keys(chart, width), height = (18 + settings.extra) * chart.yNames.length + 10;
+      const narrowest = (width - left) / 3 < 180 ? width : 180;
+      const { at, options, titles, columns } = layout(chart, width - left + 56, narrowest, height, names.height);
+      // The first two series are the compared systems, and the others are the verdicts without a winner.
+      const colour = (/** @type {number} */ i) => (i < 2 ? colourOf(chart, { series: i }) : grey);
       const fill = (/** @type {Row} */ d) => colour(d.series);
       const x = scaled(true, (v) => `${v}`);
-      const rows = chart.rows.map((d) => ({ ...d, y: x.to(d.y), low: x.to(d.low), high: x.to(d.high) }));
-      const reach = [Math.min(0.85, d3.min(chart.rows, (d) => d.low) / 1.03), Math.max(1 / 0.85, 1.03 * d3.max(chart.rows, (d) => d.high))];
+      // The interval of two or three rounds can span powers of ten, and would squeeze all others.
+      const [least, most] = d3.extent(chart.rows, (d) => d.y);
+      const reach = [
+        Math.min(0.85, Math.max(least / 3, d3.min(chart.rows, (d) => d.low) / 1.03)),
+        Math.max(1 / 0.85, Math.min(3 * most, 1.03 * d3.max(chart.rows, (d) => d.high))),
+      ];
+      const rows = chart.rows.map((d) => ({
+        ...d, y: x.to(d.y), low: x.to(Math.max(d.low, reach[0])), high: x.to(Math.min(d.high, reach[1])),
+      }));
+      const ticks = ratioTicks(reach, (0.9 * (width - left - 12)) / columns);
       const svg = Plot.plot({
-        ...options, width, marginLeft: left,
-        x: { domain: reach.map(x.to), label: chart.x, labelAnchor: "center", grid: true, ...x.options(ratioTicks(reach, (0.9 * (width - left - 12)) / columns)) },
-        y: { type: "point", domain: d3.range(chart.yNames.length), tickFormat: (i) => brief(chart.yNames[i], left - 12), label: null, tickSize: 0 },
+        ...withRoomBelow(options, axisName.extra), width, marginLeft: left,
+        x: {
+          domain: reach.map(x.to), label: axisName.texts[0], labelAnchor: "center", labelArrow: "none", grid: true,
+          ...x.options(ticks),
+        },
+        y: {
+          type: "point", domain: d3.range(chart.yNames.length), tickFormat: (i) => settings.texts[i], label: null,
+          tickSize: 0,
+        },
         marks: [
           Plot.ruleX([x.to(1)]),
           Plot.ruleY(rows, { ...at, x1: "low", x2: "high", y: "x", stroke: fill, strokeWidth: 2 }),
@@ -293,7 +370,7 @@
           ...titles,
         ],
       });
-      return withKeys(svg, names, colour, (i) => [d3.symbolCircle, d3.symbolSquare2 ?? d3.symbolSquare, d3.symbolTriangle][i]);
+      return withKeys(svg, names, colour, (i) => shapes[i]);
     },
   };
 

@@ -3,40 +3,21 @@ package report
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
-// metric is a figure by which two settings are compared.
-type metric struct {
-	name   string
-	column string
-	lower  bool // less is better
-	of     func(sweep.Ratio) sweep.Interval
-}
-
-func metrics() []metric {
-	return []metric{
-		{"throughput", "throughput", false, func(r sweep.Ratio) sweep.Interval { return r.Throughput }},
-		{"p99 latency", "p99", true, func(r sweep.Ratio) sweep.Interval { return r.P99 }},
-		{"CPU time per commit", "cpu", true, func(r sweep.Ratio) sweep.Interval { return r.CPU }},
-	}
-}
-
-// tooFewRepeats ends an answer that compares settings without confidence intervals.
-const tooFewRepeats = " There are too few repeats to tell these differences from noise; measure with --repeats 6."
-
-// noWinner is the series of the settings without a significant difference; 0 and 1 are the compared values.
-const noWinner = 2
+// The series of a plot of ratios. Series 0 and 1 are the settings in which one of the compared values is better.
+const (
+	seriesEqual = 2 + iota
+	seriesInconclusive
+)
 
 // outcome is the result for one metric in one setting.
 type outcome struct {
-	where  string
-	ratio  sweep.Interval
-	winner int
-	few    bool // there are too few runs for a winner
+	where string
+	ratio ratio.Estimate
 }
 
 // equalTermsFlag makes a sweep measure both backends on equal terms.
@@ -81,70 +62,95 @@ func termsOf(c sweep.Comparison, answer string) (title, qualified string) {
 		fmt.Sprintf("%s runs with %v, and %s with %v: this compares configurations, not protocols. %s", a, c.Terms[0], b, c.Terms[1], answer)
 }
 
-func (d *data) ratioPlot(comparison sweep.Comparison) (Plot, bool) {
-	compared := axis{knob: comparison.Knob, values: comparison.Values[:]}
-	names := []string{describeValue(d.compared, compared.values[0]), describeValue(d.compared, compared.values[1])}
+func (d *data) ratioPlot(c sweep.Comparison) (Plot, bool) {
+	names := [2]string{describeValue(c.Knob, c.Values[0]), describeValue(c.Knob, c.Values[1])}
 	title := fmt.Sprintf("%s or %s?", upper(names[0]), names[1])
-	if d.compared == knobSweep {
-		names, title = compared.values, "What has changed?"
+	if c.Knob == knobSweep {
+		names, title = c.Values, "What has changed?"
 	}
-	chart := Chart{Kind: "ratios", X: names[0] + " ÷ " + names[1], Series: []string{names[0] + " is better", names[1] + " is better", "may be noise"}}
-	chart.Colors = []int{d.color(d.compared, compared.values[0]), d.color(d.compared, compared.values[1])}
-	t := newTable(d, "metric", "pairs", "ratio", "low", "high", "better")
-	results, few := make([][]outcome, len(metrics())), true
-	for _, ratio := range d.ratios(compared) {
-		if ratio.Throughput.Median == 0 {
-			continue
-		}
-		where := d.describeWithout(ratio.Others)
-		for i, m := range metrics() {
-			c := outcome{where: where, ratio: m.of(ratio), winner: winnerOf(m, ratio), few: !m.of(ratio).Known}
-			if c.ratio.Median == 0 {
-				continue // not measured
-			}
-			results[i] = append(results[i], c)
-			chart.Rows = append(chart.Rows, rowOf(i, c.winner, float64(len(chart.YNames)), c.ratio))
-			t.add(ratio.Others, m.column, ratio.Pairs, c.ratio, chart.Series[c.winner])
-			few = few && c.few
-		}
-		chart.YNames = append(chart.YNames, where)
+	later := d.laterOf(c)
+	first := 1 - later
+	chart := Chart{
+		Kind: "ratios", X: names[later] + " ÷ " + names[first],
+		Series: []string{names[0] + " is better", names[1] + " is better", equalPhrase, "inconclusive"},
+		Colors: []int{d.color(c.Knob, c.Values[0]), d.color(c.Knob, c.Values[1])},
 	}
-	if len(results[0]) == 0 {
+	settings := d.sharedSettings(c)
+	if len(settings) == 0 {
 		return Plot{}, false
 	}
-	if few {
-		chart.Series[noWinner] = "too few repeats"
+	metrics := []metric{throughputMetric(), p99Metric(), cpuMetric()}
+	t := newTable(d, "metric", "pairs", "ratio", "low", "high", "better")
+	results := make([][]outcome, len(metrics))
+	for y, knobs := range settings {
+		where := d.describeWithout(knobs)
+		chart.YNames = append(chart.YNames, where)
+		for i, m := range metrics {
+			numerator := withKnob(knobs, c.Knob, c.Values[later])
+			e := d.judge(m, numerator, withKnob(knobs, c.Knob, c.Values[first]), len(settings))
+			if e.Pairs == 0 {
+				continue // not measured
+			}
+			results[i] = append(results[i], outcome{where, e})
+			series, interval := seriesOf(m, e, later), drawnInterval(e)
+			chart.Rows = append(chart.Rows, rowOf(i, series, float64(y), interval))
+			t.add(withKnob(knobs, c.Knob, ""), m.column, e.Pairs, interval, chart.Series[series])
+		}
 	}
-	for _, m := range metrics() {
+	for _, m := range metrics {
 		chart.Panels = append(chart.Panels, m.name)
 	}
 	return Plot{
 		ID: "ratios", Title: title, Chart: chart, CSV: t.String(),
-		Answer: answerRatios(names, results), Notes: []string{noteRatios(d.compared)},
+		Answer: answerRatios([2]string{names[later], names[first]}, metrics, results),
+		Notes:  []string{noteRatios(c.Knob, len(settings))},
 	}, true
 }
 
-func (d *data) ratios(compared axis) []sweep.Ratio {
-	if compared.knob == knobSweep {
-		return d.unpaired(compared.values[0], compared.values[1])
-	}
-	ratios := sweep.Ratios(d.runs, compared.knob, compared.values[0], compared.values[1])
-	slices.SortStableFunc(ratios, func(a, b sweep.Ratio) int {
-		return d.rankOf(a.Others[d.modeKnob]) - d.rankOf(b.Others[d.modeKnob])
-	})
-	return ratios
-}
-
-// winnerOf returns which value is significantly better, or noWinner.
-func winnerOf(m metric, r sweep.Ratio) int {
-	ratio := m.of(r)
-	switch finding := benchcli.Judge(ratio.Low, ratio.High, ratio.Known); {
-	case !finding.IsDifference():
-		return noWinner
-	case (finding == benchcli.Higher) != m.lower:
-		return 0
+// laterOf returns the index of the value that comes later on the command line. As in the table of a sweep, it is
+// divided by the other one.
+func (d *data) laterOf(c sweep.Comparison) int {
+	for _, a := range d.planned {
+		if a.Knob == c.Knob && slices.Index(a.Values, c.Values[0]) > slices.Index(a.Values, c.Values[1]) {
+			return 0
+		}
 	}
 	return 1
+}
+
+// sharedSettings returns the knobs of the first value's settings that have a round in common with the second value.
+func (d *data) sharedSettings(c sweep.Comparison) (settings []map[string]string) {
+	for _, point := range d.points {
+		other := withKnob(point.Knobs, c.Knob, c.Values[1])
+		if point.Knobs[c.Knob] == c.Values[0] && len(d.ratios(throughputMetric(), point.Knobs, other)) > 0 {
+			settings = append(settings, point.Knobs)
+		}
+	}
+	slices.SortStableFunc(settings, func(a, b map[string]string) int {
+		return d.rankOf(a[d.modeKnob]) - d.rankOf(b[d.modeKnob])
+	})
+	return settings
+}
+
+// seriesOf returns the series of a ratio, given that of its numerator.
+func seriesOf(m metric, e ratio.Estimate, numerator int) int {
+	switch {
+	case m.favors(e):
+		return numerator
+	case e.Verdict == ratio.Differs:
+		return 1 - numerator
+	case e.Verdict == ratio.Equal:
+		return seriesEqual
+	}
+	return seriesInconclusive
+}
+
+// drawnInterval returns the mean of a ratio, with its interval if it has enough rounds for a verdict.
+func drawnInterval(e ratio.Estimate) sweep.Interval {
+	if e.Pairs < ratio.PairsMin {
+		return sweep.Interval{Median: e.Mean, Low: e.Mean, High: e.Mean}
+	}
+	return sweep.Interval{Median: e.Mean, Low: e.Low, High: e.High}
 }
 
 func (d *data) describeWithout(knobs map[string]string) string {
@@ -155,100 +161,57 @@ func (d *data) describeWithout(knobs map[string]string) string {
 	return rest.describe(knobs)
 }
 
-// answerRatios says for each metric which value is better, by how much, and in how many settings.
-func answerRatios(names []string, results [][]outcome) string {
-	var parts []string
-	settings := len(results[0])
-	few := !slices.ContainsFunc(results[0], func(c outcome) bool { return !c.few })
-	for i, m := range metrics() {
-		var wins [3]int
-		var ratios []float64
-		for _, c := range results[i] {
-			wins[c.winner]++
-			ratios = append(ratios, c.ratio.Median)
-		}
-		if len(ratios) == 0 {
-			continue
-		}
-		text := span(ratios, difference) + " " + m.name
-		switch {
-		case few:
-		case settings > 1 && wins[0]+wins[1] == 0:
-			text += " (not significant in any setting)"
-		case settings > 1:
-			text += fmt.Sprintf(" (better in %d of %d settings, worse in %d)", wins[0], len(ratios), wins[1])
-		case wins[noWinner] == 1:
-			text += " (which may be noise)"
-		}
-		parts = append(parts, text)
+// answerRatios gives the verdicts of each metric. The names are those of the numerator and the denominator, and the
+// first metric is the throughput.
+func answerRatios(names [2]string, metrics []metric, results [][]outcome) string {
+	var a answer
+	leads := largestLeads(names, results[0])
+	if len(leads) == 2 {
+		a.say("the higher throughput depends on the setting: %s, but %s.", leads[0], leads[1])
 	}
-	text := fmt.Sprintf("Compared with %s, %s gives %s.", names[1], names[0], list(parts))
-	if settings > 1 {
-		text += " The ranges cover all settings."
-		if reversed := reversal(names, results[0]); reversed != "" {
-			text = reversed + " " + text
-		} else {
-			text += largest(names, results[0])
+	intro := fmt.Sprintf("with %s instead of %s, ", names[0], names[1])
+	for i, m := range metrics {
+		var ratios []ratio.Estimate
+		for _, o := range results[i] {
+			ratios = append(ratios, o.ratio)
+		}
+		if len(ratios) > 0 {
+			a.say("%sthe %s is %s.", intro, m.name, tally(ratios))
+			a.restOn(ratios...)
+			intro = ""
 		}
 	}
-	if few {
-		text += tooFewRepeats
+	if len(leads) == 1 && len(results[0]) > 1 {
+		a.say("the largest measured difference in throughput: %s.", leads[0])
 	}
-	return text
+	return a.String()
 }
 
-// reversal names the best setting of each value, if each has the higher throughput in some.
-func reversal(names []string, results []outcome) string {
-	var parts []string
+// largestLeads describes the largest difference in favor of each value, if it has one.
+func largestLeads(names [2]string, results []outcome) (leads []string) {
 	for side, name := range names {
-		part, most := "", 0.0
-		for _, c := range results {
-			if leader, factor := lead(c.ratio); leader == side && factor > most {
-				part, most = fmt.Sprintf("%s does %s times as much%s", name, precisely(factor), with(c.where)), factor
+		text, most := "", 1.0
+		for _, o := range results {
+			if leader, factor := lead(o.ratio); leader == side && factor.Mean > most {
+				most = factor.Mean
+				text = fmt.Sprintf("%s does %v times as much%s", name, factor, with(o.where))
 			}
 		}
-		if part == "" {
-			return ""
-		}
-		parts = append(parts, part)
-	}
-	return fmt.Sprintf("The higher throughput depends on the setting: %s, but %s.", parts[0], parts[1])
-}
-
-// largest names the setting with the largest significant difference in throughput.
-func largest(names []string, results []outcome) string {
-	text, most := "", 1.0
-	for _, c := range results {
-		ratio := c.ratio.Median
-		if c.winner == 1 {
-			ratio = 1 / ratio
-		}
-		if c.winner != noWinner && ratio > most {
-			most = ratio
-			text = fmt.Sprintf(" The largest difference in throughput: %s does %s times as much%s.", names[c.winner], times(ratio), with(c.where))
+		if text != "" {
+			leads = append(leads, text)
 		}
 	}
-	return text
+	return leads
 }
 
-// difference writes a ratio as a difference.
-func difference(ratio float64) string {
-	switch {
-	case ratio >= 2:
-		return times(ratio) + " times the"
-	case ratio >= 1:
-		return formatPercent(100*(ratio-1)) + " % more"
+func noteRatios(compared string, settings int) string {
+	note := "Dots are the geometric means of the rounds' ratios, and lines their 95 % confidence intervals."
+	if settings > 1 {
+		note += fmt.Sprintf(" The intervals are widened, so that they hold for all %d settings together. "+
+			"A range in the text covers them.", settings)
 	}
-	return formatPercent(100*(1-ratio)) + " % less"
-}
-
-func noteRatios(compared string) string {
-	pairs := "Each run is compared with its counterpart in the same round. Dots are the medians of these ratios, and lines their 95 % confidence intervals (with fewer than " +
-		fmt.Sprintf("six pairs: the smallest and the largest). A winner needs %d pairs, and a line that stays on one side of 1.",
-			sweep.RepeatsForInterval)
 	if compared == knobSweep {
-		pairs = "Every run of one sweep is compared with every run of the other. Dots are the medians of these ratios, and lines their 95 % confidence intervals. " +
-			"A difference needs four runs of a setting in each sweep, and a line that stays on one side of 1."
+		note += " The sweeps were not interleaved, so a change in the machine's speed also looks like a difference."
 	}
-	return strings.TrimSpace(pairs + " Chance alone makes about one setting in 20 look different.")
+	return note
 }

@@ -35,6 +35,8 @@ type Page struct {
 	Warning string
 	// Types has a row for each setting and transaction type; page.html names the columns.
 	Types [][]string
+	// waits has a row for each setting, if some of them hide long waits.
+	waits [][]string
 }
 
 // Charts returns what page.js draws, by the plots' ids.
@@ -52,10 +54,24 @@ func Of(header *sweep.Header, runs []sweep.Run) (Page, error) {
 		return Page{}, fmt.Errorf("%w: no run has completed yet", ErrNothing)
 	}
 	d := newData(runs)
+	d.planned = header.Plan.Axes
 	return Page{
-		Title: "viewline under contention", Warning: sweep.Warning(runs), Checked: checked(d),
+		Title: d.title(), Warning: sweep.Warning(runs), Checked: checked(d),
 		Facts: slices.Concat(d.facts(header), d.readFacts(), d.rateFacts()), Plots: d.plots(), Types: d.typeRows(),
+		waits: d.waitRows(),
 	}, nil
+}
+
+// title names the subject of a sweep, as far as its knobs tell.
+func (d *data) title() string {
+	_, isContended := d.firstAxis(knobTheta, knobWarehouses, d.modeKnob)
+	switch {
+	case isContended:
+		return "viewline under contention"
+	case len(d.backends()) > 1:
+		return "viewline on VR and on Raft"
+	}
+	return "viewline under load"
 }
 
 // plots returns the plots for which there is data.
@@ -108,7 +124,11 @@ func (p Page) Write(w io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("report: %w", err)
 	}
-	if err := page.Execute(w, p); err != nil {
+	content := struct {
+		Page
+		Waits [][]string
+	}{p, p.waits}
+	if err := page.Execute(w, content); err != nil {
 		return fmt.Errorf("report: %w", err)
 	}
 	return nil

@@ -206,16 +206,3 @@ func TestCompare(t *testing.T) {
 	_, err = Compare(before, Sweep{Name: "empty", Header: after.Header})
 	require.ErrorIs(t, err, ErrNothing)
 }
-
-// The ranks match published tables for the Mann-Whitney test.
-func TestUnpairedRatio(t *testing.T) {
-	for sizes, place := range map[[2]int]int{{3, 3}: 0, {3, 4}: 0, {4, 4}: 1, {5, 5}: 3, {6, 6}: 6, {10, 10}: 24, {3, 8}: 3, {8, 3}: 3} {
-		require.Equal(t, place, criticalRank(sizes[0], sizes[1]), sizes)
-	}
-	same := []float64{1, 2, 3, 4, 5, 6}
-	got := estimateRatio(same, same)
-	require.Equal(t, 1.0, got.Median)
-	require.True(t, got.Known && got.Low < 1 && got.High > 1)
-	require.False(t, estimateRatio(same[:3], same[:3]).Known)
-	require.Equal(t, sweep.Interval{}, estimateRatio(nil, same))
-}

@@ -58,7 +58,10 @@ func TestShardsThatChangeTogetherWithOtherFlags(t *testing.T) {
 	page, _ := pageOf(t, "shards.html", header, runs)
 	plot := plotOf(t, page, "throughput-by-shards")
 	require.Equal(t, []float64{1, 2, 8, 32}, plot.Chart.Ticks)
-	require.Equal(t, "From 1 to 8 shards with 1 shard per transaction, throughput falls from 1,000 to 900 commits/s (−10 %). "+
-		"From 2 to 32 shards with 2 shards per transaction, throughput falls from 800 to 600 commits/s (−25 %).", plot.Answer)
+	require.Equal(t, "From 1 to 8 shards with 1 shard per transaction, "+
+		"throughput falls from 1,000 to 900 commits/s (0.90 times as much). "+
+		""+
+		"From 2 to 32 shards with 2 shards per transaction, "+
+		"throughput falls from 800 to 600 commits/s (0.75 times as much).", plot.Answer)
 	require.Contains(t, plot.Notes, "The hottest key was in 60 % of the operations with 1 shard and 20 % of the operations with 32 shards.")
 }

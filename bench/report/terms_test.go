@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 // threeConfigurations is a sweep of VR with its defaults, VR on Raft's terms, and Raft.
@@ -37,11 +38,16 @@ func TestEqualTermsComeFirst(t *testing.T) {
 	require.Contains(t, page.Facts, Fact{Name: "VR runs with", Value: "the bbolt log and no leases; or the wal log and leases"})
 	require.Contains(t, page.Facts, Fact{Name: "Raft runs with", Value: "the bbolt log and no leases"})
 	require.Equal(t, "VR or Raft, on equal terms?", page.Plots[0].Title)
-	require.Regexp(t, `^Both run with the bbolt log and no leases. Compared with Raft \(bbolt\), VR \(bbolt\) gives [0-9.]+ % `, page.Plots[0].Answer)
+	require.Regexp(t, `^Both run with the bbolt log and no leases. `+
+		`With VR \(bbolt\) instead of Raft \(bbolt\), the throughput is equal within 10 % in 1 of 5 `,
+		page.Plots[0].Answer)
 	require.Equal(t, "VR or Raft, on unequal terms?", page.Plots[1].Title)
-	require.Regexp(t, `^VR runs with the wal log and leases, and Raft with the bbolt log and no leases: .* VR \(wal \+ leases\) gives (2|9\d %)`, page.Plots[1].Answer)
+	require.Regexp(t, `^VR runs with the wal log and leases, and Raft with the bbolt log and no leases: .* `+
+		`instead of VR \(wal \+ leases\), the throughput is lower in 5 of 5 settings \(0.4\d to 0.5\d times`,
+		page.Plots[1].Answer)
 	require.Len(t, page.Charts(), len(page.Plots), "each plot has its own id")
-	require.Regexp(t, `(?s)\(equal terms: both with the bbolt log and no leases\).*\(unequal terms: vr with the wal log`, resultsOf(Sweep{Header: header, Runs: runs}).Markdown())
+	require.Regexp(t, `(?s)\(equal terms: both with the bbolt log and no leases\).*\(unequal terms: vr with the wal log`,
+		markdownOf(Sweep{Header: header, Runs: runs}))
 }
 
 // TestDefaultsAreUnequalTerms: in older releases, --vary backend=vr,raft gave leases only to VR.
@@ -54,11 +60,13 @@ func TestDefaultsAreUnequalTerms(t *testing.T) {
 }
 
 func TestNoConclusionBeyondTheRuns(t *testing.T) {
-	header, runs := threeConfigurations(t, sweep.RepeatsForInterval-1)
+	header, runs := threeConfigurations(t, ratio.PairsMin-1)
 	page, _ := pageOf(t, "few.html", header, runs)
-	require.Equal(t, 1, strings.Count(page.Plots[1].Answer, "too few repeats"))
-	require.Equal(t, 1, strings.Count(page.Plots[1].Answer, "noise"))
-	require.Equal(t, "too few repeats", page.Plots[1].Chart.Series[noWinner])
+	require.Equal(t, 1, strings.Count(page.Plots[1].Answer, "A verdict needs at least 3 rounds"))
+	require.NotRegexp(t, "higher|lower|largest", page.Plots[1].Answer)
+	for _, row := range page.Plots[1].Chart.Rows {
+		require.Equal(t, seriesInconclusive, row.Series)
+	}
 
 	header, runs = generated{backends: []string{"vr"}, callers: []int{1, 64}, thetas: []float64{0, 0.6}, repeats: 6, factor: 1}.sweep(t)
 	_, text := pageOf(t, "growing.html", header, runs)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 // describeValue formats a knob's value for a sentence or a legend.
@@ -185,30 +186,18 @@ func label(knob string) string {
 	return knob
 }
 
-// overlap reports whether the difference between two values may be noise.
-func overlap(a, b sweep.Interval) bool { return a.Low <= b.High && b.Low <= a.High }
-
-// trend says how throughput changes between two settings.
-func trend(from, to sweep.Interval) string {
-	a, b := number(from.Median), number(to.Median)
-	switch {
-	case !from.Known || !to.Known:
-		return fmt.Sprintf("goes from %s to %s commits/s (too few repeats to tell that from noise)", a, b)
-	case overlap(from, to):
-		return fmt.Sprintf("shows no clear change (%s and %s commits/s, within the noise)", a, b)
-	case to.Median < from.Median:
-		return fmt.Sprintf("falls from %s to %s commits/s (%s)", a, b, change(to.Median/from.Median))
+// trend says how throughput changes from the first setting of a line to the last, as one of several such claims.
+func (d *data) trend(a *answer, line []sweep.Point, among int) string {
+	from, to := line[0], line[len(line)-1]
+	e := d.judge(throughputMetric(), to.Knobs, from.Knobs, among)
+	a.restOn(e)
+	rates := fmt.Sprintf("from %s to %s commits/s", number(from.Throughput.Median), number(to.Throughput.Median))
+	if e.Verdict != ratio.Differs {
+		return "goes " + rates + caveat(e)
 	}
-	return fmt.Sprintf("grows from %s to %s commits/s (%s)", a, b, change(to.Median/from.Median))
-}
-
-// change says how much larger or smaller something is.
-func change(ratio float64) string {
-	switch {
-	case ratio >= 2:
-		return times(ratio) + " times as much"
-	case ratio >= 1:
-		return fmt.Sprintf("+%.0f %%", 100*(ratio-1))
+	verb := "grows"
+	if e.Mean < 1 {
+		verb = "falls"
 	}
-	return fmt.Sprintf("−%.0f %%", 100*(1-ratio))
+	return fmt.Sprintf("%s %s (%s times as much)", verb, rates, span([]float64{e.Low, e.High}, precisely))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
 // throughputBy plots throughput against a knob whose values are numbers.
@@ -23,7 +24,7 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 	plot := Plot{ID: "throughput-by-" + knob, Chart: chart, Notes: slices.Concat(d.noteBands(), v.notes()), CSV: d.throughputTable()}
 	switch knob {
 	case knobShards:
-		plot.Title, plot.Answer, plot.Chart.XLog = "What do more shards cost?", answerShards(&v, lines), true
+		plot.Title, plot.Answer, plot.Chart.XLog = "What do more shards cost?", d.answerShards(&v, lines), true
 		plot.Notes = append(plot.Notes, "All shards share this machine's cores and disk, so the plot shows overhead, not scalability.")
 		plot.Notes = append(plot.Notes, d.noteMeasuredHottest(across)...)
 	case knobTheta:
@@ -95,18 +96,17 @@ func (d *data) throughputByShards() (Plot, bool) {
 }
 
 // answerShards compares the most shards with the fewest, for each series of the last panel.
-func answerShards(v *view, lines map[[2]int][]sweep.Point) string {
+func (d *data) answerShards(v *view, lines map[[2]int][]sweep.Point) string {
 	panels, series := v.names()
 	last := len(panels) - 1
-	var sentences []string
+	var a answer
 	for i, name := range series {
 		if line := lines[[2]int{last, i}]; len(line) > 1 {
-			fewest, most := line[0], line[len(line)-1]
-			sentences = append(sentences, fmt.Sprintf("From %s to %s shards%s%s, throughput %s.",
-				fewest.Knobs[knobShards], most.Knobs[knobShards], with(panels[last]), with(name), trend(fewest.Throughput, most.Throughput)))
+			a.say("from %s to %s shards%s%s, throughput %s.", line[0].Knobs[knobShards],
+				line[len(line)-1].Knobs[knobShards], with(panels[last]), with(name), d.trend(&a, line, len(series)))
 		}
 	}
-	return strings.Join(sentences, " ")
+	return a.String()
 }
 
 // yLogRatio is the ratio between the largest and the smallest value above which only a logarithmic axis shows both.
@@ -140,23 +140,25 @@ func (v *view) highlighted() []int {
 func (d *data) answerTheta(across axis, v *view, lines map[[2]int][]sweep.Point) string {
 	panels, series := v.names()
 	last := len(panels) - 1
+	var a answer
 	var parts []string
 	for _, i := range v.highlighted() {
 		if line := lines[[2]int{last, i}]; len(line) > 1 {
-			parts = append(parts, trend(line[0].Throughput, line[len(line)-1].Throughput)+with(series[i]))
+			parts = append(parts, d.trend(&a, line, len(v.highlighted()))+with(series[i]))
 		}
 	}
 	if len(parts) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("As the skew of the keys grows from %s to %s%s, throughput %s.",
+	a.say("as the skew of the keys grows from %s to %s%s, throughput %s.",
 		across.values[0], across.values[len(across.values)-1], with(panels[last]), list(parts))
+	return a.String()
 }
 
 // answerCallers says with which of the measured numbers of callers throughput is highest, in the first and the last panel.
 func (d *data) answerCallers(v *view, lines map[[2]int][]sweep.Point) string {
 	panels, series := v.names()
-	text := ""
+	var a answer
 	for _, panel := range ends(len(panels)) {
 		var parts []string
 		for _, i := range v.highlighted() {
@@ -164,29 +166,37 @@ func (d *data) answerCallers(v *view, lines map[[2]int][]sweep.Point) string {
 			if len(line) < 2 {
 				continue
 			}
-			best := slices.MaxFunc(line, func(a, b sweep.Point) int { return cmp.Compare(a.Throughput.Median, b.Throughput.Median) })
-			part := fmt.Sprintf("%s commits/s%s with %s", number(best.Throughput.Median), with(series[i]), describeValue(knobCallers, best.Knobs[knobCallers]))
-			if first := line[0]; best.Knobs[knobCallers] != first.Knobs[knobCallers] && first.Throughput.Median > 0 {
-				part += fmt.Sprintf(" (%s times that of %s)", times(best.Throughput.Median/first.Throughput.Median), first.Knobs[knobCallers])
-			}
-			parts = append(parts, part)
+			r := d.rank(throughputMetric(), line, len(ends(len(panels)))*len(v.highlighted()))
+			a.restOn(r.ratios...)
+			parts = append(parts, fmt.Sprintf("%s commits/s%s with %s%s", number(r.leader.Throughput.Median),
+				with(series[i]), valuesOf(knobCallers, r.leader), r.remarks(line[0])))
 		}
 		if len(parts) > 0 {
-			text += upper(strings.TrimSpace(with(panels[panel])+" the highest measured throughput is ")) + " " + list(parts) + ". "
+			a.say("%s %s.", strings.TrimSpace(with(panels[panel])+" the highest measured throughput is"), list(parts))
 		}
 	}
-	if text == "" {
-		return ""
-	}
-	return strings.TrimSpace(text) + d.caveatRepeats()
+	return a.String()
 }
 
-// caveatRepeats returns a sentence, with a leading space, for an answer that compares settings without intervals.
-func (d *data) caveatRepeats() string {
-	if slices.ContainsFunc(d.points, func(p sweep.Point) bool { return !p.Throughput.Known }) {
-		return tooFewRepeats
+// remarks gives the leader's gain over the fewest callers, and the numbers of callers that it does not beat. They are
+// in parentheses, with a leading space.
+func (r ranking) remarks(fewest sweep.Point) string {
+	const knob = knobCallers
+	var parts []string
+	if gain := r.ratios[0]; r.leader.Knobs[knob] != fewest.Knobs[knob] && finding(gain) == "higher" {
+		factor := span([]float64{gain.Low, gain.High}, precisely)
+		parts = append(parts, fmt.Sprintf("%s times that of %s", factor, fewest.Knobs[knob]))
 	}
-	return ""
+	if len(r.equal) > 0 {
+		parts = append(parts, equalPhrase+" with "+valuesOf(knob, r.equal...))
+	}
+	if len(r.open) > 0 {
+		parts = append(parts, "inconclusive against "+valuesOf(knob, r.open...))
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(parts, "; ") + ")"
 }
 
 // heat shows throughput for each skew and number of callers.
@@ -215,19 +225,20 @@ func (d *data) heat() (Plot, bool) {
 // answerHeat says for each skew how many callers are enough: for all panels, or for the first and the last one.
 func (d *data) answerHeat(v *view, thetas axis) string {
 	panels, _ := v.names()
+	var a answer
 	answers := make([]string, len(panels))
 	for i := range panels {
-		answers[i] = d.saturation(v, i, thetas)
+		answers[i] = d.saturation(&a, v, i, thetas)
 	}
-	text := ""
 	if len(slices.Compact(slices.Clone(answers))) == 1 {
-		text = "Among the measured settings, throughput grows up to " + answers[0] + ". "
+		a.say("among the measured settings, throughput %s.", answers[0])
 	} else {
 		for _, i := range ends(len(panels)) {
-			text += upper(strings.TrimSpace(with(panels[i])+" throughput grows up to ")) + " " + answers[i] + ". "
+			a.say("%s %s.", strings.TrimSpace(with(panels[i])+" throughput"), answers[i])
 		}
 	}
-	return text + d.mostCallers() + d.caveatRepeats()
+	a.say("%s", d.mostCallers())
+	return a.String()
 }
 
 // mostCallers says where the measurements end.
@@ -236,10 +247,10 @@ func (d *data) mostCallers() string {
 	return fmt.Sprintf("No run had more than %s.", describeValue(knobCallers, callers.values[len(callers.values)-1]))
 }
 
-// saturation describes, for each skew, the fewest callers whose throughput is within the noise of the maximum.
-func (d *data) saturation(v *view, panel int, thetas axis) string {
+// saturation describes, for each skew, up to how many callers throughput grows.
+func (d *data) saturation(a *answer, v *view, panel int, thetas axis) string {
 	var order []string
-	by := map[string][]string{} // the skews, by that number
+	by := map[string][]string{} // the skews, by their growth
 	for _, theta := range thetas.values {
 		var line []sweep.Point // in the order of the callers
 		for _, point := range d.points {
@@ -247,25 +258,56 @@ func (d *data) saturation(v *view, panel int, thetas axis) string {
 				line = append(line, point)
 			}
 		}
-		if len(line) == 0 {
+		if len(line) < 2 {
 			continue
 		}
 		slices.SortFunc(line, func(a, b sweep.Point) int {
 			return runner.CompareValues(a.Knobs[knobCallers], b.Knobs[knobCallers])
 		})
-		best := slices.MaxFunc(line, func(a, b sweep.Point) int { return cmp.Compare(a.Throughput.Median, b.Throughput.Median) })
-		enough := line[slices.IndexFunc(line, func(p sweep.Point) bool { return overlap(p.Throughput, best.Throughput) })]
-		callers := enough.Knobs[knobCallers]
-		if !slices.Contains(order, callers) {
-			order = append(order, callers)
+		growth := d.growth(a, line)
+		if !slices.Contains(order, growth) {
+			order = append(order, growth)
 		}
-		by[callers] = append(by[callers], theta)
+		by[growth] = append(by[growth], theta)
 	}
 	var parts []string
-	for _, callers := range order {
-		parts = append(parts, describeValue(knobCallers, callers)+" at skew "+list(by[callers]))
+	for _, growth := range order {
+		parts = append(parts, growth+" at skew "+list(by[growth]))
 	}
-	return strings.Join(parts, ", and up to ")
+	return cmp.Or(strings.Join(parts, "; it "), "has no skew with several numbers of callers yet")
+}
+
+// growth names the most callers that have a higher throughput than all fewer ones, and says if more might be better.
+func (d *data) growth(a *answer, line []sweep.Point) string {
+	gain := func(i, over int) ratio.Estimate {
+		return d.judge(throughputMetric(), line[i].Knobs, line[over].Knobs, pairsOf(len(line)))
+	}
+	top := 0
+	for i := range line {
+		isHigher := true
+		for fewer := range i {
+			isHigher = isHigher && throughputMetric().favors(gain(i, fewer))
+		}
+		if isHigher {
+			top = i
+		}
+	}
+	isOpen := false
+	for i := top + 1; i < len(line); i++ {
+		e := gain(i, top)
+		a.restOn(e)
+		isOpen = isOpen || (finding(e) != "lower" && e.Verdict != ratio.Equal)
+	}
+	callers := valuesOf(knobCallers, line[top])
+	switch {
+	case top == 0 && isOpen:
+		return "may or may not grow beyond " + callers + " (inconclusive)"
+	case top == 0:
+		return "gains at most 10 % beyond " + callers
+	case isOpen:
+		return "grows up to " + callers + " (more are inconclusive)"
+	}
+	return "grows up to " + callers
 }
 
 func (d *data) throughputTable() string {
@@ -283,7 +325,7 @@ func (d *data) noteBands() []string {
 	case fewest.Runs < 2:
 		return []string{"Some settings were measured only once, so the noise is unknown."}
 	case !fewest.Throughput.Known:
-		return []string{"Points are medians. Bands span the minimum and the maximum; a confidence interval needs six runs of each setting."}
+		return []string{"Points are medians, and bands span the minimum and the maximum of the runs."}
 	}
 	return []string{"Points are medians, and bands their 95 % confidence intervals."}
 }

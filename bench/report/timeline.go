@@ -13,6 +13,9 @@ import (
 // recoveredShare is the fraction of its earlier throughput at which a cluster counts as recovered.
 const recoveredShare = 0.8
 
+// dipShare is the fraction of its earlier throughput below which an interval is more than noise.
+const dipShare = recoveredShare / 2
+
 // timeline plots throughput over time, with faults. Without faults it shows whether throughput was steady.
 func (d *data) timeline() (Plot, bool) {
 	runs := slices.DeleteFunc(slices.Clone(d.all), func(run sweep.Run) bool {
@@ -164,6 +167,8 @@ const answersMax = 4
 type impact struct {
 	what                  string
 	outage, slow, longest bySetting
+	// unrecovered counts the runs that ended, or had their next event, before throughput was back.
+	unrecovered int
 }
 
 // bySetting holds a figure of each run, by the run's knobs.
@@ -184,14 +189,21 @@ func (s bySetting) medians() (all []float64) {
 
 // answerFaults describes each fault's effect on throughput and latency.
 func (d *data) answerFaults() string {
+	impacts := d.impacts()
+	if len(impacts) == 0 {
+		return "The runs have too few intervals before or after their faults to show an effect."
+	}
 	var parts []string
-	for _, f := range d.impacts() {
+	for _, f := range impacts {
 		slow := f.slow.medians()
 		if slices.Max(slow) == 0 || len(parts) == answersMax {
 			continue
 		}
 		effects := []string{
 			fmt.Sprintf("throughput is back at %s after %s s", percent(recoveredShare), span(slow, number)),
+		}
+		if f.unrecovered > 0 {
+			effects[0] += fmt.Sprintf(" or more (it had not recovered in %s)", count(fmt.Sprint(f.unrecovered), "run"))
 		}
 		if outage := f.outage.medians(); slices.Max(outage) > 0 {
 			effects = append(effects, fmt.Sprintf("nothing commits for %s s", span(outage, number)))
@@ -202,7 +214,7 @@ func (d *data) answerFaults() string {
 		parts = append(parts, fmt.Sprintf("After %s, %s.", f.what, list(effects)))
 	}
 	if len(parts) == 0 {
-		return "No fault reduced throughput significantly."
+		return fmt.Sprintf("In most runs, no fault took throughput below %s of its earlier level.", percent(dipShare))
 	}
 	return strings.Join(parts, " ")
 }
@@ -239,7 +251,7 @@ func addImpact(all []*impact, run sweep.Run, i int, choices []axis) []*impact {
 	if i+1 < len(run.Result.Events) {
 		until = run.Result.Events[i+1].At
 	}
-	none, recovered, measured := recovery(series, event.At, until)
+	dip, measured := recovery(series, event.At, until)
 	if !measured {
 		return all
 	}
@@ -262,8 +274,11 @@ func addImpact(all []*impact, run sweep.Run, i int, choices []axis) []*impact {
 		}
 	}
 	f := all[at]
-	f.outage.add(run, none)
-	f.slow.add(run, recovered)
+	f.outage.add(run, dip.outage)
+	f.slow.add(run, dip.length)
+	if dip.isOpen {
+		f.unrecovered++
+	}
 	f.longest.add(run, longest)
 	return all
 }
@@ -273,29 +288,36 @@ func (d *data) choices() []axis {
 	return slices.DeleteFunc(slices.Clone(d.axes), func(a axis) bool { return a.knob == "fault" || sweep.Axis{Values: a.values}.Numbers() })
 }
 
-// recovery returns the longest time without a commit after an event, and the time until throughput recovered. It needs
-// an interval before the event as a baseline.
-func recovery(series bench.Series, at, until time.Duration) (none, recovered time.Duration, measured bool) {
+// dip is the loss of throughput after an event.
+type dip struct {
+	outage time.Duration // the longest time without a commit
+	length time.Duration // until throughput was back at recoveredShare
+	isOpen bool          // it was not back at the end
+}
+
+// recovery returns the dip after an event. It needs an interval before the event as a baseline.
+func recovery(series bench.Series, at, until time.Duration) (found dip, measured bool) {
 	if series.Interval <= 0 || len(series.Commits) < 2 {
-		return 0, 0, false
+		return dip{}, false
 	}
 	all := rates(series)
 	first, end := min(int(at/series.Interval), len(all)), min(int(until/series.Interval), len(all))
 	before := slices.Sorted(slices.Values(all[:first]))
 	if first == 0 || end <= first || before[len(before)/2] == 0 {
-		return 0, 0, false
+		return dip{}, false
 	}
-	enough := recoveredShare * before[len(before)/2]
+	usual := before[len(before)/2]
 	gap := time.Duration(0)
 	for i := first; i < end; i++ {
 		gap += series.Interval
 		if all[i] > 0 {
 			gap = 0
 		}
-		none = max(none, gap)
-		if all[i] < enough/2 { // a dip beyond noise
-			recovered = time.Duration(i+1)*series.Interval - at
+		found.outage = max(found.outage, gap)
+		found.isOpen = all[i] < dipShare*usual || (found.isOpen && all[i] < recoveredShare*usual)
+		if found.isOpen {
+			found.length = time.Duration(i+1)*series.Interval - at
 		}
 	}
-	return none, recovered, true
+	return found, true
 }

@@ -14,8 +14,10 @@ func (d *data) typeRows() (rows [][]string) {
 		setting := cmp.Or(d.describe(point.Knobs), "all runs")
 		for _, t := range point.Types {
 			rows = append(rows, []string{
-				setting, t.Name, number(t.Throughput.Median), fmt.Sprintf("%.1f", t.P50.Median),
-				fmt.Sprintf("%.1f", t.P99.Median), fmt.Sprintf("%.2f", t.RetriesPerCommit.Median),
+				setting, t.Name, number(t.Throughput.Median),
+				p50Support(t.Sample).cell(fmt.Sprintf("%.1f", t.P50.Median)),
+				p99Support(t.Sample).cell(fmt.Sprintf("%.1f", t.P99.Median)),
+				fmt.Sprintf("%.2f", t.RetriesPerCommit.Median),
 				fmt.Sprintf("%.1f %%", 100*t.RolledBack.Median),
 			})
 			setting = ""
