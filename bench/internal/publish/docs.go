@@ -15,7 +15,7 @@ import (
 // generateDocs returns the content of every file that is derived from root/docs/results, by its path relative to root.
 func generateDocs(root string) (map[string]string, error) {
 	r := &resultSet{root: root}
-	etcd, postgres, contention := r.read("etcd"), r.read("postgres"), r.read("contention")
+	etcd, postgres, modes := r.read("etcd"), r.read("postgres"), r.read(contention)
 	shards, long := r.read("shards"), r.read(sustained)
 	metadataEtcd := r.read("metadata-etcd")
 	metadataPostgres := r.read("metadata-postgres")
@@ -23,12 +23,12 @@ func generateDocs(root string) (map[string]string, error) {
 		"docs/plots/shards.svg":           shardsPlot(shards),
 		"docs/plots/sustained-rate.svg":   sustainedPlot(long, "puts per second", figureRate),
 		"docs/plots/sustained-memory.svg": sustainedPlot(long, "resident set size of the largest node, MiB", figureRSS),
-		"docs/plots/contention.svg":       contentionPlot(contention),
+		"docs/plots/contention.svg":       contentionPlot(modes),
 	}
 	blocks := map[string]string{
 		"etcd":       peerTable(etcd, "etcd"),
 		"postgres":   peerTable(postgres, "PostgreSQL"),
-		"contention": contentionTable(contention),
+		"contention": contentionTable(modes),
 		"workloads":  workloadsTable(r),
 		"overload":   overloadTable(r.read("hot-overload"), r.read("overload")),
 		"bounded":    boundedTable(r.read("bounded")),
@@ -47,8 +47,8 @@ func generateDocs(root string) (map[string]string, error) {
 		maps.Copy(blocks, g.blocks(r.read(g.name)))
 	}
 	blocks["machine"] = machines(r.files)
-	speed := speedTable(etcd, postgres, metadataEtcd, metadataPostgres) + sustainedSummary(long) +
-		readmeCaption(etcd, postgres, metadataEtcd, metadataPostgres, contention, long)
+	speed := speedTable(etcd, postgres, metadataEtcd, metadataPostgres) + "\n" + marksNote + sustainedSummary(long) +
+		readmeCaption(etcd, postgres, metadataEtcd, metadataPostgres, modes, long)
 	var readmeErr, pageErr error
 	files["README.md"], readmeErr = runner.WithBlocks(
 		filepath.Join(root, "README.md"), map[string]string{"speed": speed})
@@ -78,6 +78,9 @@ func writeDocs(root string) error {
 	}
 	return err
 }
+
+// marksNote explains the marks of ratioText.
+const marksNote = "`?` is inconclusive; `=` is equal within 10 %.\n"
 
 // peerRow is a load in the comparisons with other systems.
 type peerRow struct {
@@ -158,11 +161,14 @@ func readmeCaption(files ...resultFile) string {
 		}
 		text = "The figures and the plot are from releases " + strings.Join(parts, " and ") + ".\n"
 	}
+	if slices.ContainsFunc(files, resultFile.hasMeanRatios) {
+		text += "From release 1.4, ratios are geometric means, with 95 % confidence intervals.\n"
+	}
 	if slices.ContainsFunc(files, resultFile.hasBusyRuns) {
 		text += "They include [busy runs](docs/measure/MEASURING.md#a-busy-host).\n"
 	}
 	for _, f := range files {
-		if short := f.find(`(\d+ of \d+) runs may be too short`); short != "" {
+		if short := f.find(`(\d+ of \d+) runs may be too short for the throughput`); short != "" {
 			text += fmt.Sprintf("%s %s runs may be too short.\n", short, f.name)
 		}
 	}
@@ -199,34 +205,6 @@ func metadataTable(etcd, postgres resultFile) string {
 	return runner.MarkdownTable([]string{"peer", "viewline/s", "peer/s", "ratio"}, rows) + sources(etcd, postgres)
 }
 
-// contentionSettings returns the values of concurrency+backoff. With skew, the baselines do best with the longest
-// backoff of a sweep with --vary backoff=300us,3ms,30ms. The others keep the default.
-func contentionSettings() []string {
-	return []string{"no-wait+30ms", "wait-die+30ms", "occ+30ms", "queues+1ms", "dependencies+1ms"}
-}
-
-func modeOf(setting string) string {
-	mode, _, _ := strings.Cut(setting, "+")
-	return mode
-}
-
-func skews() []string { return []string{"0", "0.9", "1.2"} }
-
-func contentionTable(f resultFile) string {
-	figures := []string{"aborts/commit", "p50 ms", "p99 ms", "queues ms", "backoff ms", "failed runs ms"}
-	var rows [][]string
-	for _, skew := range skews() {
-		for _, setting := range contentionSettings() {
-			row := []string{skew, modeOf(setting), f.get(setting+","+skew, figureRate).Text()}
-			for _, figure := range figures {
-				row = append(row, f.median(setting+","+skew, figure))
-			}
-			rows = append(rows, row)
-		}
-	}
-	return runner.MarkdownTable(append([]string{"skew", "mode", figureRate}, figures...), rows) + sources(f)
-}
-
 func overloadTable(hot, uniform resultFile) string {
 	row := func(what string, f resultFile) []string {
 		offered := f.settings[0]
@@ -250,20 +228,9 @@ func boundedTable(f resultFile) string {
 	return runner.MarkdownTable([]string{"transfers", "viewline/s", "PostgreSQL/s", "ratio"}, rows) + sources(f)
 }
 
-func contentionPlot(f resultFile) string {
-	var bars []runner.Bar
-	for _, skew := range skews() {
-		for _, setting := range contentionSettings() {
-			rate := f.get(setting+","+skew, figureRate)
-			bars = append(bars, runner.Bar{Group: skew, Series: modeOf(setting), Interval: rate})
-		}
-	}
-	return runner.Plot("commits per second by Zipf skew: 64 callers", bars)
-}
-
 func backendsTable(healthy, failure resultFile) string {
 	row := func(what string, f resultFile, skew, figure, ratio string) []string {
-		return []string{what, f.get("vr,"+skew, figure).Text(), f.get("raft,"+skew, figure).Text(), ratio}
+		return []string{what, f.figure("vr,"+skew, figure).Text(), f.figure("raft,"+skew, figure).Text(), ratio}
 	}
 	return runner.MarkdownTable([]string{"figure", "VR", "Raft", "VR : Raft"}, [][]string{
 		row("commits/s, uniform", healthy, "0", figureRate, healthy.ratio("vr : raft,0", figureRate)),
@@ -287,7 +254,8 @@ func staleTable(latency, failure resultFile) string {
 	for _, s := range []string{"0s", publishedStaleness} {
 		rows = append(rows, []string{
 			s, latency.median(s, "read p50 ms"), latency.median(s, "read p99 ms"),
-			failure.get(s, "read max ms").Text(), failure.median(s, "reads served"), failure.get(s, "reads failed").Text(),
+			failure.figure(s, "read max ms").Text(),
+			failure.median(s, "reads served"), failure.get(s, "reads failed").Text(),
 		})
 	}
 	return runner.MarkdownTable([]string{"staleness", "regions: p50 ms", "p99 ms", "faults: longest wait, ms", "reads served", "reads failed"}, rows) +
@@ -347,7 +315,7 @@ func sustainedTable(f resultFile) string {
 
 func sustainedSummary(f resultFile) string {
 	const vr, raft = "vr," + wholeRun, "raft," + wholeRun
-	return fmt.Sprintf("\nIn %s minutes of puts at full load, a node used up to %s MiB with VR, and %s MiB with Raft.\n",
+	return fmt.Sprintf("In %s minutes of puts at full load, a node used up to %s MiB with VR, and %s MiB with Raft.\n",
 		f.find(`--duration (\d+)m`), f.median(vr, figureRSS), f.median(raft, figureRSS))
 }
 

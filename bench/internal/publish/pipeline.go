@@ -71,7 +71,11 @@ func (p *pipeline) measure(ctx context.Context, measurements []measurement) (err
 	for i, m := range measurements {
 		fmt.Fprintf(os.Stderr, "== %s, %d of %d: about %v, and %v to the end, less the stored runs\n", m.name, i+1, len(measurements), estimate(m), estimate(measurements[i:]...))
 		began := time.Now()
-		if failure := p.runOrMark(ctx, m); failure != nil {
+		measure := p.runOrMark
+		if m.tool == toolBaselines {
+			measure = p.measureBaselines
+		}
+		if failure := measure(ctx, m); failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", m.name, failure))
 		}
 		if ctx.Err() != nil {
@@ -134,13 +138,21 @@ func (p *pipeline) prepare(command *exec.Cmd, m measurement) *exec.Cmd {
 func (p *pipeline) summarize(ctx context.Context, measurements []measurement) (map[string]string, error) {
 	files := map[string]string{}
 	for _, m := range measurements {
-		figures, err := p.figures(ctx, m)
+		text, err := p.resultFile(ctx, m)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", m.name, err)
 		}
-		files[m.name] = p.notes(m, figures) + figures
+		files[m.name] = text
 	}
 	return files, nil
+}
+
+func (p *pipeline) resultFile(ctx context.Context, m measurement) (string, error) {
+	if m.tool == toolBaselines {
+		return p.baselinesFile(m)
+	}
+	figures, err := p.figures(ctx, m)
+	return p.notes(m, figures) + figures, err
 }
 
 // notes returns the comment lines that a tool's result file lacks.

@@ -11,6 +11,7 @@ import (
 // The tools that measure. Each stores its runs, and resumes.
 const (
 	toolSweep     = "bench sweep"
+	toolBaselines = "searched sweep" // searches the baselines' backoffs, and then sweeps the concurrency modes
 	toolEtcd      = "bench-peers"
 	toolPostgres  = "bench-postgres"
 	toolProtocols = "bench-protocols" // has its own plan, and writes its own page
@@ -41,8 +42,6 @@ func plan(trial bool) []measurement {
 		distant = "--keys 1000 --callers 1 "
 		stale   = "--ycsb b --shards 1 --vary staleness=0s," + publishedStaleness + " "
 	)
-	contention := fmt.Sprintf("--spread 2 --vary concurrency+backoff=%s --vary theta=%s",
-		strings.Join(contentionSettings(), ","), strings.Join(skews(), ","))
 	var shards []string
 	for _, count := range shardCounts() {
 		shards = append(shards, shardsSetting(count, false), shardsSetting(count, true))
@@ -53,7 +52,7 @@ func plan(trial bool) []measurement {
 		{"postgres", toolPostgres, peerFlags("postgres"), nil, 6, s, 5 * s, 4 * s},
 		{"protocols", toolProtocols, "", nil, 1, 0, 0, 13 * time.Minute},
 		{"shards", toolSweep, "--clerks 4 " + varyShards, nil, 6, s, 5 * s, 7 * s},
-		{"contention", toolSweep, small + contention, nil, 6, half, 5 * s, 2 * s},
+		{contention, toolBaselines, small + "--spread 2", nil, 6, half, 5 * s, 2 * s},
 		{"hot-overload", toolSweep, timely + "--reads 1 --writes 1 --keys 1 --shards 1 --think 10ms --vary offered=180", nil, 6, s, 4 * s, s},
 		{"overload", toolSweep, timely + "--keys 100000 --any-shards --vary offered=17000", nil, 6, 0, 20 * s, 4 * s},
 		{"bounded", toolPostgres, "--clients 4 --rows bounded,transfer", nil, 6, half, 3 * s, 4 * s},
@@ -86,9 +85,14 @@ func plan(trial bool) []measurement {
 	return measurements
 }
 
+// trialWarmUp is the warm-up of every run of a trial, and of no other.
+const trialWarmUp = 100 * time.Millisecond
+
+func (m measurement) isTrial() bool { return m.warmUp == trialWarmUp }
+
 // shorten turns a measurement into that of a trial.
 func (m *measurement) shorten() {
-	m.repeats, m.warmUp = 1, 100*time.Millisecond
+	m.repeats, m.warmUp = 1, trialWarmUp
 	switch {
 	case len(m.faults) > 0: // the times of the faults remain
 	case m.name == sustained || strings.Contains(m.flags, "--regions"):
@@ -99,10 +103,12 @@ func (m *measurement) shorten() {
 	switch {
 	case m.tool == toolProtocols:
 		m.flags, m.overhead = "--trial", time.Minute
-	case m.tool == toolSweep && !strings.Contains(m.flags, "--ycsb"):
+	case m.isSweep() && !strings.Contains(m.flags, "--ycsb"):
 		m.flags += " --keys 1000"
 	}
 }
+
+func (m measurement) isSweep() bool { return m.tool == toolSweep || m.tool == toolBaselines }
 
 func (m measurement) hasPeer() bool { return m.tool == toolEtcd || m.tool == toolPostgres }
 
@@ -112,11 +118,13 @@ func (m measurement) arguments() []string {
 	switch {
 	case m.hasPeer():
 		repeats = "--pairs"
-	case m.tool != toolSweep:
+	case !m.isSweep():
 		return arguments
 	}
-	arguments = append(arguments,
-		repeats, strconv.Itoa(m.repeats), "--warm-up", m.warmUp.String(), "--duration", m.duration.String())
+	arguments = append(arguments, repeats, strconv.Itoa(m.repeats))
+	if m.duration > 0 { // a search varies the lengths
+		arguments = append(arguments, "--warm-up", m.warmUp.String(), "--duration", m.duration.String())
+	}
 	for _, fault := range m.faults {
 		arguments = append(arguments, "--fault", fault)
 	}
@@ -129,6 +137,8 @@ func (m measurement) String() string {
 	switch m.tool {
 	case toolSweep:
 		text = "viewline bench sweep DIR"
+	case toolBaselines:
+		text = "a search for the baselines' backoffs, then a sweep of the modes with"
 	case toolGoTest:
 		g := goBenchmarkNamed(m.name)
 		text = fmt.Sprintf("go test -tags e2e ./%s -timeout 0 -run '^$' -bench '^%s$'", g.directory, g.function)
@@ -151,12 +161,19 @@ func (m measurement) runs() int {
 	if m.hasPeer() {
 		runs *= 2
 	}
+	if m.tool == toolBaselines { // without the search
+		runs *= len(m.modes()) * len(m.skews())
+	}
 	return runs
 }
 
 // estimate returns how long the measurements take.
 func estimate(measurements ...measurement) (total time.Duration) {
 	for _, m := range measurements {
+		if m.tool == toolBaselines {
+			total += time.Duration(len(m.skews())) * m.searchTime()
+			m.warmUp, m.duration = m.lengths(usualLimit)
+		}
 		total += time.Duration(m.runs()) * (m.warmUp + m.duration + m.overhead)
 	}
 	return total.Round(time.Second)

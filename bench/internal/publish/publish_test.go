@@ -47,27 +47,28 @@ func TestReadmeSweepHasTheBackoffsOfItsPlot(t *testing.T) {
 	require.Contains(t, published, "dependencies+"+bench.Options{}.EffectiveBackoff().String(), "untuned")
 }
 
-func TestBaselinesHaveTheirBestBackoff(t *testing.T) {
+func TestOlderBaselinesHaveTheirBestBackoff(t *testing.T) {
 	workload := comparedWorkloads()[0]
-	f := resultFile{set: &resultSet{}, figures: map[string]runner.Interval{}}
+	const defaultSetting = "dependencies+1ms"
+	f := resultFile{set: &resultSet{}, figures: map[string]runner.Figure{}}
 	for setting, rate := range map[string]float64{
 		defaultSetting: 100,
 		"occ+300µs":    10, "occ+3ms": 20, "occ+30ms": 200,
 		"no-wait+300µs": 50, "no-wait+3ms": 20, "no-wait+30ms": 10,
 		"wait-die+300µs": 10, "wait-die+3ms": 25, "wait-die+30ms": 20,
 	} {
-		require.Contains(t, workload.measurement().flags, setting)
-		f.figures[setting+","+figureRate] = runner.Summarize([]float64{rate})
-		f.figures[setting+","+figureP99] = runner.Summarize([]float64{rate + 1})
+		f.settings = append(f.settings, setting)
+		f.figures[setting+","+figureRate] = single(figureRate, rate)
+		f.figures[setting+","+figureP99] = single(figureP99, rate+1)
 		versus := runner.Versus(defaultSetting, setting)
-		f.figures[versus+",ratio of "+figureRate] = runner.Summarize([]float64{100 / rate})
+		f.figures[versus+",ratio of "+figureRate] = single(figureRate, 100/rate)
 	}
-	require.Equal(t, []string{"100", "0.50", "2.00", "4.00", "101 / 201 / 51 / 26"}, workload.row(f)[1:])
+	require.Equal(t, []string{"100", "?0.50", "?2.00", "?4.00", "101 / 201 / 51 / 26"}, workload.row(f)[1:])
 	require.NoError(t, f.set.err)
 
-	delete(f.figures, "occ+30ms,"+figureRate)
+	delete(f.figures, "occ+30ms,"+figureP99)
 	workload.row(f)
-	require.ErrorContains(t, f.set.err, "has no commits/s for occ+30ms")
+	require.ErrorContains(t, f.set.err, "has no p99 ms for occ+30ms")
 }
 
 func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
@@ -78,11 +79,19 @@ func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
 		"# Warning: " + sweep.Warning([]sweep.Run{run}) + ".\n# Warning: the disk was full.\n"
 	require.Contains(t, sources(resultFile{name: "x", notes: notes}),
 		"(includes busy runs; the run may be too short; the disk was full)")
+
+	const older = "# Warning: 2 of 6 runs may be too short for their throughput to settle: " +
+		"the slowest call took more than half of the warm-up and the run.\n"
+	f := resultFile{name: "x", notes: releaseNote + "1.3.0.\n" + older}
+	require.Equal(t, []string{"2 of 6 runs may understate latency"}, f.warnings())
+	require.NotContains(t, readmeCaption(f), "too short", "the README has only throughput")
+	f.notes += "# Warning: " + sweep.Warning([]sweep.Run{run, run}) + ".\n"
+	require.Contains(t, readmeCaption(f), "2 of 2 x runs may be too short.")
 }
 
 func TestPlan(t *testing.T) {
 	all := plan(false)
-	require.Less(t, estimate(all...), 4*time.Hour+30*time.Minute, "the documents say about four hours")
+	require.Less(t, estimate(all...), 5*time.Hour+30*time.Minute, "the documents say about five hours")
 	headline, err := selected(all, "etcd,postgres,shards,contention,backends,failure,metadata-etcd,metadata-postgres")
 	require.NoError(t, err)
 	require.Equal(t, []int{108, 72, 48}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})

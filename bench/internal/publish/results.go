@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,6 +13,14 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/testkit/ratio"
+)
+
+// The names of figures in the result files of sweeps.
+const (
+	figureMax     = "max ms"
+	figureStarved = "share starved"
 )
 
 // resultSet reads the files of docs/results. It collects errors, so that the code of the tables needs no checks.
@@ -32,12 +41,12 @@ type resultFile struct {
 	set      *resultSet
 	name     string
 	notes    string
-	settings []string                   // in order; each is its parameters, joined with commas
-	figures  map[string]runner.Interval // by the setting and the figure's name, joined with a comma
+	settings []string                 // in order; each is its parameters, joined with commas
+	figures  map[string]runner.Figure // by the setting and the figure's name, joined with a comma
 }
 
 func (r *resultSet) read(name string) resultFile {
-	f := resultFile{set: r, name: name, figures: map[string]runner.Interval{}}
+	f := resultFile{set: r, name: name, figures: map[string]runner.Figure{}}
 	text, readErr := os.ReadFile(resultPath(r.root, name))
 	f.notes = notesIn(string(text))
 	results, err := runner.ParseCSV(string(text))
@@ -53,7 +62,7 @@ func (r *resultSet) read(name string) resultFile {
 			f.settings = append(f.settings, setting)
 		}
 		for _, figure := range row.Figures {
-			f.figures[setting+","+figure.Name] = figure.Interval
+			f.figures[setting+","+figure.Name] = figure
 		}
 	}
 	r.files = append(r.files, f)
@@ -95,22 +104,53 @@ func (f resultFile) number(text string) float64 {
 func (f resultFile) has(setting, figure string) bool { return f.figures[setting+","+figure].Runs > 0 }
 
 func (f resultFile) get(setting, figure string) runner.Interval {
-	if !f.has(setting, figure) {
-		f.set.fail(fmt.Errorf("%s.csv has no %s for %s", f.name, figure, setting))
-	}
-	return f.figures[setting+","+figure]
+	return f.figure(setting, figure).Interval
 }
 
-func (f resultFile) median(setting, figure string) string {
-	return runner.Number(f.get(setting, figure).Median)
+func (f resultFile) figure(setting, name string) runner.Figure {
+	if !f.has(setting, name) {
+		f.set.fail(fmt.Errorf("%s.csv has no %s for %s", f.name, name, setting))
+	}
+	return f.figures[setting+","+name]
+}
+
+// median formats a figure. It is "-" for a p99 that a setting has too few calls for.
+func (f resultFile) median(setting, name string) string {
+	if strings.HasSuffix(name, figureP99) && !f.has(setting, name) && f.has(setting, figureStarved) {
+		return "-"
+	}
+	figure := f.figure(setting, name)
+	figure.Low, figure.High = figure.Median, figure.Median
+	return figure.Text()
+}
+
+// hasMeanRatios reports whether the ratios are geometric means. Releases up to 1.3 have only their medians.
+func (f resultFile) hasMeanRatios() bool {
+	hasMean := func(figure runner.Figure) bool { return figure.Estimate.Pairs > 0 }
+	return slices.ContainsFunc(slices.Collect(maps.Values(f.figures)), hasMean)
+}
+
+// intervals completes a sentence about the file's intervals.
+func (f resultFile) intervals() string {
+	for _, setting := range f.settings {
+		if f.has(setting, figureRate) && f.get(setting, figureRate).Runs < sweep.RepeatsForInterval {
+			return "have too few runs"
+		}
+	}
+	return "are 95 % intervals"
 }
 
 func (f resultFile) ratio(setting, figure string) string {
-	i := f.get(setting, "ratio of "+figure)
+	return ratioText(f.figure(setting, "ratio of "+figure))
+}
+
+// ratioText formats a ratio with its interval, after the mark of its verdict.
+func ratioText(f runner.Figure) string {
+	mark, i := ratio.Estimate{Verdict: f.Verdict()}.Mark(), f.Published()
 	if i.Low == i.High {
-		return fmt.Sprintf("%.2f", i.Median)
+		return fmt.Sprintf("%s%.2f", mark, i.Median)
 	}
-	return fmt.Sprintf("%.2f [%.2f, %.2f]", i.Median, i.Low, i.High)
+	return fmt.Sprintf("%s%.2f [%.2f, %.2f]", mark, i.Median, i.Low, i.High)
 }
 
 // method returns the number and length of a file's runs, and its clerks.
@@ -142,7 +182,11 @@ func (f resultFile) warnings() (all []string) {
 	abbreviations := []struct{ pattern, short string }{
 		{`^the (host kept stealing|machine was busy during) .*`, "includes busy runs"},
 		{`^\d+ runs? \w+ repeated, .*`, ""}, // the figures exclude the discarded runs
+		// Releases up to 1.3 doubted the throughput of runs with long calls, but it was their latency that was wrong.
+		{`^(.* runs) may be too short for their throughput .*`, "$1 may understate latency"},
 		{`^(.* may be too short) .*`, "$1"},
+		{`^(.* starved) .*`, "$1 callers"},
+		{`: (raise|lower) --.*`, ""},
 	}
 	for _, line := range regexp.MustCompile(`(?m)^# Warning: (.*?)\.?$`).FindAllStringSubmatch(f.notes, -1) {
 		for warning := range strings.SplitSeq(line[1], "; ") {

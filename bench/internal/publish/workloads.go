@@ -1,8 +1,6 @@
 package main
 
 import (
-	"cmp"
-	"slices"
 	"strings"
 	"time"
 
@@ -36,46 +34,39 @@ func comparedWorkloads() []comparedWorkload {
 	}}
 }
 
-// defaultSetting is the value of concurrency+backoff that a clerk has without tuning.
-const defaultSetting = "dependencies+1ms"
-
-func baselineModes() []string { return []string{"occ", "no-wait", "wait-die"} }
-
-// baselineSettings returns the values of concurrency+backoff for a mode. The best one depends on the machine's speed,
-// so every measurement includes them all.
-func baselineSettings(mode string) []string {
-	return []string{mode + "+300µs", mode + "+3ms", mode + "+30ms"}
-}
-
-// fastestSetting returns the setting of a mode that has the highest median throughput.
-func fastestSetting(f resultFile, mode string) string {
-	return slices.MaxFunc(baselineSettings(mode), func(a, b string) int {
-		return cmp.Compare(f.get(a, figureRate).Median, f.get(b, figureRate).Median)
-	})
-}
-
 func (w comparedWorkload) measurement() measurement {
-	settings := []string{defaultSetting}
-	for _, mode := range baselineModes() {
-		settings = append(settings, baselineSettings(mode)...)
-	}
-	vary := " --vary concurrency+backoff=" + strings.Join(settings, ",")
 	return measurement{
-		name: w.name, tool: toolSweep, flags: "--clerks 4 --any-shards --value-bytes 8 " + w.flags + vary,
+		name: w.name, tool: toolBaselines, flags: "--clerks 4 --any-shards --value-bytes 8 " + w.flags,
 		repeats: 6, warmUp: 500 * time.Millisecond, duration: 2 * time.Second, overhead: 2 * time.Second,
 	}
 }
 
 // row compares the default mode with each baseline at its best backoff.
 func (w comparedWorkload) row(f resultFile) []string {
-	row := []string{w.description, f.median(defaultSetting, figureRate)}
-	tails := []string{f.median(defaultSetting, figureP99)}
+	modes := []modeRows{f.rowsOf(defaultMode, "")}
+	row := []string{w.description, f.median(modes[0].setting(), figureRate)}
 	for _, mode := range baselineModes() {
-		best := fastestSetting(f, mode)
-		row = append(row, f.ratio(runner.Versus(defaultSetting, best), figureRate))
-		tails = append(tails, f.median(best, figureP99))
+		baseline := f.rowsOf(mode, "")
+		modes = append(modes, baseline)
+		cell := ratioText(modes[0].dividedBy(baseline))
+		if f.wasSearched() {
+			cell += " " + baseline.backoff()
+		}
+		row = append(row, cell)
 	}
-	return append(row, strings.Join(tails, " / "))
+	inOrder := func(text func(modeRows) string) string {
+		var parts []string
+		for _, r := range modes {
+			parts = append(parts, text(r))
+		}
+		return strings.Join(parts, " / ")
+	}
+	row = append(row, inOrder(func(r modeRows) string { return f.median(r.setting(), figureP99) }))
+	if f.wasSearched() {
+		longest := func(r modeRows) string { return f.median(r.setting(), figureMax) }
+		row = append(row, inOrder(longest), inOrder(modeRows.starvedPercent))
+	}
+	return row
 }
 
 func workloadsTable(r *resultSet) string {
@@ -86,9 +77,17 @@ func workloadsTable(r *resultSet) string {
 		rows = append(rows, w.row(f))
 		files = append(files, f)
 	}
-	header := []string{
-		"workload", "default, commits/s", "default : occ", "default : no-wait", "default : wait-die",
-		"p99 ms, in that order",
+	header := []string{"workload", "default, commits/s"}
+	for _, mode := range baselineModes() {
+		heading := runner.Versus("default", mode)
+		if files[0].wasSearched() {
+			heading += ", backoff/limit"
+		}
+		header = append(header, heading)
+	}
+	header = append(header, "p99 ms, in that order")
+	if files[0].wasSearched() {
+		header = append(header, figureMax, "starved %")
 	}
 	return runner.MarkdownTable(header, rows) + sources(files...)
 }

@@ -95,8 +95,7 @@ type canvas struct {
 func newCanvas(title string, highest float64, series []string) *canvas {
 	step := gridStep(highest)
 	c := &canvas{top: step * max(1, math.Ceil(highest/step))}
-	c.add(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="12">`, plotWidth, plotHeight)
-	c.add(`<rect width="%d" height="%d" fill="#ffffff"/>`, plotWidth, plotHeight)
+	c.begin(plotHeight)
 	c.text(plotLeft, 18, "start", title)
 	for value := 0.0; value <= c.top+step/2; value += step {
 		c.add(`<line x1="%d" x2="%d" y1="%.1f" y2="%.1[3]f" stroke="#dddddd"/>`, plotLeft, plotWidth-plotRight, c.y(value))
@@ -108,6 +107,13 @@ func newCanvas(title string, highest float64, series []string) *canvas {
 		c.text(float64(left+15), 37, "start", name)
 	}
 	return c
+}
+
+// begin starts a file with a white background.
+func (c *canvas) begin(height int) {
+	c.add(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
+		`font-family="sans-serif" font-size="12">`, plotWidth, height)
+	c.add(`<rect width="%d" height="%d" fill="#ffffff"/>`, plotWidth, height)
 }
 
 func (c *canvas) y(value float64) float64 { return plotTop + plotInnerHeight*(1-value/c.top) }

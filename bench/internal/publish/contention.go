@@ -1,0 +1,72 @@
+package main
+
+import (
+	"slices"
+
+	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/testkit/ratio"
+)
+
+// contention names the measurement of all concurrency modes by skew.
+const contention = "contention"
+
+func contentionModes() []string { return []string{"no-wait", "wait-die", "occ", "queues", defaultMode} }
+
+func skews() []string { return []string{"0", "0.9", "1.2"} }
+
+func contentionTable(f resultFile) string {
+	figures := []string{"aborts/commit", "p50 ms", figureP99, "queues ms", "backoff ms", "failed runs ms"}
+	header := []string{"skew", "mode", figureRate}
+	if f.wasSearched() {
+		header = append(header, "backoff/limit", "starved %", figureMax)
+	}
+	var rows [][]string
+	for _, skew := range skews() {
+		for _, mode := range contentionModes() {
+			r := f.rowsOf(mode, skew)
+			row := []string{skew, mode, f.get(r.setting(), figureRate).Text()}
+			if f.wasSearched() {
+				row = append(row, r.backoff(), r.starvedPercent(), f.median(r.setting(), figureMax))
+			}
+			for _, figure := range figures {
+				row = append(row, f.median(r.setting(), figure))
+			}
+			rows = append(rows, row)
+		}
+	}
+	return runner.MarkdownTable(slices.Concat(header, figures), rows) + sources(f)
+}
+
+// modeColor returns the color that a mode also has in the report of a sweep.
+func modeColor(mode string) string {
+	return map[string]string{
+		"occ": "#cc79a7", "queues": "#7a5fd0", defaultMode: "#009e73", "no-wait": "#b08900", "wait-die": "#a11d33",
+	}[mode]
+}
+
+// contentionPlot shows the throughput of each mode, and the ratio of the default mode to it.
+func contentionPlot(f resultFile) string {
+	ratios := "Bars and ratios are medians"
+	if f.hasMeanRatios() {
+		ratios = "Bars are medians, ratios geometric means"
+	}
+	plot := runner.RowPlot{
+		Title: "commits per second by Zipf skew: 64 callers", NoteHeading: "default ÷ mode",
+		Footer: []string{ratios + "; lines and brackets " + f.intervals() + ".", ratio.Legend},
+	}
+	for _, skew := range skews() {
+		for _, mode := range contentionModes() {
+			r := f.rowsOf(mode, skew)
+			row := runner.PlotRow{
+				Group: "skew " + skew, Label: mode, Color: modeColor(mode), Interval: f.get(r.setting(), figureRate),
+			}
+			if mode == defaultMode {
+				row.Label += " (default)"
+			} else {
+				row.Note = ratioText(f.rowsOf(defaultMode, skew).dividedBy(r))
+			}
+			plot.Rows = append(plot.Rows, row)
+		}
+	}
+	return plot.SVG()
+}
