@@ -75,7 +75,7 @@ func backendsAnswer(figures []backendFigure) (text string) {
 	var sentences []string
 	names := map[string][]string{} // of the figures, by sentence
 	for _, f := range figures {
-		sentence, name := "Inconclusive", f.Name
+		sentence, name := "Inconclusive, with the rounds that would probably settle it", f.Name
 		switch {
 		case f.Ratio.Estimate.Pairs < ratio.PairsMin:
 			sentence = "There are too few repeats to compare"
@@ -86,7 +86,7 @@ func backendsAnswer(figures []backendFigure) (text string) {
 		case f.Verdict == ratio.Equal:
 			sentence = "The backends are equal within 10 % in"
 		default:
-			name += fmt.Sprintf(" (about %d rounds would settle it)", f.Rounds)
+			name += fmt.Sprintf(" (%d)", f.Rounds)
 		}
 		if names[sentence] == nil {
 			sentences = append(sentences, sentence)

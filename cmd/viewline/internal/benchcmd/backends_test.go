@@ -58,10 +58,10 @@ func TestBackendsAnswer(t *testing.T) {
 			`The backends are equal within 10 % in: p99 latency.\n\n`},
 		"noise": {
 			backendRuns(0.4, 2.5, 0.5, 2, 0.7, 1.4),
-			`(?s) \?1.00 .*\n\nInconclusive: throughput \(about \d{3} rounds would settle it\).\n`,
+			`(?s) \?1.00 .*\n\nInconclusive, with the rounds .* settle it: throughput \(\d{3}\).\n`,
 		},
 		"a difference only if taken alone": {
-			backendRuns(0.98, 1.05, 1.15, 1.25, 1.3, 1.4), `(?s) 1.18 \(1.0\d to .*\n\nInconclusive: throughput `,
+			backendRuns(0.98, 1.05, 1.15, 1.25, 1.3, 1.4), `(?s) 1.18 \(1.0\d to .*\n\nInconclusive, [^\n]*: throughput `,
 		},
 		"two rounds": {
 			slower[:12], `\n\nThere are too few repeats to compare: throughput, median latency, p99 latency, failover.\n\n`,
