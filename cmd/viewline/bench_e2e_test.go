@@ -307,7 +307,9 @@ func TestBenchBackends(t *testing.T) {
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Regexp(t, `run 6 of 6: .* left`, got.err)
 	require.Regexp(t, `\nfailover +ms +\d{3,} +\d{3,} +\?`, got.out)
-	require.Contains(t, got.out, "too few repeats to compare: throughput, median latency, p99 latency, failover.")
+	// Whether so short a run has enough calls for a p99 depends on the machine.
+	require.Regexp(t, `too few repeats to compare: throughput, median latency, (p99 latency, )?failover\.`, got.out)
+	require.Regexp(t, `too few (repeats|calls) to compare: .*p99 latency`, got.out)
 	requireEmpty(t, temporary)
 }
 

@@ -77,10 +77,10 @@ func backendsAnswer(figures []backendFigure) (text string) {
 	for _, f := range figures {
 		sentence, name := "Inconclusive, with the rounds that would probably settle it", f.Name
 		switch {
-		case f.Ratio.Estimate.Pairs < ratio.PairsMin:
-			sentence = "There are too few repeats to compare"
 		case f.lacksCalls:
 			sentence = "There are too few calls to compare"
+		case f.Ratio.Estimate.Pairs < ratio.PairsMin:
+			sentence = "There are too few repeats to compare"
 		case f.Verdict == ratio.Differs:
 			sentence = f.Better + " is better in"
 		case f.Verdict == ratio.Equal:
