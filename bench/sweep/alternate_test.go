@@ -186,6 +186,14 @@ func TestTwinsFailTogether(t *testing.T) {
 	}
 }
 
+func TestTurnsAreNotRoundedToWholeCalls(t *testing.T) {
+	calls := &bench.Breakdown{Operations: 4, Commit: time.Second}
+	run := Run{Result: &bench.Result{Seconds: 4, Sample: &bench.Sample{}, Time: calls}}
+	require.InDelta(t, 0.25, resolution(run), 1e-9)
+	run.InTurns = true
+	require.Zero(t, resolution(run))
+}
+
 func TestOnlyTwoValuesAlternate(t *testing.T) {
 	for _, knob := range []string{"theta", "absent"} {
 		o := alternating(t.TempDir())

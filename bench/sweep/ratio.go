@@ -114,10 +114,11 @@ func (pairs runPairs) throughput() Interval {
 
 // resolution returns the fraction by which the calls at the ends of the measurement may change the throughput, or 0 if
 // that is not known. Each end cuts through a call, so a count may be off by one for each sequence of calls. Waiting does
-// not count, because callers that wait for each other form one sequence.
+// not count, because callers that wait for each other form one sequence. Turns are timed from one completion to another,
+// so they round nothing.
 func resolution(r Run) float64 {
 	b := r.Result.Time
-	if r.Result.Sample == nil || b == nil {
+	if r.Result.Sample == nil || b == nil || r.InTurns {
 		return 0
 	}
 	work := b.Function + b.Reads + b.Timestamp + b.Commit
