@@ -88,10 +88,10 @@ func (d *data) ratioPlot(c sweep.Comparison) (Plot, bool) {
 		for i, m := range metrics {
 			numerator := withKnob(knobs, c.Knob, c.Values[later])
 			e := d.judge(m, numerator, withKnob(knobs, c.Knob, c.Values[first]), len(settings))
+			results[i] = append(results[i], outcome{where, e})
 			if e.Pairs == 0 {
 				continue // not measured
 			}
-			results[i] = append(results[i], outcome{where, e})
 			series, interval := seriesOf(m, e, later), drawnInterval(e)
 			chart.Rows = append(chart.Rows, rowOf(i, series, float64(y), interval))
 			t.add(withKnob(knobs, c.Knob, ""), m.column, e.Pairs, interval, chart.Series[series])
@@ -175,7 +175,7 @@ func answerRatios(names [2]string, metrics []metric, results [][]outcome) string
 		for _, o := range results[i] {
 			ratios = append(ratios, o.ratio)
 		}
-		if len(ratios) > 0 {
+		if slices.ContainsFunc(ratios, func(e ratio.Estimate) bool { return e.Pairs > 0 }) {
 			a.say("%sthe %s is %s.", intro, m.name, tally(ratios))
 			a.restOn(ratios...)
 			intro = ""

@@ -235,6 +235,8 @@ func caveat(e ratio.Estimate) string {
 // finding says what a ratio shows about its numerator.
 func finding(e ratio.Estimate) string {
 	switch {
+	case e.Pairs == 0:
+		return "unknown"
 	case e.Verdict == ratio.Equal:
 		return equalPhrase
 	case e.Verdict != ratio.Differs:
@@ -260,7 +262,7 @@ func tally(ratios []ratio.Estimate) string {
 		return fmt.Sprintf("%s, with a ratio of %v", finding(ratios[0]), ratios[0])
 	}
 	var parts []string
-	for _, found := range []string{"higher", "lower", equalPhrase, "inconclusive"} {
+	for _, found := range []string{"higher", "lower", equalPhrase, "inconclusive", "unknown"} {
 		some := slices.DeleteFunc(slices.Clone(ratios), func(e ratio.Estimate) bool { return finding(e) != found })
 		if len(some) == 0 {
 			continue

@@ -64,6 +64,17 @@ func TestALowerBoundCanLoseButNotWin(t *testing.T) {
 		"The comparison with dependencies is inconclusive. Some runs were too short for their calls; raise --duration.")
 }
 
+func TestAMissingP99IsNotGeneralized(t *testing.T) {
+	s := scaledSweep(t, "reads", []string{"dependencies", "occ"}, occTimes(2))
+	for _, run := range s.Runs {
+		if run.Knobs["reads"] == "1" {
+			run.Result.Sample.Finished = 99
+		}
+	}
+	assert.Contains(t, sentences(t, s),
+		"The p99 latency is lower in 1 of 2 settings (0.50 times as much) and unknown in 1.")
+}
+
 func TestFewCallsGiveNoWinner(t *testing.T) {
 	s := withOCC(t, 1.2, func(r *bench.Result) { r.Time = &bench.Breakdown{Operations: 2, Mean: 5 * time.Second} })
 	assert.NotContains(t, sentences(t, s), "is highest with")
