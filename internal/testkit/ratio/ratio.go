@@ -154,7 +154,7 @@ func Remedy(estimates ...Estimate) string {
 	rounds := 0
 	for _, e := range estimates {
 		if e.Verdict == Inconclusive && e.Rounds == 0 {
-			return "only a longer --duration"
+			return "more rounds of a longer --duration"
 		}
 		rounds = max(rounds, e.Rounds)
 	}

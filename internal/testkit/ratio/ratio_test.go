@@ -89,5 +89,5 @@ func TestRoundsDoNotRemoveAnErrorOfRounding(t *testing.T) {
 	noisy := ratio.Of([]float64{0.5, 1, 2}).WithResolution(0.01)
 	assert.False(t, noisy.IsCoarse())
 	assert.Regexp(t, `^about \d+ rounds$`, ratio.Remedy(exact, noisy))
-	assert.Equal(t, "only a longer --duration", ratio.Remedy(noisy, coarse))
+	assert.Equal(t, "more rounds of a longer --duration", ratio.Remedy(noisy, coarse))
 }

@@ -54,7 +54,7 @@ func backendFigures(runs []sweep.Run) (figures []backendFigure) {
 
 // judge sets the verdict of one of so many figures.
 func (f *backendFigure) judge(figures int) {
-	if f.lacksCalls {
+	if f.lacksCalls || f.Ratio.Estimate.Pairs == 0 {
 		f.Verdict = ratio.Inconclusive
 		return
 	}
@@ -79,6 +79,8 @@ func backendsAnswer(figures []backendFigure) (text string) {
 		switch {
 		case f.lacksCalls:
 			sentence = "There are too few calls to compare"
+		case f.Verdict == ratio.Inconclusive && f.Rounds == 0:
+			sentence = "Only a longer --duration can compare"
 		case f.Ratio.Estimate.Pairs < ratio.PairsMin:
 			sentence = "There are too few repeats to compare"
 		case f.Verdict == ratio.Differs:
