@@ -116,7 +116,8 @@ func TestMemoryIsComparedOnNewClustersOnly(t *testing.T) {
 		runs[i].NewCluster = true
 	}
 	page, _ = pageOf(t, "own.html", header, runs)
-	require.Equal(t, "The largest node peaks at 160 MiB at skew 1.2 and 60 MiB at skew 0.",
+	require.Equal(t, "The largest node peaks at 160 MiB at skew 1.2 and 60 MiB at skew 0. "+
+		"These are the highest and the lowest of 3 settings.",
 		plotOf(t, page, "memory").Answer)
 }
 

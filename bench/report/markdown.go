@@ -140,6 +140,9 @@ func (d *data) addRatios(r *runner.Results, axes []sweep.Axis, isLaterFirst bool
 					f := runner.Ratio(names[i], runner.Summarize(d.ratios(m, numerator, denominator)))
 					f.Estimate = d.judge(m, numerator, denominator, 1)
 					note.restOn(f.Estimate)
+					if f.Estimate.Verdict != f.Estimate.Among(1).Verdict { // readers would judge by the interval
+						f = runner.Figure{Name: f.Name}
+					}
 					row.Figures = append(row.Figures, f)
 				}
 				r.Rows = append(r.Rows, row)

@@ -87,5 +87,9 @@ func (d *data) answerMemory(runs []sweep.Run) string {
 	for _, i := range ends(len(runs)) {
 		parts = append(parts, number(mebibytes(runs[i].Result.PeakRSS))+" MiB"+with(d.describe(runs[i].Knobs)))
 	}
-	return fmt.Sprintf("The largest node peaks at %s.", list(parts))
+	text := fmt.Sprintf("The largest node peaks at %s.", list(parts))
+	if len(runs) > 2 {
+		text += fmt.Sprintf(" These are the highest and the lowest of %d settings.", len(runs))
+	}
+	return text
 }

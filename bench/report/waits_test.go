@@ -62,6 +62,9 @@ func TestALowerBoundCanLoseButNotWin(t *testing.T) {
 		"p99 latency is lowest with dependencies: 10 ms, against at least 20 for the next best.")
 	assert.Contains(t, sentences(t, withOCC(t, 2, cutOff)), "the p99 latency is at least 5 ms with plain OCC. "+
 		"The comparison with dependencies is inconclusive. Some runs were too short for their calls; raise --duration.")
+
+	assert.Contains(t, csvOf(withOCC(t, 0.5, cutOff)), "ratio of p99")
+	assert.NotContains(t, csvOf(withOCC(t, 2, cutOff)), "ratio of p99")
 }
 
 func TestAMissingP99IsNotGeneralized(t *testing.T) {

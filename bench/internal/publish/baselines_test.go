@@ -55,7 +55,7 @@ func inventedResult(load bench.Options) *bench.Result {
 	r := &bench.Result{
 		Verdict: bench.Serializable, Seconds: load.Duration.Seconds(), Commits: 1000,
 		P99: time.Second, Max: 2 * time.Second,
-		Sample: &bench.Sample{Finished: 1000}, Time: &bench.Breakdown{Operations: 1000, Mean: time.Millisecond},
+		Sample: &bench.Sample{Finished: 1000}, Time: &bench.Breakdown{Operations: 1e6, Mean: time.Millisecond},
 	}
 	if load.Concurrency == bench.OCC && load.Theta > 0 {
 		peak = backoff{3 * time.Second, 10 * time.Second}

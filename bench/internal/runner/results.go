@@ -245,6 +245,9 @@ func (f Figure) fields() []string {
 	return fields
 }
 
+// roundingMax bounds the relative error of an interval that is computed from the six digits of a CSV file.
+const roundingMax = 1e-4
+
 // parseFigure reads what Figure.fields wrote.
 func parseFigure(fields []string) (Figure, error) {
 	f := Figure{Name: fields[0]}
@@ -255,6 +258,9 @@ func parseFigure(fields []string) (Figure, error) {
 	e := ratio.Estimate{Pairs: f.Runs}
 	_, err := fmt.Fscan(numbers, &e.Mean, &e.Low, &e.High, &e.Deviation)
 	f.Estimate = e.Among(1) // adds the verdict
+	if widened := e.WithResolution(e.High/e.Mean - 1); widened.High > f.Estimate.High*(1+roundingMax) {
+		f.Estimate = widened
+	}
 	return f, err
 }
 

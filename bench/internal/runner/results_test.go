@@ -27,6 +27,14 @@ a : b,ratio of rate,3,1,0.5,16,2,0.0210154,190.337,1.8339
 	require.Error(t, err)
 }
 
+func TestCSVKeepsTheIntervalOfFewCalls(t *testing.T) {
+	f := RatioOf("rate", []float64{0.8, 0.8, 0.8})
+	f.Estimate = f.Estimate.WithResolution(0.5)
+	got, err := ParseCSV(Results{Parameters: []string{"system"}, Rows: []Row{{[]string{"a"}, []Figure{f}}}}.CSV())
+	require.NoError(t, err)
+	require.Equal(t, ratio.Inconclusive, got.FindFigure("ratio of rate", "a").Verdict())
+}
+
 func TestRatiosWithoutAnEstimateHaveAVerdict(t *testing.T) {
 	for record, want := range map[string]string{
 		"6,1.2,1.1,1.3": ratio.Differs, "6,1,0.95,1.05": ratio.Equal, "6,1,0.8,1.05": ratio.Inconclusive,

@@ -23,8 +23,8 @@ func (b briefSweep) conclusion() string {
 		return b.throughputRange()
 	}
 	if !slices.ContainsFunc(ratios, func(r sweep.Ratio) bool { return throughputOf(r).Pairs >= ratio.PairsMin }) {
-		return fmt.Sprintf("%s\nThere are too few repeats to tell any ratio from noise; measure with --repeats %d.",
-			b.throughputRange(), sweep.RepeatsForInterval)
+		return fmt.Sprintf("%s\nThere are too few repeats for a verdict, which needs %d; raise --repeats or --budget.",
+			b.throughputRange(), ratio.PairsMin)
 	}
 	sentences := []string{largestDifference(ratios)}
 	for _, column := range b.columns {

@@ -67,6 +67,9 @@ func (a *app) writeDetails(names []string, points []sweep.Point, wide bool) erro
 	if err == nil && slices.ContainsFunc(points, func(p sweep.Point) bool { return p.Setting.Load.Warehouses > 0 }) {
 		_, err = fmt.Fprint(a.Out, tpccNote)
 	}
+	if slices.ContainsFunc(points, func(p sweep.Point) bool { return p.Runs > 1 }) {
+		timesTitle += " (medians of the runs, which need not add up)"
+	}
 	return errors.Join(err, a.writeSection(timesTitle, slices.Concat(names, parts), times))
 }
 

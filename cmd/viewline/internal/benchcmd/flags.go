@@ -100,7 +100,8 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 		"let every run of a read-write transaction see one consistent state (clerk.Options.ConsistentReads)")
 	flags.DurationVar(&f.Backoff, "backoff", 0, "limit of the random pause before the first retry that does not wait "+
 		"in a queue; it doubles with each retry, up to --backoff-limit (0: the default of --concurrency)")
-	flags.DurationVar(&f.BackoffLimit, "backoff-limit", 0, "where the doubling of --backoff ends (0: at 100 times it)")
+	flags.DurationVar(&f.BackoffLimit, "backoff-limit", 0,
+		"where the doubling of --backoff ends, at most 10s (0: at 100 times it)")
 	flags.IntVar(&f.Clerks, "clerks", 1, "number of clients (clerks) that the callers share")
 	flags.Float64Var(&f.Rate, "rate", 0, "start this many operations per second, evenly spaced (0: closed loop)")
 	flags.Float64Var(&f.Offered, "offered", 0,

@@ -33,14 +33,11 @@ type percentage float64
 
 func (p *percentage) Set(text string) error {
 	number, isPercent := strings.CutSuffix(strings.TrimSpace(text), "%")
-	fraction, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
-	if isPercent {
-		fraction /= 100
-	}
-	if isValid := err == nil && fraction > 0 && fraction < 1; !isValid {
+	percent, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
+	if isValid := isPercent && err == nil && percent > 0 && percent < 100; !isValid {
 		return errors.New("must be a percentage above 0% and below 100%, such as 5%")
 	}
-	*p = percentage(fraction)
+	*p = percentage(percent / 100)
 	return nil
 }
 

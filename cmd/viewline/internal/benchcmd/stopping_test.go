@@ -23,13 +23,13 @@ func parseStopping(arguments ...string) (*sweepFlags, error) {
 }
 
 func TestStoppingFlags(t *testing.T) {
-	for _, text := range []string{"5%", "5 %", "0.05"} {
+	for _, text := range []string{"5%", "5 %"} {
 		f, err := parseStopping("--precision", text)
 		require.NoError(t, err)
 		assert.Equal(t, "5%", f.precision.String())
 		assert.Equal(t, openEndedRepeats, f.repeats)
 	}
-	for _, text := range []string{"5", "0%", "-1%", "100%", "NaN", "", "tight"} {
+	for _, text := range []string{"5", "0.5", "0%", "-1%", "100%", "NaN%", "", "tight"} {
 		_, err := parseStopping("--precision", text)
 		assert.ErrorContains(t, err, "such as 5%", text)
 	}

@@ -75,7 +75,8 @@ what the clients control, such as the workload, --callers, --theta and --concurr
 The final table shows medians. For a flag with two values, or with names such as vr and raft, a
 column divides each row's throughput by that with the first value, paired by round. A ratio differs
 if its 95% confidence interval excludes 1. Otherwise it is equal if the interval is within 10% of 1,
-or else inconclusive. --wide prints the intervals, and more figures.`,
+or else inconclusive. --wide prints the intervals, and more figures. In JSON, a ratio divides the value
+that it names "first" by "second".`,
 		Example: `  viewline bench sweep results --quick   # both backends and three modes, within three minutes
   viewline bench sweep results --vary concurrency=occ,dependencies --theta 0.9 --precision 5% --budget 10m
   viewline bench sweep results --vary ` + quickSkews + ` --vary callers=1,16,64 --duration 3s \

@@ -117,13 +117,16 @@ func (b briefSweep) table() (header []string, rows [][]any) {
 
 // marksLegend explains the marks of ratios.
 const marksLegend = ratio.Legend + "\nchance alone leaves up to one in 20 ratios of equal settings without a mark; " +
-	"the conclusion allows for that\n"
+	"the sentences use wider intervals\n"
 
 // legend explains the table.
 func (b briefSweep) legend() string {
 	text := "medians; for intervals and more figures, repeat the command with --wide\n"
 	if len(b.columns) > 0 {
 		text += "÷ X: the row's commits/s divided by those with X, as the geometric mean of the rounds\n" + marksLegend
+	}
+	if slices.ContainsFunc(b.points, func(p sweep.Point) bool { return !p.Sample.SupportsP99() }) {
+		text += "P99 -: a run of this setting completed too few calls\n"
 	}
 	if slices.Contains(b.names, "theta") {
 		text += "THETA: the Zipf skew of the keys; 0 is uniform, and higher values concentrate the load on a few hot keys\n"
