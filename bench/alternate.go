@@ -97,7 +97,8 @@ func (r *run) measureInTurns(ctx context.Context, target Target, seat *alternate
 	defer r.startVerifier(ctx)()
 	result, err := r.newSide(ctx, target).measure(ctx, seat)
 	if reason := r.reasonToEnd(); reason != "" && ctx.Err() == nil { // Check gives the verdict
-		return &Result{Options: r.options, EndedEarly: reason}, nil
+		// The end of the turn has canceled the other calls, whose writes may be missing from the history.
+		return &Result{Options: r.options, EndedEarly: reason, Failures: r.failures.Load()}, nil
 	}
 	return result, err
 }

@@ -115,3 +115,25 @@ func TestRunsInTurnsAreVerified(t *testing.T) {
 		})
 	}
 }
+
+// Without its failures, the checker would take the write of a canceled commit for a violation.
+func TestTurnThatEndsEarlyKeepsItsFailures(t *testing.T) {
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		var calls atomic.Int64
+		limited := viewerLoad("a", nil, func() error {
+			time.Sleep(time.Millisecond)
+			if calls.Add(1) == 1 {
+				return clerk.ErrUpgrade // ends the run
+			}
+			return nil
+		})
+		other := viewerLoad("b", nil, func() error {
+			time.Sleep(time.Millisecond)
+			return nil
+		})
+		results, errs := runInTurns(t, c, [2]bench.Options{limited, other})
+		require.NotEmpty(t, results[0].EndedEarly)
+		require.EqualValues(t, 1, results[0].Failures)
+		require.ErrorIs(t, errs[0], clerk.ErrUpgrade)
+	})
+}
