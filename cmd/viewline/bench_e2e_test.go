@@ -233,7 +233,7 @@ func TestSweepResumesAfterAKill(t *testing.T) {
 	require.True(t, strings.HasPrefix(got.err, "run 3 of 6: "), got.err)
 	requireEmpty(t, temporary)
 	require.Contains(t, got.out, "CALLERS  SHARDS  RUNS  COMMITS/S")
-	require.Contains(t, got.out, "\nshards: 1 divided by 2\nCALLERS  PAIRS  COMMITS/S")
+	require.Contains(t, got.out, "\nshards: 2 divided by 1\nCALLERS  PAIRS  COMMITS/S")
 	require.Contains(t, got.out, "a confidence interval needs 6 repeats")
 	_, runs, err := sweep.Read(directory)
 	require.NoError(t, err)
