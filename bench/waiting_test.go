@@ -176,7 +176,7 @@ func TestCallThatSpansTheMeasurementCounts(t *testing.T) {
 	})
 }
 
-// The second slow call is unfinished, but no longer than the first.
+// The second slow call is unfinished. It is not longer than the first, so the maximum is exact.
 func TestCallFromTheWarmUpCounts(t *testing.T) {
 	options := bench.Options{Callers: 2, WarmUp: time.Second, Duration: time.Second, Staleness: new(time.Duration(0))}
 	const slow = 1500 * time.Millisecond
