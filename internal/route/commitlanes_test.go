@@ -40,10 +40,19 @@ func newLaneStage(omitted omit.Set) laneStage {
 	return s
 }
 
+// noObserver is the HoldObserver of a transaction with reservations.
+type noObserver struct{}
+
+func (noObserver) RequestHeld() {}
+
 func (s laneStage) commit(priority, claim uint64) *request {
+	return s.commitWith(priority, claim, noObserver{})
+}
+
+func (s laneStage) commitWith(priority, claim uint64, onHeld HoldObserver) *request {
 	body := &pb.Request_CommitOnePhase{CommitOnePhase: &pb.CommitOnePhaseRequest{Claim: claim}}
 	part := &commit.Part{Writes: []txn.WriteEntry{{OID: "hot"}}}
-	q := newRequest(Call{Request: &pb.Request{Priority: priority, Body: body}, Part: part}, never, nil)
+	q := newRequest(Call{Request: &pb.Request{Priority: priority, Body: body}, Part: part, OnHeld: onHeld}, never, nil)
 	q.group = s.group
 	return q
 }
@@ -84,6 +93,36 @@ func TestCommitIsHeldOnlyBehindOlderCommits(t *testing.T) {
 	if omit.Enabled {
 		assert.True(t, isHeldBehindReads(omit.Of(RuleCommitsHaveOwnLanes)))
 	}
+}
+
+func TestCommitsThatArriveYoungestFirstLeaveHalfOfTheSlots(t *testing.T) {
+	const slots = 20
+	s := newLaneStage(0)
+	fill := func() (sent []*request) {
+		for {
+			q := s.node.pick(s.group, slots, 0, 0)
+			if q == nil {
+				return sent
+			}
+			s.group.others.remove(q)
+			s.send(q)
+			sent = append(sent, q)
+		}
+	}
+	for i := range uint64(2 * slots) {
+		s.group.others.push(s.commitWith(100-i, 1, nil))
+	}
+	require.Len(t, fill(), slots/2)
+
+	holder := s.commit(10, 1)
+	s.group.others.push(holder)
+	assert.Equal(t, []*request{holder}, fill())
+
+	// The oldest of the held commits go next, although the lane is still crowded.
+	s.group.release(holder)
+	next := fill()
+	require.Len(t, next, 2)
+	assert.EqualValues(t, 101-2*slots, next[0].priority.Start)
 }
 
 // Each response has taken from time 0 to 10.

@@ -301,10 +301,16 @@ func (g *group) pick(n *node, free, open int, now int64) *request {
 
 // isCrowded reports whether the lane of a key has no slot for q. Requests of younger transactions do not count, because
 // q may be blocking them.
+//
+// A commit without reservations blocks none, so it overtakes only once it has been sorted among the held requests.
+// Commits that share a batch of timestamps arrive youngest first, and would otherwise take all slots but one.
 func (g *group) isCrowded(n *node, q *request, key string, open int, now int64) bool {
 	l := q.laneOf(key)
 	if g.inFlight[laneAtNode{n, l}] < open || g.isFlowing(l, now) {
 		return false
+	}
+	if !q.overtakes {
+		return true
 	}
 	return q.priority.Start == 0 || olderInLane(n.sent, q, l)+1 >= open // rule: LaneWithoutPriorityIsLimited
 }
@@ -333,6 +339,7 @@ func (g *group) hold(q *request, crowded lane) {
 		g.onHeld, q.onHeld = append(g.onHeld, q.onHeld), nil
 	}
 	q.held = true
+	q.overtakes = true
 	g.held[crowded].insertByPriority(q)
 }
 

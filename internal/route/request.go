@@ -69,6 +69,8 @@ type request struct {
 	held    bool
 	heldFor int64
 	onHeld  HoldObserver // nil once it has been held
+	// overtakes is set if requests of younger transactions do not hold it back.
+	overtakes bool
 	// node is where the request is in flight, or nil; id is its number there, and written the time of the write. It is
 	// retried after timeout, which doubles with each attempt during which the group did not respond at all.
 	node             *node
@@ -102,6 +104,7 @@ func newRequest(call Call, deadline int64, done Receiver) *request {
 	default:
 		q.keys = call.Keys
 	}
+	q.overtakes = !q.isCommit || call.OnHeld != nil
 	q.priority = waitqueue.Priority{Start: txn.Timestamp(q.body.GetPriority()), Claim: claimOf(q.body)}
 	return q
 }

@@ -42,7 +42,7 @@ type Call struct {
 	Keys []string
 	// Part replaces Keys for a commit. The Router does not retain it.
 	Part *commit.Part
-	// OnHeld may be nil.
+	// OnHeld may be nil. A commit has one if its transaction has reservations; see group.isCrowded.
 	OnHeld HoldObserver
 }
 

@@ -123,7 +123,7 @@ func (t *Turns) Annotate(request *pb.Request) route.HoldObserver {
 	if t.wroteElsewhere {
 		request.RunFlags |= wire.RunWroteElsewhere
 	}
-	if !flags.IsAwaited {
+	if !flags.HasReservations {
 		return nil
 	}
 	return t

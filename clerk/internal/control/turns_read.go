@@ -63,7 +63,7 @@ func (t *Turns) Read(ctx context.Context, run *Run, oids []string, intent Intent
 // nextRead has the keys of the next requests of a read.
 type nextRead struct {
 	oids      []string
-	isAwaited bool // see turns.Flags
+	isAwaited bool // see turns.Round
 }
 
 func (t *Turns) beginRound(oids []string, intent Intent) nextRead {

@@ -110,19 +110,20 @@ func TestTryWithdrawsItsPromiseEverywhere(t *testing.T) {
 func TestFlagsOfASecondRead(t *testing.T) {
 	first := []txn.ShardID{1}
 	for name, test := range map[string]struct {
-		retries  int
-		isIntent bool
-		shard    txn.ShardID
-		renew    []txn.ShardID
-		want     Flags
+		retries   int
+		isIntent  bool
+		shard     txn.ShardID
+		renew     []txn.ShardID
+		isAwaited bool
+		want      Flags
 	}{
-		"same shard":    {shard: 1, want: Flags{Optimistic: true, LastWait: true, LimitsWait: true, IsAwaited: true}},
-		"another shard": {shard: 2, want: Flags{Optimistic: true, LimitsWait: true, IsAwaited: true}},
+		"same shard":    {shard: 1, isAwaited: true, want: Flags{Optimistic: true, LastWait: true, LimitsWait: true}},
+		"another shard": {shard: 2, isAwaited: true, want: Flags{Optimistic: true, LimitsWait: true}},
 		"write intent":  {isIntent: true, shard: 2, renew: first},
 		"retry":         {retries: 1, shard: 2, renew: first, want: Flags{ReserveAll: true, Optimistic: true}},
 		"late retry": {
-			retries: optimisticRuns, shard: 1,
-			want: Flags{ReserveAll: true, LastWait: true, KeepsTurn: true, IsAwaited: true},
+			retries: optimisticRuns, shard: 1, isAwaited: true,
+			want: Flags{ReserveAll: true, LastWait: true, KeepsTurn: true},
 		},
 	} {
 		c := holding()
@@ -131,7 +132,8 @@ func TestFlagsOfASecondRead(t *testing.T) {
 		}
 		at := Moment{Now: start}
 		round := c.BeginRound([]string{"b"}, []txn.ShardID{test.shard}, test.isIntent, at)
-		assert.Equal(t, Round{Renew: test.renew, IsAwaited: test.want.IsAwaited}, round, name)
+		assert.Equal(t, Round{Renew: test.renew, IsAwaited: test.isAwaited}, round, name)
+		test.want.HasReservations = true
 		test.want.Priority = start
 		assert.Equal(t, test.want, c.Request(true, at), name)
 	}

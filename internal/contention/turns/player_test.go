@@ -23,6 +23,8 @@ type player struct {
 	call     *Call
 	// round has the shards of the current read or wait, and sent those that have yet to respond.
 	round, sent []txn.ShardID
+	// isAwaited is that of the latest Round.
+	isAwaited bool
 	// isWaiting is set from the wait of a rejected call until its retry.
 	isWaiting bool
 
@@ -285,6 +287,7 @@ func (p *player) beginRound() {
 }
 
 func (p *player) read(shards []txn.ShardID, round Round) {
+	p.isAwaited = round.IsAwaited
 	p.withdrawPromise(round.Renew)
 	expiring := p.call.RenewExpiring(p.at.Now)
 	p.decideIf(len(expiring) > 0, "renew %s", formatShards(expiring))
@@ -377,7 +380,7 @@ func (p *player) describeFlags() {
 }
 
 func (p *player) holdRequest() {
-	if p.call.Request(true, p.at).IsAwaited {
+	if p.isAwaited {
 		p.withdrawPromise(p.call.RequestHeld())
 	} else {
 		p.decide("tell no shard")

@@ -25,7 +25,7 @@ const (
 type Round struct {
 	// Renew has the shards that need a renewal first, to withdraw the promise of Flags.LastWait.
 	Renew []txn.ShardID
-	// IsAwaited is as in Flags.
+	// IsAwaited is set if older transactions may be waiting for the run; see Call.RequestHeld.
 	IsAwaited bool
 }
 
@@ -118,8 +118,8 @@ func (c *Call) awaitedAt() []txn.ShardID {
 	return nil
 }
 
-// RequestHeld notes that the driver holds back a request with Flags.IsAwaited. It returns the shards that need a
-// renewal without Flags.LastWait: they cannot see such a wait, and the reads ahead of it may be waiting for the run.
+// RequestHeld notes that the driver holds back a request. It returns the shards that need a renewal without
+// Flags.LastWait: they cannot see such a wait, and the reads ahead of it may be waiting for the run.
 func (c *Call) RequestHeld() (renew []txn.ShardID) { return c.awaitedAt() }
 
 // expectedConflict returns the key at which a first run has given up its turn, if the run should skip its commit.
