@@ -268,3 +268,35 @@ func (s *readerStage) readSomehow(tx *clerk.Txn, key string, way int) int {
 		return s.number(s.snapshot(tx).GetMulti, key)
 	}
 }
+
+// One goroutine sees a state that never existed, and cancels the read of another with its error.
+func TestCancelledReadDoesNotSkipValidation(t *testing.T) {
+	broken := errors.New("a and b differ")
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		update := func(changed ...string) (runs int, err error) {
+			err = s.other.Update(t.Context(), func(tx *clerk.Txn) error {
+				runs++
+				group, cancel := context.WithCancelCause(t.Context())
+				defer cancel(nil)
+				a := s.number(tx.GetMulti, "a")
+				if runs == 1 {
+					s.overtake(changed...)
+				}
+				if a != s.number(tx.GetMulti, "b") {
+					cancel(broken)
+				}
+				_, err := tx.GetMulti(group, "c")
+				return err
+			})
+			return runs, err
+		}
+		runs, err := update("a", "b")
+		require.NoError(t, err)
+		require.Equal(t, 2, runs)
+
+		runs, err = update("b")
+		require.ErrorIs(t, err, broken, "the reads were valid")
+		require.Equal(t, 1, runs)
+	})
+}
