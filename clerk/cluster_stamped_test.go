@@ -228,6 +228,26 @@ func TestBuildCannotUseItsTransaction(t *testing.T) {
 	})
 }
 
+func TestBuildCanUseASnapshotOfAConsistentRun(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		s.bump("a")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.NoError(t, s.reader.Update(ctx, func(tx *clerk.Txn) error {
+			snapshot := s.snapshot(tx)
+			return tx.PutStamped(func(stamp txn.Timestamp) (string, []byte, error) {
+				value, err := snapshot.Get(ctx, "a")
+				if err == nil {
+					assert.Less(t, snapshot.Timestamp(), stamp)
+				}
+				return "copy", value, err
+			})
+		}))
+		require.Equal(t, 1, s.number(s.other.GetMulti, "copy"))
+	})
+}
+
 // The other transaction commits while this one runs, and shares no key with it.
 func TestStampsFollowRealTime(t *testing.T) {
 	onStages(t, omit.Of(clerk.RuleStampIsFresh), func(t *testing.T, s *turnStage) {

@@ -192,7 +192,7 @@ func (s *stampedCommit) build(
 			err = s.explainPanic(ctx, panicked)
 		}
 	}()
-	built, bounded, err := t.set.Stamp(all, stamp)
+	built, bounded, err := s.buildUnlocked(all, stamp)
 	if err != nil {
 		return built, t.validatedError(ctx, &AbortedError{Cause: ctxerr.Filter(ctx, err)}, nil)
 	}
@@ -203,6 +203,15 @@ func (s *stampedCommit) build(
 		return built, err
 	}
 	return built, errContentChanged
+}
+
+// buildUnlocked lets the functions use a snapshot of the transaction, which can no longer advance.
+func (s *stampedCommit) buildUnlocked(
+	all workset.Content, stamp txn.Timestamp,
+) (_ workset.Content, bounded []string, err error) {
+	s.txn.view.shared.unlock()
+	defer s.txn.view.shared.lock()
+	return s.txn.set.Stamp(all, stamp)
 }
 
 // explainPanic returns the conflict if Update should retry its function, and otherwise panics again.
