@@ -527,3 +527,28 @@ func TestStampedCommitsTakeTurns(t *testing.T) {
 		}
 	})
 }
+
+func TestDeleteRangeDeletesEarlierStampedWrites(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		put := func(tx *clerk.Txn, key string) {
+			require.NoError(t, tx.PutStamped(func(txn.Timestamp) (string, []byte, error) { return key, nil, nil }))
+		}
+		deleteAfter := func(tx *clerk.Txn, keys ...string) {
+			for _, key := range keys {
+				put(tx, key)
+			}
+			_, err := tx.DeleteRange(t.Context(), clerk.Prefix("in/"))
+			require.NoError(t, err)
+		}
+		s.update(func(tx *clerk.Txn, _ int) { deleteAfter(tx, "in/only write") })
+		require.Empty(t, s.list(s.other.Begin(), clerk.Range{}, clerk.ScanOptions{}))
+
+		s.bump("in/stored")
+		s.update(func(tx *clerk.Txn, _ int) {
+			deleteAfter(tx, "in/stored", "in/new", "outside")
+			put(tx, "in/later")
+		})
+		require.Equal(t, []string{"in/later", "outside"}, s.list(s.other.Begin(), clerk.Range{}, clerk.ScanOptions{}))
+	})
+}

@@ -18,6 +18,14 @@ type stampedWrites struct {
 	builds []Build
 	// later has the keys of the ordinary writes that have followed a stamped one.
 	later map[string]writePosition
+	// deleted has the ranges that were deleted after a stamped write.
+	deleted []deletedRange
+}
+
+// deletedRange deletes those of the first builds whose keys it contains.
+type deletedRange struct {
+	txn.Range
+	builds int
 }
 
 // writePosition counts the stamped writes that precede the last ordinary write of a key, and its last put or delete.
@@ -52,6 +60,13 @@ func (s *Set) WriteStamped(build Build) error {
 	}
 	s.stamped.builds = append(s.stamped.builds, build)
 	return nil
+}
+
+// DeleteStamped drops the stamped writes so far whose keys turn out to be in a range. No scan can find those.
+func (s *Set) DeleteStamped(within txn.Range) {
+	if w := s.stamped; w != nil {
+		w.deleted = append(w.deleted, deletedRange{within, len(w.builds)})
+	}
 }
 
 // IsStamped reports whether the run has a stamped write.
@@ -101,8 +116,9 @@ func (w *stampedWrites) build(stamp txn.Timestamp) (built Keyed[txn.WriteEntry],
 		if err != nil {
 			return built, err
 		}
+		deletes := func(r deletedRange) bool { return r.builds > i && r.Contains(oid) }
 		switch later := w.later[oid]; {
-		case later.replaced > i:
+		case later.replaced > i, slices.ContainsFunc(w.deleted, deletes):
 		case later.written > i:
 			return built, fmt.Errorf("%w: an atomic operation follows the stamped write of %s",
 				txn.ErrWrite, keytext.Quote(oid))
