@@ -324,6 +324,19 @@ func TestOvertakenStampedCommitEnds(t *testing.T) {
 	})
 }
 
+// The deadlines fall into each phase of an attempt.
+func TestDeadlineOfAnOvertakenStampedCommitNamesTheCause(t *testing.T) {
+	onStages(t, 0, func(t *testing.T, s *turnStage) {
+		for timeout := 40 * ms; timeout < 50*ms; timeout += ms / 2 {
+			entry := func(r turnRun) error { return r.tx.PutStamped(s.overtakenEntry(50, nil)) }
+			err := s.start(s.own, timeout, entry).wait().err
+			require.ErrorIs(t, err, context.DeadlineExceeded, timeout)
+			require.ErrorContains(t, err, "follow them with Watch", timeout)
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 func TestSlowStampedCommitIsAnnounced(t *testing.T) {
 	onStages(t, omit.Of(clerk.RuleStampIsAnnounced), func(t *testing.T, s *turnStage) {
 		value := make([]byte, 3*len(s.slowDown()))

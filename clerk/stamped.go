@@ -23,6 +23,9 @@ const (
 	lateStampsMax = 32
 	// lateStampsLimit is the name of that limit.
 	lateStampsLimit = "overtaken attempts of a stamped commit"
+	// lateStampsAdvice ends the errors about such attempts.
+	lateStampsAdvice = "readers scan its keys more often than it can reach their shard: " +
+		"follow them with Watch, or scan less often"
 	// A writer is distant if its round trip exceeds distantRoundTrip, by which watches trail without an announcement.
 	distantRoundTrip = 20 * time.Millisecond
 	// gateWaitMax is the longest wait at the gate after which a timestamp is still used.
@@ -36,7 +39,7 @@ var errContentChanged = sentinel.New("clerk: the content of the commit has chang
 // the write. build may run several times during the commit, and must not use the transaction.
 //
 // Use it for a log, an outbox or an index by version. Keys such as keys.Pack("log", stamp) are in the serial order, and
-// their writers do not conflict. A reader that watches them, or scans from the last one that it has seen, never misses
+// their writers do not conflict. A reader that watches them, or scans after the last one that it has seen, never misses
 // one. All stamped writes of a transaction get the same timestamp, which Timestamp returns after the commit. Keys that
 // were imported from another cluster, or written before a coordinator was forced, may have higher stamps than new ones.
 //
@@ -75,6 +78,9 @@ func (s *stampedCommit) run(ctx context.Context, all workset.Content) (*commitCa
 	for failures := 0; ; {
 		call, err := s.start(ctx, all)
 		if err != nil {
+			if aborted, ok := errors.AsType[*AbortedError](err); ok && ctx.Err() != nil {
+				aborted.Last = withLateStamps(aborted.Last, s.late)
+			}
 			return nil, commit.Outcome{}, err
 		}
 		outcome := call.wait(ctx, &t.timestamps)
@@ -126,8 +132,20 @@ func (s *stampedCommit) countLate(reason txn.Reason) error {
 		return nil
 	}
 	exceeded := &txn.LimitError{Name: lateStampsLimit, Limit: lateStampsMax, Actual: uint64(s.late)}
-	return fmt.Errorf("%w; readers scan its keys more often than it can reach their shard: "+
-		"follow them with Watch, or scan less often", exceeded)
+	return fmt.Errorf("%w; %s", exceeded, lateStampsAdvice)
+}
+
+// withLateStamps adds the overtaken attempts to the last error, if any, of a commit whose context has ended. That error
+// alone would blame the shard that had the final attempt.
+func withLateStamps(last error, late int) error {
+	if late <= 1 { // one is usual
+		return last
+	}
+	overtaken := fmt.Errorf("%d attempts were overtaken; %s", late, lateStampsAdvice)
+	if last == nil {
+		return overtaken
+	}
+	return fmt.Errorf("%w; then: %w", overtaken, last)
 }
 
 // backOff gives an overloaded shard or a new primary time, as commit.Machine does. It returns false if ctx has ended.
@@ -176,6 +194,7 @@ func (s *stampedCommit) start(ctx context.Context, all workset.Content) (*commit
 		return s.start(ctx, all)
 	}
 	call.built = built.Writes
+	call.lateStamps = s.late
 	call.transit = s.transit
 	call.transitMax = transitMax
 	return call, nil
