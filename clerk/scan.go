@@ -426,6 +426,9 @@ func (s *shardScan) awaitPage(ctx context.Context) error {
 
 // addPage validates and buffers a page.
 func (s *shardScan) addPage(response *pb.ScanResponse) error {
+	if response == nil { // it would pass for an empty last page
+		return fmt.Errorf("%w: the response to a scan has no page", ErrRefused)
+	}
 	oids, values := response.GetOids(), response.GetValues()
 	if !s.options.KeysOnly && len(values) != len(oids) {
 		return fmt.Errorf("%w: %d values for %d keys", ErrRefused, len(values), len(oids))

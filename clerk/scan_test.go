@@ -510,3 +510,18 @@ func TestAScanUsesAPrefetchedTimestampWhereShardsCheckIt(t *testing.T) {
 	require.False(t, commitsScanPrefetched(t, 0, page(1, plain), true))
 	require.Equal(t, omit.Enabled, commitsScanPrefetched(t, omit.Of(rulePrefetchedScanKeepsMap), page(1, plain), true))
 }
+
+func TestResponseWithoutAPageDoesNotEndAScan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := dialFake(t, &fake{shard: func(*pb.Request) *pb.Response {
+			return &pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{}}}
+		}})
+		err := c.View(t.Context(), func(s *Snapshot) error {
+			for _, err := range s.Scan(t.Context(), Range{}, ScanOptions{}) {
+				return err
+			}
+			return nil
+		})
+		require.ErrorIs(t, err, ErrRefused)
+	})
+}

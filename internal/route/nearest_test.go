@@ -119,3 +119,27 @@ func TestReadsAnywhereWithoutAPrimary(t *testing.T) {
 		})
 	}
 }
+
+// A change of members resets what is known about the replicas, so a read may be redirected to the node whose stream
+// has just broken. It must go on to another one.
+func TestReadsAnywhereSurviveABrokenStreamAfterAChangeOfMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, coordinator, r := start(t, "a", nil)
+		a := w.node("a", after(time.Millisecond))
+		w.node("b", after(20*time.Millisecond))
+		w.node("c", after(20*time.Millisecond))
+		readAnywhere(t, r, 10)
+		a.handler(never)
+		// One read for each remaining member, because their new probes begin at a random one.
+		reads := []<-chan outcome{send(r, anywhere()), send(r, anywhere())}
+		synctest.Wait()
+		coordinator.tell(&pb.WatchMapResponse{Map: replaced(2, 1, "a", "b", "witness")})
+		synctest.Wait()
+		a.stop()
+		for _, read := range reads {
+			got := <-read
+			require.NoError(t, got.err)
+			require.NotNil(t, got.response.GetSnapshot(), "the read succeeded without a response")
+		}
+	})
+}

@@ -441,6 +441,12 @@ func (r *Router) disconnected(n *node, lived bool, err error) time.Duration {
 	}
 	n.failures++
 	n.backingOff = true
+	// The requests below may be enqueued for this node again, and then get lastFailure as their event.
+	n.lastFailure = event{kind: eventNoStream, address: n.address, err: err}
+	if !errors.Is(err, ErrFull) && !errors.Is(err, ErrDenied) {
+		cause := fmt.Errorf("%w: %s: %w", ErrNotConnected, r.describeAddress(n.address), err)
+		n.lastFailure = event{kind: eventBroken, address: n.address, err: cause}
+	}
 	groups := slices.Clone(n.groups)
 	for _, q := range n.sentInOrder() {
 		r.free(q)
@@ -449,11 +455,6 @@ func (r *Router) disconnected(n *node, lived bool, err error) time.Duration {
 			continue
 		}
 		r.handleEvent(q, event{kind: eventBroken, address: n.address, err: fmt.Errorf("route: the stream to %s broke: %w", n.address, err)})
-	}
-	n.lastFailure = event{kind: eventNoStream, address: n.address, err: err}
-	if !errors.Is(err, ErrFull) && !errors.Is(err, ErrDenied) {
-		err = fmt.Errorf("%w: %s: %w", ErrNotConnected, r.describeAddress(n.address), err)
-		n.lastFailure = event{kind: eventBroken, address: n.address, err: err}
 	}
 	for _, g := range groups {
 		for q := g.first(); q != nil && (n.lastFailure.kind == eventNoStream || g.single != nil); q = g.first() {

@@ -13,12 +13,12 @@ const hopsMax = 3
 // streams end or a new certificate is installed; after that the caller gets the error.
 const streamRejectionsMax = 5
 
-// eventKind is what has happened to a request.
+// eventKind is what has happened to a request. The zero value is none, so that it cannot pass for a success.
 type eventKind uint8
 
 const (
 	// eventResponse: the server returned a successful response.
-	eventResponse eventKind = iota
+	eventResponse eventKind = iota + 1
 	// eventRejected: the server returned an error.
 	eventRejected
 	// eventBroken: the stream broke after the request was written.
