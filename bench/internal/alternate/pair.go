@@ -39,8 +39,8 @@ func (t Totals) Percentile(percent int) time.Duration {
 // RestCores returns the mean number of cores that the side used during the other side's turns.
 func (t Totals) RestCores() float64 { return float64(t.RestCPU) / float64(max(t.Rest, 1)) }
 
-// Pair alternates between two sides. The resting side is not suspended, because its leases and election timers would
-// expire. Its CPU time is measured instead; see RestWarning.
+// Pair alternates between two sides. It does not suspend the resting side, whose leases and election timers could
+// expire, but measures its CPU time; see RestWarning.
 type Pair struct {
 	Sides [2]Side
 	// Callers is the number of callers of each side.

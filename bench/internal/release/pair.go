@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
 	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/testkit/benchload"
 )
 
 // totals are the sums over the turns of one build.
@@ -33,7 +35,9 @@ func (m measurement) stolen() float64 {
 }
 
 // measurePair warms both builds up, and measures them in turns.
-func (c *comparison) measurePair(ctx context.Context, drivers [2]*driverProcess, round int) (m measurement, err error) {
+func (c *comparison) measurePair(
+	ctx context.Context, drivers [2]*driverProcess, r benchload.Row, round int,
+) (m measurement, err error) {
 	started, err := statusOf(drivers)
 	if err != nil {
 		return m, err
@@ -42,12 +46,20 @@ func (c *comparison) measurePair(ctx context.Context, drivers [2]*driverProcess,
 		Sides: [2]alternate.Side{drivers[0], drivers[1]}, Callers: max(started[0].Callers, started[1].Callers),
 		Round: round, EqualWork: true,
 	}
+	if r.Suspends {
+		pair.Sides = [2]alternate.Side{suspendedSide{drivers[0]}, suspendedSide{drivers[1]}}
+	}
 	if _, err := pair.Run(ctx, c.warmUp); err != nil {
 		return m, err
 	}
 	before, err := statusOf(drivers)
 	if err != nil {
 		return m, err
+	}
+	if r.Suspends {
+		if err := errors.Join(drivers[0].suspend(), drivers[1].suspend()); err != nil {
+			return m, err
+		}
 	}
 	host := hostload.ReadHost()
 	sums, err := pair.Run(ctx, c.duration)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/alternate"
@@ -33,6 +34,10 @@ type driverProcess struct {
 	process   *proc.Process
 	responses *json.Decoder
 	pids      []int // of the driver and its nodes
+
+	mu        sync.Mutex // stop runs concurrently with calls
+	suspended []int      // the pids, between calls of a row that Suspends
+	isStopped bool
 }
 
 // runPair is the pairFunc for real builds. The clusters start concurrently, so that they have the same age.
@@ -59,7 +64,7 @@ func (c *comparison) runPair(ctx context.Context, r benchload.Row, number int) (
 		context.AfterFunc(ctx, func() { _ = d.stop() })
 		drivers[build] = d
 	}
-	return c.measurePair(ctx, drivers, number)
+	return c.measurePair(ctx, drivers, r, number)
 }
 
 // startDriver omits the VIEWLINE_ variables, because builds may interpret them differently.
@@ -79,6 +84,9 @@ func startDriver(name, directory string, flags []string) (*driverProcess, error)
 }
 
 func (d *driverProcess) call(request alternate.Request) (response protocol.Response, err error) {
+	if err := d.resume(); err != nil {
+		return response, err
+	}
 	if err = json.NewEncoder(d.process.Stdin).Encode(request); err == nil {
 		err = d.responses.Decode(&response)
 	}
@@ -89,6 +97,35 @@ func (d *driverProcess) call(request alternate.Request) (response protocol.Respo
 		d.pids = append(hostload.ReadProcesses().Children(d.process.Pid()), d.process.Pid())
 	}
 	return response, nil
+}
+
+// suspend stops the driver and its nodes until the next call, unless they are about to exit.
+func (d *driverProcess) suspend() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.isStopped {
+		return nil
+	}
+	d.suspended = d.pids
+	return proc.SuspendGroups(d.suspended)
+}
+
+// resume undoes suspend.
+func (d *driverProcess) resume() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	pids := d.suspended
+	d.suspended = nil
+	return proc.ResumeGroups(pids)
+}
+
+// suspendedSide is a driverProcess that runs only during its turns.
+type suspendedSide struct{ *driverProcess }
+
+// Turn implements alternate.Side.
+func (s suspendedSide) Turn(ctx context.Context, request alternate.Request) (alternate.Response, error) {
+	response, err := s.driverProcess.Turn(ctx, request)
+	return response, errors.Join(err, s.suspend())
 }
 
 // Turn implements alternate.Side. It needs no context, because runPair stops the driver when its own ends.
@@ -107,6 +144,10 @@ func (d *driverProcess) CPUTime() (total time.Duration) {
 
 // stop waits until the driver has exited. It can be called more than once.
 func (d *driverProcess) stop() error {
+	d.mu.Lock()
+	d.isStopped = true
+	d.mu.Unlock()
+	_ = d.resume()              // it fails only if a process has exited
 	_ = d.process.Stdin.Close() // already closed if the driver has exited
 	select {
 	case <-d.process.Exited():

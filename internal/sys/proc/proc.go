@@ -163,6 +163,20 @@ func (p *Process) Suspend(ctx context.Context) error {
 	}
 }
 
+// SuspendGroups sends SIGSTOP to the groups of processes that Start has started, also in another program. It does not
+// wait for them.
+func SuspendGroups(pids []int) error { return sendAll(pids, sigStop) }
+
+// ResumeGroups undoes SuspendGroups.
+func ResumeGroups(pids []int) error { return sendAll(pids, sigContinue) }
+
+func sendAll(pids []int, signal syscall.Signal) (err error) {
+	for _, pid := range pids {
+		err = errors.Join(err, send(pid, signal))
+	}
+	return err
+}
+
 // Resume sends SIGCONT.
 func (p *Process) Resume() error { return p.Signal(sigContinue) }
 

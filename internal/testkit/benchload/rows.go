@@ -36,7 +36,12 @@ const (
 	PrefixEvent Kind = "event-prefix"
 	// Lease passes a lease to a waiting holder.
 	Lease Kind = "lease"
+	// Idle waits for IdlePause, so that its CPU time is that of a cluster without requests.
+	Idle Kind = "idle"
 )
+
+// IdlePause is the duration of an Idle operation.
+const IdlePause = 10 * time.Millisecond
 
 // TimesEvents reports whether the operation is Watcher.TimePut.
 func (k Kind) TimesEvents() bool { return k == KeyEvent || k == PrefixEvent }
@@ -59,12 +64,16 @@ type Row struct {
 	Theta             float64 // the Zipf skew of the keys
 	Shards            int
 	Ranged            bool   // viewline places the keys by range instead of by hash
+	HashTags          bool   // viewline places the keys by their hash tags
 	HTTP              bool   // the operations go through the HTTP gateway
 	Backend           string // vr or raft
 
 	WatchAll    bool          // a watch follows all keys
 	IdleWatches int           // the number of watches of single keys that nothing writes
 	Hold        time.Duration // the shortest wait for a Lease
+
+	// Suspends stops each cluster during the other's turns. The heartbeats of many shards would slow those turns.
+	Suspends bool
 
 	only Comparison // empty for a row of all comparisons
 }
@@ -98,7 +107,7 @@ func Rows(c Comparison) []Row {
 		{Name: "txn1-lone", Description: oneShard, Callers: 1},
 		{
 			Name: "scan", Description: "YCSB E: 95 % scans of 1 to 100 keys, 5 % inserts, Zipf 0.99",
-			Kind: Scan, Shards: 2, Theta: hot, Ranged: true, only: Peers,
+			Kind: Scan, Shards: 2, Theta: hot, Ranged: true,
 		},
 		{
 			Name: "queue", Description: "queue: each caller adds an item and takes one",
@@ -110,11 +119,16 @@ func Rows(c Comparison) []Row {
 			Name: "metadata", Description: "file system metadata, four shards",
 			Kind: Metadata, Mix: metadata.All, Shards: 4, Keys: metadata.Directories,
 		},
+		{
+			Name: "metadata-tags", Description: "file system metadata, four shards with hash tags",
+			Kind: Metadata, Mix: metadata.All, Shards: 4, Keys: metadata.Directories, HashTags: true, only: Peers,
+		},
 		{Name: "list", Kind: Metadata, Mix: metadata.List, Shards: 4, Keys: metadata.Directories, only: Release},
 		// Each pair of clusters has new keys, and a hash divides ten keys unevenly.
 		{Name: "transfer-hash", Shards: 2, Keys: 10, only: Release},
 		{Name: "shards8", Shards: 8, only: Release},
-		{Name: "shards32", Shards: 32, only: Release},
+		{Name: "shards32", Shards: 32, Suspends: true, only: Release},
+		{Name: "idle128", Kind: Idle, Callers: 1, Keys: 100, Shards: 128, Suspends: true, only: Release},
 		{Name: "txn1-raft", Backend: "raft", only: Release},
 		{Name: "txn2-raft", Shards: 2, Backend: "raft", only: Release},
 	}

@@ -32,6 +32,11 @@ func (c config) hasProbe() bool {
 	return kind.TimesEvents() || kind == benchload.Lease
 }
 
+// hasOwnKind reports whether the load's kind is one that package bench lacks in some release.
+func (c config) hasOwnKind() bool {
+	return c.hasProbe() || slices.Contains([]bench.Kind{metadataKind, scanKind, idleKind}, c.load.Kind)
+}
+
 // parse reads a subset of the flags of `viewline bench`. The load's defaults are set here, and so equal in all builds.
 func parse(arguments []string) (c config, err error) {
 	flags := flag.NewFlagSet("driver", flag.ContinueOnError)
@@ -43,7 +48,8 @@ func parse(arguments []string) (c config, err error) {
 	flags.BoolVar(&c.cluster.TLS, "tls", false, "use TLS")
 	flags.BoolVar(&c.cluster.Together, "together", true, "run three processes instead of one per replica")
 	placement := flags.String("placement", "hash", "hash or range")
-	flags.StringVar((*string)(&c.load.Kind), "kind", "txn", "txn, put, get, metadata, event-key, event-prefix or lease")
+	flags.StringVar((*string)(&c.load.Kind), "kind", "txn",
+		"txn, put, get, scan, idle, metadata, event-key, event-prefix or lease")
 	flags.BoolVar(&c.watchAll, "watch-all", false, "add a watch of all keys")
 	flags.UintVar(&c.idleWatches, "idle-watches", 0, "add this many watches of keys that nothing writes")
 	flags.DurationVar(&c.hold, "hold", 0, "with kind lease: the next holder waits for one to two times this long")
@@ -68,9 +74,10 @@ func parse(arguments []string) (c config, err error) {
 		return c, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	case c.hasProbe() && c.load.Callers != 1:
 		return c, fmt.Errorf("kind %s needs --callers 1", c.load.Kind)
-	case !c.hasProbe() &&
-		!slices.Contains([]bench.Kind{bench.Transaction, bench.Put, bench.Get, metadataKind}, c.load.Kind):
+	case !c.hasOwnKind() && !slices.Contains([]bench.Kind{bench.Transaction, bench.Put, bench.Get}, c.load.Kind):
 		return c, fmt.Errorf("unsupported kind %q", c.load.Kind)
+	case c.load.Kind == scanKind && c.load.ValueBytes < 8:
+		return c, errors.New("kind scan needs values of at least 8 bytes")
 	case c.mix != "" && c.load.Kind != metadataKind:
 		return c, fmt.Errorf("kind %s has no mixes", c.load.Kind)
 	case c.log != "" && c.load.Kind != bench.Transaction:
@@ -83,7 +90,7 @@ func parse(arguments []string) (c config, err error) {
 		return c, fmt.Errorf("unsupported placement %q", *placement)
 	}
 	numbers := c.load
-	if numbers.Kind == metadataKind || c.hasProbe() { // package bench does not know it, but can check the other options
+	if c.hasOwnKind() { // package bench does not know it, but can check the other options
 		numbers.Kind = bench.Get
 	}
 	return c, errors.Join(numbers.Validate(), c.mix.Validate(), c.log.validate())

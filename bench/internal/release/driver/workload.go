@@ -22,6 +22,11 @@ const (
 	loadTimeout = time.Minute
 )
 
+const (
+	scanKind = bench.Kind(benchload.Scan)
+	idleKind = bench.Kind(benchload.Idle)
+)
+
 // workload has the keys and the clerks that the callers share.
 type workload struct {
 	options bench.Options
@@ -88,6 +93,16 @@ func (w *workload) operation(ctx context.Context, c *clerk.Clerk, zipf *bench.Zi
 	switch o.Kind {
 	case metadataKind:
 		return w.runMetadata(ctx, c, zipf, random)
+	case scanKind:
+		oid, value := w.keys.Draw(zipf, random, 1, 1)[0], benchload.Value(random, o.ValueBytes)
+		insert, limit := benchload.DrawScan(oid, value)
+		if insert != "" {
+			return c.Put(ctx, insert, value)
+		}
+		return benchload.ScanFrom(ctx, c, oid, limit)
+	case idleKind:
+		time.Sleep(benchload.IdlePause)
+		return ctx.Err()
 	case bench.Put:
 		return c.Put(ctx, w.keys.Draw(zipf, random, 1, 1)[0], benchload.Value(random, o.ValueBytes))
 	case bench.Get:

@@ -197,7 +197,8 @@ func (e *etcd) get(ctx context.Context, oid string) error {
 }
 
 func (e *etcd) scan(ctx context.Context, from string, limit int) error {
-	answer, err := e.client.Get(ctx, from, clientv3.WithRange(scanEnd(from)), clientv3.WithLimit(int64(limit)))
+	end := benchload.ScanEnd(from)
+	answer, err := e.client.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(int64(limit)))
 	if err == nil && len(answer.Kvs) == 0 {
 		return benchload.ErrMissing
 	}

@@ -2,14 +2,9 @@ package compare
 
 import (
 	"context"
-	"encoding/binary"
-	"fmt"
 
 	"github.com/viewline/viewline/internal/testkit/benchload"
 )
-
-// scanMax is the most keys that a scan returns.
-const scanMax = 100
 
 // keysPerOperation returns how many keys to draw for an operation. If it is 0, fill is not needed.
 func keysPerOperation(kind benchload.Kind) int {
@@ -42,9 +37,9 @@ func runOperation(ctx context.Context, s store, kind benchload.Kind, oids []stri
 
 // scanOrInsert is an operation of YCSB's workload E. The value is random, and decides which one.
 func scanOrInsert(ctx context.Context, s store, oid string, value []byte) error {
-	drawn := binary.LittleEndian.Uint64(value)
-	if drawn%100 < 5 { // the new key follows the drawn one
-		return s.put(ctx, fmt.Sprintf("%s+%016x", oid, drawn), value)
+	insert, limit := benchload.DrawScan(oid, value)
+	if insert != "" {
+		return s.put(ctx, insert, value)
 	}
-	return s.scan(ctx, oid, 1+int(drawn>>32%scanMax))
+	return s.scan(ctx, oid, limit)
 }

@@ -94,7 +94,9 @@ func (p *Postgres) locate(ctx context.Context, r *results) error {
 // poolSize returns the number of connections that the callers share. The defaults were about the fastest from 2 to 64
 // on two cores: more connections share more fsyncs, but cause more conflicts on hot keys.
 func (p *Postgres) poolSize(r benchload.Row) int {
-	tuned := map[string]int{"txn1-zipf": 16, "txn2-zipf": 16, "transfer": 16, "bounded": 8, "get": 8, "metadata": 16}
+	tuned := map[string]int{
+		"txn1-zipf": 16, "txn2-zipf": 16, "transfer": 16, "bounded": 8, "get": 8, "metadata": 16, "metadata-tags": 16,
+	}
 	return min(r.Callers, cmp.Or(p.connections, tuned[r.Name], 64))
 }
 

@@ -14,6 +14,7 @@ func TestRowsAreThoseOfThePublishedFigures(t *testing.T) {
 	var rows []string
 	for _, r := range benchload.Rows(benchload.Peers) {
 		require.Equal(t, "vr", r.Backend)
+		require.Equal(t, r.Name == "metadata-tags", r.HashTags)
 		if r.Kind != benchload.Metadata && r.Kind != benchload.PrefixEvent { // they choose keys on any shard
 			require.Equal(t, r.Shards, r.Spread())
 		}
@@ -36,6 +37,7 @@ func TestRowsAreThoseOfThePublishedFigures(t *testing.T) {
 		"http-put put: 64 callers, 1 of 100000 keys, 1 shards, theta 0, ranged false, http true",
 		"http-get get: 64 callers, 1 of 100000 keys, 1 shards, theta 0, ranged false, http true",
 		"metadata metadata: 64 callers, 0 of 1000 keys, 4 shards, theta 0, ranged false, http false",
+		"metadata-tags metadata: 64 callers, 0 of 1000 keys, 4 shards, theta 0, ranged false, http false",
 		"event-key event-key: 1 callers, 1 of 100 keys, 1 shards, theta 0, ranged false, http false",
 		"event-prefix event-prefix: 1 callers, 1 of 100 keys, 3 shards, theta 0, ranged false, http false",
 	}, rows)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
@@ -54,6 +52,7 @@ func startViewline(ctx context.Context, program string, r benchload.Row, data *b
 		}
 	}()
 	options := bench.OwnOptions{Shards: r.Shards, Backend: r.Backend, Leases: true, Together: true}
+	options.HashTags = r.HashTags
 	if r.Ranged {
 		options.Ranged = r.Keys
 	}
@@ -91,7 +90,7 @@ func (v *viewline) connect(ctx context.Context) (store, error) {
 // shardsOf returns the shard of each key in a new cluster. Runs of the peer need it too, to choose the same keys.
 func shardsOf(r benchload.Row) func(oid string) txn.ShardID {
 	if r.Ranged {
-		return func(oid string) txn.ShardID { return txn.ShardID(1 + numberIn(oid)*r.Shards/r.Keys) }
+		return func(oid string) txn.ShardID { return txn.ShardID(1 + benchload.KeyNumber(oid)*r.Shards/r.Keys) }
 	}
 	ids := make([]uint32, r.Shards)
 	for i := range ids {
@@ -99,18 +98,6 @@ func shardsOf(r benchload.Row) func(oid string) txn.ShardID {
 	}
 	slots := placement.Even(ids)
 	return func(oid string) txn.ShardID { return txn.ShardID(slots[placement.Slot(oid)]) }
-}
-
-// numberIn returns the number at the end of a key.
-func numberIn(oid string) int {
-	number, _ := strconv.Atoi(oid[strings.LastIndexByte(oid, '/')+1:])
-	return number
-}
-
-// scanEnd returns a key after all that a scan starting at from can return. Without an end key, etcd counts all
-// following keys.
-func scanEnd(from string) string {
-	return fmt.Sprintf("%s/%08d", bench.RangedPrefix, numberIn(from)+scanMax)
 }
 
 func (v *viewline) put(ctx context.Context, oid string, value []byte) error {
@@ -123,19 +110,7 @@ func (v *viewline) get(ctx context.Context, oid string) error {
 }
 
 func (v *viewline) scan(ctx context.Context, from string, limit int) error {
-	return v.clerk.View(ctx, func(s *clerk.Snapshot) error {
-		found := 0
-		for _, err := range s.Scan(ctx, clerk.Range{From: from, To: scanEnd(from)}, clerk.ScanOptions{Limit: limit}) {
-			if err != nil {
-				return err
-			}
-			found++
-		}
-		if found == 0 {
-			return benchload.ErrMissing
-		}
-		return nil
-	})
+	return benchload.ScanFrom(ctx, v.clerk, from, limit)
 }
 
 func (v *viewline) enqueueDequeue(ctx context.Context, item []byte) error {
