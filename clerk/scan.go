@@ -43,6 +43,9 @@ type ScanOptions struct {
 type Object struct {
 	OID string
 	// Value must not be modified, but append is safe. It is nil only if KeysOnly or ChangedSince omitted it.
+	//
+	// The values of a scan's page share up to about 1 MiB of memory, and so do its keys. To keep a few results of a
+	// large scan for long, copy them with bytes.Clone and strings.Clone.
 	Value []byte
 	// Version is the timestamp of the latest write, and Expires the timestamp at which the key expires, or 0. Both are
 	// 0 with KeysOnly.
@@ -369,6 +372,7 @@ func (s *shardScan) requestPage(ctx context.Context) {
 		Timestamp: uint64(s.timestamp), From: []byte(s.rest.From), To: []byte(s.rest.To),
 		Reverse: s.options.Reverse, NamesOnly: s.options.KeysOnly, Limit: uint32(limit),
 		Anywhere: s.anywhere, Estimated: s.estimated, ChangedSince: s.changedSince(), Share: s.layout.Share(s.shard),
+		Packed: true,
 	}}}
 	call := route.Call{Group: uint32(s.shard), Request: request, Deadline: deadline, Resend: true, Paced: true}
 	call.OnHeld = s.control.Annotate(request)
@@ -429,24 +433,21 @@ func (s *shardScan) addPage(response *pb.ScanResponse) error {
 	if response == nil { // it would pass for an empty last page
 		return fmt.Errorf("%w: the response to a scan has no page", ErrRefused)
 	}
-	oids, values := response.GetOids(), response.GetValues()
-	if !s.options.KeysOnly && len(values) != len(oids) {
-		return fmt.Errorf("%w: %d values for %d keys", ErrRefused, len(values), len(oids))
+	found, err := resultsOf(response, s.options.KeysOnly)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if response.GetFormat() >= wire.FormatLargeTxns {
 		s.clerk.largeTxns.LoadOrStore(s.shard, true)
 	}
-	s.found = make([]scanResult, len(oids))
-	for i, oid := range oids {
-		s.found[i].OID = string(oid)
-		if !s.options.KeysOnly {
-			s.found[i].Object, s.found[i].fingerprint = objectOf(string(oid), values[i]), values[i].GetPrint()
-			if s.timestamp != 0 && s.found[i].Version <= s.options.ChangedSince { // older servers ignore ChangedSince
-				s.found[i].Value = nil
-			}
+	for i := range found {
+		if s.timestamp != 0 && found[i].Version <= s.options.ChangedSince { // older servers ignore ChangedSince
+			found[i].Value = nil
 		}
 	}
-	s.more, s.quota = response.GetMore(), s.quota-len(oids)
+	s.found = found
+	s.more = response.GetMore()
+	s.quota -= len(found)
 	if !s.more {
 		return nil
 	}
@@ -460,6 +461,28 @@ func (s *shardScan) addPage(response *pb.ScanResponse) error {
 		return fmt.Errorf("%w: a page of %q ends at %.100q", ErrRefused, before, next)
 	}
 	return nil
+}
+
+// resultsOf decodes a page, which nodes up to release 1.3.0 do not pack.
+func resultsOf(response *pb.ScanResponse, keysOnly bool) ([]scanResult, error) {
+	if packed := response.GetPacked(); len(packed) > 0 {
+		return wire.UnpackPage(packed, keysOnly, func(e wire.PageEntry) scanResult {
+			return scanResult{Object{OID: e.OID, Value: e.Value, Version: e.Version, Expires: e.Expires}, e.Fingerprint}
+		})
+	}
+	oids, values := response.GetOids(), response.GetValues()
+	if !keysOnly && len(values) != len(oids) {
+		return nil, fmt.Errorf("%d values for %d keys", len(values), len(oids))
+	}
+	found := make([]scanResult, len(oids))
+	for i, oid := range oids {
+		if keysOnly {
+			found[i].OID = string(oid)
+		} else {
+			found[i] = scanResult{objectOf(string(oid), values[i]), values[i].GetPrint()}
+		}
+	}
+	return found, nil
 }
 
 // scanError is clientError for a scan. Servers without scans reject them as malformed.

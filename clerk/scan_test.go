@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk/internal/workset"
@@ -65,7 +66,61 @@ func (p *paging) answer(request *pb.Request) *pb.Response {
 		}
 	}
 	p.sent += len(page.GetOids())
+	if scan.GetPacked() && p.random.IntN(2) == 0 { // as during an upgrade, when the primary changes its release
+		pack(page, scan.GetNamesOnly())
+	}
 	return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
+}
+
+// pack replaces the lists of a page with their packed form.
+func pack(page *pb.ScanResponse, keysOnly bool) {
+	page.Packed = wire.PackPage(len(page.GetOids()), keysOnly, func(i int) wire.PageEntry {
+		entry := wire.PageEntry{OID: string(page.GetOids()[i])}
+		if !keysOnly {
+			value := page.GetValues()[i]
+			entry.Value = value.GetValue()
+			entry.Version = txn.Timestamp(value.GetVersion())
+			entry.Expires = txn.Timestamp(value.GetExpires())
+			entry.Fingerprint = value.GetPrint()
+		}
+		return entry
+	})
+	page.Oids = nil
+	page.Values = nil
+}
+
+func TestPackedPageHasTheResultsOfAListedOne(t *testing.T) {
+	for _, keysOnly := range []bool{false, true} {
+		page := &pb.ScanResponse{Oids: wire.OIDs([]string{"a", "b"}), Values: []*pb.Value{
+			{Present: true, Value: []byte("x"), Version: 1, Expires: 2, Print: new(uint64(3))},
+			{Present: true, Version: 4},
+		}}
+		listed, err := resultsOf(page, keysOnly)
+		require.NoError(t, err)
+		pack(page, keysOnly)
+		packed, err := resultsOf(page, keysOnly)
+		require.NoError(t, err)
+		require.Equal(t, listed, packed)
+	}
+}
+
+func TestScanRefusesADamagedPage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response {
+			assert.True(t, request.GetScan().GetPacked())
+			page := &pb.ScanResponse{Oids: wire.OIDs([]string{"a", "b"})}
+			pack(page, true)
+			page.Packed = page.GetPacked()[:len(page.GetPacked())-1]
+			return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
+		}})
+		err := c.View(t.Context(), func(s *Snapshot) error {
+			for _, err := range s.Scan(t.Context(), Range{}, ScanOptions{KeysOnly: true}) {
+				return err
+			}
+			return nil
+		})
+		require.ErrorIs(t, err, ErrRefused)
+	})
 }
 
 // halves gives each shard half of the slots.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -22,6 +23,35 @@ func requirePage(t testing.TB, response *pb.Response, oids ...string) *pb.ScanRe
 	require.NotNil(t, response.GetScan(), "%v", response)
 	require.Equal(t, byteOIDs(oids), append([][]byte{}, response.GetScan().GetOids()...))
 	return response.GetScan()
+}
+
+func TestPageIsPackedOnlyOnRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1, nil)
+		defer c.close()
+		server, s := c.shards[1].primary(), &sequence{}
+		for _, oid := range []string{"a", "b", "c"} {
+			s.put(t, c, 1, oid, "value of "+oid)
+		}
+		scan := &pb.ScanRequest{Timestamp: uint64(c.newTimestamp()), Limit: 2}
+		listed := requirePage(t, ask(t, server, scanRequest(scan)), "a", "b")
+		require.Empty(t, listed.GetPacked())
+
+		scan.Packed = true
+		packed := requirePage(t, ask(t, server, scanRequest(scan)))
+		require.Empty(t, packed.GetValues())
+		require.True(t, packed.GetMore())
+		require.Equal(t, listed.GetNext(), packed.GetNext())
+		entries, err := wire.UnpackPage(packed.GetPacked(), false, func(e wire.PageEntry) wire.PageEntry { return e })
+		require.NoError(t, err)
+		require.Len(t, entries, 2)
+		for i, value := range listed.GetValues() {
+			require.Equal(t, wire.PageEntry{
+				OID: string(listed.GetOids()[i]), Value: value.GetValue(), Version: txn.Timestamp(value.GetVersion()),
+				Fingerprint: value.GetPrint(),
+			}, entries[i])
+		}
+	})
 }
 
 // A scan waits for undecided transactions below its timestamp, although the keys that they insert do not exist yet.

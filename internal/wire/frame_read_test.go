@@ -33,7 +33,7 @@ func frameOf(transaction *pb.Transaction) *pb.SessionRequest {
 		}}},
 		{Id: 12, Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
 			Timestamp: 1, From: []byte("a"), To: []byte("b"), Reverse: true, NamesOnly: true, Limit: 2, Anywhere: true,
-			ChangedSince: 3, Estimated: true, Claim: 4, Share: 5,
+			ChangedSince: 3, Estimated: true, Claim: 4, Share: 5, Packed: true,
 		}}},
 	}}
 }
@@ -58,6 +58,7 @@ func responseFrame() *pb.SessionResponse {
 		{Id: 10, Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: read.GetValues(), Timestamp: 1}}},
 		{Id: 11, Body: &pb.Response_Scan{Scan: &pb.ScanResponse{
 			Oids: OIDs([]string{"a", "bc"}), Values: read.GetValues(), More: true, Next: []byte("d"), Format: 1,
+			Packed: []byte("page"),
 		}}},
 	}}
 }

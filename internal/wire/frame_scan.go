@@ -24,17 +24,20 @@ const (
 	scanEstimated    protowire.Number = 9
 	scanClaim        protowire.Number = 10
 	scanShare        protowire.Number = 11
+	scanPacked       protowire.Number = 12
 
 	pageOIDs   protowire.Number = 1
 	pageValues protowire.Number = 2
 	pageMore   protowire.Number = 3
 	pageNext   protowire.Number = 4
 	pageFormat protowire.Number = 5
+	pagePacked protowire.Number = 6
 )
 
 func (w *writer) scan(scan *pb.ScanRequest) {
 	end := w.size()
 	w.unknown(scan)
+	w.number(scanPacked, protowire.EncodeBool(scan.GetPacked()))
 	if scan.GetShare() != 0 {
 		w.fixed64(scanShare, scan.GetShare())
 	}
@@ -60,6 +63,7 @@ func readScan(body *Fields) *pb.Request_Scan {
 		Estimated: body.boolean(scanEstimated), Claim: body.Number(scanClaim),
 	}
 	scan.Share, _ = body.fixed64(scanShare)
+	scan.Packed = body.boolean(scanPacked)
 	field.Scan = scan
 	return field
 }
@@ -67,6 +71,7 @@ func readScan(body *Fields) *pb.Request_Scan {
 func (w *writer) page(page *pb.ScanResponse) {
 	end := w.size()
 	w.unknown(page)
+	w.bytes(pagePacked, page.GetPacked())
 	w.number(pageFormat, uint64(page.GetFormat()))
 	w.bytes(pageNext, page.GetNext())
 	w.number(pageMore, protowire.EncodeBool(page.GetMore()))
@@ -88,6 +93,7 @@ func readPage(body *Fields) *pb.Response_Scan {
 	page.More = body.boolean(pageMore)
 	page.Next = bytes.Clone(body.Bytes(pageNext))
 	page.Format = body.Number32(pageFormat)
+	page.Packed = bytes.Clone(body.Bytes(pagePacked))
 	field.Scan = page
 	return field
 }

@@ -12,6 +12,9 @@ import (
 // pageStepsMax limits the work for one page of a scan or watch.
 const pageStepsMax = rows.PageStepsMax
 
+// pageCapacityMax limits the memory that a page reserves for its Limit, because the range may have far fewer keys.
+const pageCapacityMax = 100
+
 // Scan is a request for one page of a range at a timestamp.
 type Scan struct {
 	Range     txn.Range
@@ -83,6 +86,9 @@ func (p *Primary) readPage(scan Scan, proposed bool) Page {
 			return false
 		}
 		if v.Present {
+			if page.Found == nil && scan.Limit > 0 {
+				page.Found = make([]Found, 0, min(scan.Limit, pageCapacityMax))
+			}
 			page.Found = append(page.Found, v)
 		}
 		steps, last = steps+cost, v.OID

@@ -169,7 +169,7 @@ func responseBytes(response *pb.Response) int {
 	case *pb.Response_Snapshot:
 		return fields + valuesBytes(body.Snapshot.GetValues())
 	case *pb.Response_Scan:
-		size := fields + len(body.Scan.GetNext()) + valuesBytes(body.Scan.GetValues())
+		size := fields + len(body.Scan.GetNext()) + len(body.Scan.GetPacked()) + valuesBytes(body.Scan.GetValues())
 		for _, oid := range body.Scan.GetOids() {
 			size += len(oid) + 8
 		}

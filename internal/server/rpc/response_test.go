@@ -56,6 +56,7 @@ func drawResponse(t *rapid.T) *pb.Response {
 	case 7:
 		return &pb.Response{Body: &pb.Response_Scan{Scan: &pb.ScanResponse{
 			Oids: rapid.SliceOfN(bytes, 0, 20).Draw(t, "oids"), More: true, Next: bytes.Draw(t, "next"),
+			Packed: make([]byte, rapid.IntRange(0, 2000).Draw(t, "packed")),
 			Values: []*pb.Value{{Present: true, Value: bytes.Draw(t, "value"), Version: number.Draw(t, "version")}},
 		}}}
 	case 8:

@@ -604,6 +604,7 @@ type ScanRequest struct {
 	// The fingerprint of the slots that the client expects the shard to serve; see docs/internals/FORMATS.md. If the shard serves
 	// others, the error is CODE_WRONG_SHARD. Older clients send none, and get CODE_VERSION once slots can move.
 	Share         uint64 `protobuf:"fixed64,11,opt,name=share,proto3" json:"share,omitempty"`
+	Packed        bool   `protobuf:"varint,12,opt,name=packed,proto3" json:"packed,omitempty"` // the client can read ScanResponse.packed; releases up to 1.3.0 ignore this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -715,6 +716,13 @@ func (x *ScanRequest) GetShare() uint64 {
 	return 0
 }
 
+func (x *ScanRequest) GetPacked() bool {
+	if x != nil {
+		return x.Packed
+	}
+	return false
+}
+
 // ScanResponse covers the range from its beginning to `next`, or in reverse from its end back to `next`.
 type ScanResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -724,7 +732,9 @@ type ScanResponse struct {
 	Next   []byte                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`     // the `from` of the next page, or in reverse its `to`
 	// The shard's log format. Releases up to 1.2.0 send none. A probe for it needs no share, if it asks for the name of
 	// one key, with limit 1 and without a timestamp.
-	Format        uint32 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`
+	// Replaces oids and values if the request allows it and the page has keys; see docs/internals/FORMATS.md.
+	Packed        []byte `protobuf:"bytes,6,opt,name=packed,proto3" json:"packed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -792,6 +802,13 @@ func (x *ScanResponse) GetFormat() uint32 {
 		return x.Format
 	}
 	return 0
+}
+
+func (x *ScanResponse) GetPacked() []byte {
+	if x != nil {
+		return x.Packed
+	}
+	return nil
 }
 
 // WatchRequest asks for the changes above `after`, up to the ranges' resolved timestamp. The shard responds when there
@@ -4095,7 +4112,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\acurrent\x18\x05 \x01(\bR\acurrent\"\\\n" +
 	"\x10SnapshotResponse\x12*\n" +
 	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xa9\x02\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xc1\x02\n" +
 	"\vScanRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x0e\n" +
@@ -4109,13 +4126,15 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\testimated\x18\t \x01(\bR\testimated\x12\x14\n" +
 	"\x05claim\x18\n" +
 	" \x01(\x04R\x05claim\x12\x14\n" +
-	"\x05share\x18\v \x01(\x06R\x05share\"\x8e\x01\n" +
+	"\x05share\x18\v \x01(\x06R\x05share\x12\x16\n" +
+	"\x06packed\x18\f \x01(\bR\x06packed\"\xa6\x01\n" +
 	"\fScanResponse\x12\x12\n" +
 	"\x04oids\x18\x01 \x03(\fR\x04oids\x12*\n" +
 	"\x06values\x18\x02 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\fR\x04next\x12\x16\n" +
-	"\x06format\x18\x05 \x01(\rR\x06format\"\xde\x01\n" +
+	"\x06format\x18\x05 \x01(\rR\x06format\x12\x16\n" +
+	"\x06packed\x18\x06 \x01(\fR\x06packed\"\xde\x01\n" +
 	"\fWatchRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12.\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x16.viewline.v1.NameRangeR\x06ranges\x12\x1d\n" +
