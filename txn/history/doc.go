@@ -43,6 +43,7 @@
 //
 // rules.go lists the safety rules, each of which has a test that fails without it.
 //
-// The package has no goroutines, clock or I/O. A State and its Primary must be used by one goroutine at a time. The
-// read-only methods of State may run concurrently with each other, and a [Snapshot] may be read at any time.
+// The package has no goroutines or clock. Its only I/O is through interfaces: a spilled State reads its rows from the
+// disk (base.go), which can block. A State and its Primary must be used by one goroutine at a time. The read-only
+// methods of State may run concurrently with each other, and a [Snapshot] may be read at any time.
 package history
