@@ -123,6 +123,18 @@ func TestUserPagesAreShort(t *testing.T) {
 	require.LessOrEqual(t, words, wordsMax, "leave out what users do not need; do not compress sentences")
 }
 
+// TestManualIsShort limits the top-level pages and docs together, so that the internals and the changelog cannot grow
+// unnoticed. It counts words as TestUserPagesAreShort does.
+func TestManualIsShort(t *testing.T) {
+	words := 0
+	for _, page := range documents(t) {
+		words += len(strings.Fields(readDocument(t, page)))
+	}
+	require.Greater(t, words, 50_000, "too few pages")
+	const wordsMax = 93_765 // as in release 1.3.0
+	require.LessOrEqual(t, words, wordsMax, "leave out repetition and what the code says; do not compress sentences")
+}
+
 func TestTableCellsAreShort(t *testing.T) {
 	tableRow, count := regexp.MustCompile(`(?m)^ *\|.*`), 0
 	for _, document := range documents(t) {
