@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"strings"
 
 	"github.com/viewline/viewline/clerk"
 )
@@ -104,7 +105,7 @@ func (t *rowStore) searchEntries(
 			}
 			rowKey := t.rowKeyOf(entry.Value)
 			if _, wanted := rows[rowKey]; wanted {
-				found[rowKey] = entry.OID
+				found[rowKey] = strings.Clone(entry.OID) // or it would keep its page alive
 			}
 			if len(found) == len(rows) {
 				break

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
@@ -69,7 +70,9 @@ func (r *Revert) survey(ctx context.Context, sent int64, scan stream) error {
 		if isReported || !keys.contains(e.key) || !j.hasDrifted(e, found) {
 			return ctxerr.Cause(ctx)
 		}
-		found.bytes = append([]byte(nil), found.bytes...) // it must not keep its page alive
+		// A suspect must not keep its page of the scan alive.
+		e.key = strings.Clone(e.key)
+		found.bytes = append([]byte(nil), found.bytes...)
 		suspects = append(suspects, sighting{e, found})
 		bytes += len(e.key) + len(e.old.bytes) + len(e.current.bytes) + len(found.bytes)
 		if len(suspects) >= batchKeys || bytes >= batchBytes {
