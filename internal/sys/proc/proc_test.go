@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -38,6 +39,32 @@ func TestCloseKillsASuspendedProcess(t *testing.T) {
 	require.False(t, p.Running())
 	require.EqualError(t, p.Wait(), "signal: killed")
 	require.NoError(t, p.Close())
+}
+
+func TestSuspendGroups(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux shows whether a process is stopped")
+	}
+	var pids []int
+	for range 2 {
+		p, err := Start(exec.Command("cat"), Options{Pipes: true})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, p.Close()) })
+		pids = append(pids, p.Pid())
+	}
+	for _, want := range []bool{true, false} {
+		if want {
+			require.NoError(t, SuspendGroups(pids))
+		} else {
+			require.NoError(t, ResumeGroups(pids))
+		}
+		for _, pid := range pids {
+			require.Eventually(t, func() bool {
+				isStopped, err := stopped(pid)
+				return err == nil && isStopped == want
+			}, time.Minute, time.Millisecond)
+		}
+	}
 }
 
 func TestStartFails(t *testing.T) {
