@@ -106,9 +106,11 @@ func peerRows() []peerRow {
 	}
 }
 
-// metadataRow has its own result files, metadata-PEER.
-func metadataRow() peerRow {
-	return peerRow{"metadata", "64", "file system metadata (mostly reads), four shards", "etcd postgres", true}
+// metadataRows have their own result files, metadata-PEER.
+func metadataRows() (hashed, tagged peerRow) {
+	const both = "etcd postgres"
+	return peerRow{"metadata", "64", "file system metadata (mostly reads), four shards", both, true},
+		peerRow{"metadata-tags", "64", "the same, placed by hash tags", both, true}
 }
 
 // peer returns the system with which a file compares viewline.
@@ -143,8 +145,10 @@ func speedTable(etcd, postgres, metadataEtcd, metadataPostgres resultFile) strin
 			rows = append(rows, []string{r.what, r.callers, r.ratio(etcd), r.ratio(postgres)})
 		}
 	}
-	r := metadataRow()
-	rows = append(rows, []string{r.what, r.callers, r.ratio(metadataEtcd), r.ratio(metadataPostgres)})
+	hashed, tagged := metadataRows()
+	for _, r := range []peerRow{hashed, tagged} {
+		rows = append(rows, []string{r.what, r.callers, r.ratio(metadataEtcd), r.ratio(metadataPostgres)})
+	}
 	return runner.MarkdownTable([]string{"workload", "callers", "viewline : etcd", "viewline : PostgreSQL"}, rows)
 }
 
@@ -213,16 +217,20 @@ func peerVersion(f resultFile, label string) string {
 }
 
 func metadataTable(etcd, postgres resultFile) string {
-	row := func(f resultFile, label string) []string {
+	row := func(load peerRow, placement string, f resultFile, label string) []string {
 		const rate = "operations/s"
-		load := metadataRow()
 		return []string{
-			peerVersion(f, label), f.median(load.of("viewline"), rate), f.median(load.of(f.peer()), rate),
+			placement, peerVersion(f, label), f.median(load.of("viewline"), rate), f.median(load.of(f.peer()), rate),
 			load.ratio(f),
 		}
 	}
-	rows := [][]string{row(etcd, "etcd"), row(postgres, "PostgreSQL")}
-	return runner.MarkdownTable([]string{"peer", "viewline/s", "peer/s", "ratio"}, rows) + sources(etcd, postgres)
+	hashed, tagged := metadataRows()
+	rows := [][]string{
+		row(hashed, "`hash`", etcd, "etcd"), row(hashed, "`hash`", postgres, "PostgreSQL"),
+		row(tagged, "`hashtag`", etcd, "etcd"), row(tagged, "`hashtag`", postgres, "PostgreSQL"),
+	}
+	return runner.MarkdownTable([]string{"placement", "peer", "viewline/s", "peer/s", "ratio"}, rows) +
+		sources(etcd, postgres)
 }
 
 func overloadTable(hot, uniform resultFile) string {
