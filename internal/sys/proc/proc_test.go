@@ -9,9 +9,10 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 func TestOutputOutlivesTheProcess(t *testing.T) {
@@ -59,10 +60,10 @@ func TestSuspendGroups(t *testing.T) {
 			require.NoError(t, ResumeGroups(pids))
 		}
 		for _, pid := range pids {
-			require.Eventually(t, func() bool {
+			testutil.Eventually(t, "the signal's effect", func() bool {
 				isStopped, err := stopped(pid)
 				return err == nil && isStopped == want
-			}, time.Minute, time.Millisecond)
+			})
 		}
 	}
 }
