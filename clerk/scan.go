@@ -35,7 +35,8 @@ type ScanOptions struct {
 	Reverse bool
 	// KeysOnly omits the values.
 	KeysOnly bool
-	// ChangedSince omits the values whose Version is at or below this timestamp. It has no effect in a transaction.
+	// ChangedSince omits the values whose Version is at or below this timestamp. Their keys are still returned, and
+	// deleted keys are not. It has no effect in a transaction.
 	ChangedSince txn.Timestamp
 }
 
@@ -66,7 +67,8 @@ type Object struct {
 //	}
 //
 // An error ends the iteration. It is ErrScan or a *txn.LimitError for an invalid range or option, ErrUpgrade if the
-// cluster does not support scans yet, or one of the errors of Get.
+// cluster does not support scans yet, or one of the errors of Get. A scan continues after a failover or a move. If ctx
+// ends, it still returns the results that have arrived, so check ctx.Err in a slow loop.
 //
 // Results are fetched from all shards of the range in parallel, in pages of up to about 1 MiB, one page ahead. The loop
 // body may use the snapshot and may stop at any time. Without a Limit, each shard sends only 128 keys until the loop

@@ -60,9 +60,10 @@ The file has the output of viewline nodes token --new, and enables TLS. For cert
 CA, pass --join and the node's --identity instead. Without TLS, a non-loopback address requires
 --insecure. The address may change between runs.
 
-With several shards, choose --placement now, because changing it later takes a backup and a restore.
-Use hashtag if transactions and scans stay within one user or directory, whose keys can share a tag
-such as {u7}; range if you scan long runs of keys in order; and otherwise the default, hash.
+If the cluster will have several shards, choose --placement now, because changing it later takes a
+backup and a restore. Use hashtag if transactions and scans stay within a group of keys that can
+share a tag, such as {u7}/name and {u7}/mail; range, with --split, if you scan many keys in order
+and write all over the key space; and otherwise the default, hash.
 
 --memory, --history, --leases and --election-timeout apply to all replicas of this node, which keep
 them until you pass other values. Give all nodes the same.
