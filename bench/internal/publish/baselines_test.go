@@ -114,6 +114,10 @@ func TestTablesHaveTheChosenBackoffsInNewRounds(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, copyDocs(root, p.path("copy")))
 	require.NoError(t, publish(p.path("copy"), files))
+	require.NoError(t, p.publishRuns(p.path("copy"), measurements))
+	_, runs, err := sweep.Read(p.path("copy/docs/results/runs/contention"))
+	require.NoError(t, err)
+	require.Len(t, runs, 90)
 	page, err := os.ReadFile(p.path("copy/docs/measure/BENCHMARKS.md"))
 	require.NoError(t, err)
 	for _, row := range []string{

@@ -110,6 +110,9 @@ func measureAndPublish(ctx context.Context, o options, measurements []measuremen
 			return err
 		}
 	}
+	if err := p.publishRuns(target, measurements); err != nil {
+		return err
+	}
 	if err := publish(target, files); err != nil {
 		return err
 	}

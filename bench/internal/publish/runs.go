@@ -1,0 +1,33 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/viewline/viewline/bench/sweep"
+)
+
+// runsFile returns the path of a measurement's runs, both in a pipeline's directory and in docs/results/runs. A sweep
+// keeps its directory, which `viewline bench report` reads.
+func (m measurement) runsFile() string {
+	if m.tool == toolSweep || m.tool == toolBaselines {
+		return filepath.Join(m.name, sweep.FileName)
+	}
+	return m.name + ".jsonl"
+}
+
+// publishRuns copies the runs of completed measurements below root, so that anyone can recompute their results.
+func (p *pipeline) publishRuns(root string, measurements []measurement) error {
+	for _, m := range measurements {
+		runs, err := os.ReadFile(p.path(m.runsFile()))
+		if err != nil {
+			return err
+		}
+		target := filepath.Join(root, "docs", "results", "runs", m.runsFile())
+		if err := errors.Join(os.MkdirAll(filepath.Dir(target), 0o755), os.WriteFile(target, runs, 0o644)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
