@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +20,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
@@ -100,7 +102,7 @@ func storeSweep(t *testing.T, p *pipeline, m measurement) {
 func TestTablesHaveTheChosenBackoffsInNewRounds(t *testing.T) {
 	p := &pipeline{root: root, directory: t.TempDir(), build: &build{Commit: "fedcba9"}}
 	measurements := slices.DeleteFunc(plan(false), func(m measurement) bool { return m.tool != toolBaselines })
-	require.Len(t, measurements, 1+len(comparedWorkloads()))
+	require.Len(t, measurements, 2)
 	for _, m := range measurements {
 		all, err := m.search(func(next measurement) ([]sweep.Run, error) {
 			require.Contains(t, next.flags, "--seed")
@@ -124,12 +126,12 @@ func TestTablesHaveTheChosenBackoffsInNewRounds(t *testing.T) {
 		"| 0 | occ | 1,000 | 3ms/300ms | 0 | 2,000 |",
 		"| 1.2 | occ | 1,000 | 3s/10s | 50 | ≥2,000 |",
 		"| 1.2 | dependencies | 800 | - | 0 | 2,000 |",
-		"| 800 | 0.80 3s/10s | 0.80 3ms/300ms | 0.80 3ms/300ms | 1,000 / 1,000 / 1,000 / 1,000 | " +
-			"2,000 / ≥2,000 / 2,000 / 2,000 | 0 / 50 / 0 / 0 |",
+		"| occ | 1,000 | 0.80 | 1,000 | 3ms/300ms | 0 | 2,000 |",
 		"contention.csv) (12 of 90 runs starved callers): 6 runs of 10s",
 	} {
 		assert.Contains(t, string(page), row)
 	}
+	assert.Regexp(t, buildinfo.Version+".*: "+regexp.QuoteMeta(sweep.CurrentMachine("").CPU), string(page))
 	plot, err := os.ReadFile(p.path("copy/docs/plots/contention.svg"))
 	require.NoError(t, err)
 	assert.Equal(t, 9, strings.Count(string(plot), ">0.80<"))
@@ -137,8 +139,10 @@ func TestTablesHaveTheChosenBackoffsInNewRounds(t *testing.T) {
 }
 
 func TestSearchNeedsEveryRun(t *testing.T) {
-	_, err := comparedWorkloads()[0].measurement().search(func(measurement) ([]sweep.Run, error) { return nil, nil })
-	require.ErrorContains(t, err, "few-keys-search-1 has 0 of 27 runs")
+	measurements, err := selected(plan(false), wideReads)
+	require.NoError(t, err)
+	_, err = measurements[0].search(func(measurement) ([]sweep.Run, error) { return nil, nil })
+	require.ErrorContains(t, err, "wide-reads-search-1 has 0 of 27 runs")
 }
 
 func TestRatiosKeepTheirIntervalsInBothDirections(t *testing.T) {

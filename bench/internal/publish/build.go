@@ -20,21 +20,14 @@ const (
 	machineNote = "# Machine: "
 )
 
-const (
-	viewlineProgram = "viewline"
-	testSuffix      = ".test" // of the programs that are test binaries
-)
+const viewlineProgram = "viewline"
 
 // programs returns the source directory of each program of a build.
 func programs() map[string]string {
-	sources := map[string]string{
+	return map[string]string{
 		viewlineProgram: "cmd/viewline", toolEtcd: "bench/peers/etcd",
 		toolPostgres: "bench/peers/postgres", toolProtocols: "bench/peers/protocols",
 	}
-	for _, g := range goBenchmarks() {
-		sources[g.program()] = g.directory
-	}
-	return sources
 }
 
 // build is the one build that makes all measurements of a directory.
@@ -120,11 +113,7 @@ type compileFunc func(ctx context.Context, root, directory string) error
 func compilePrograms(ctx context.Context, root, directory string) error {
 	for program, source := range programs() {
 		fmt.Fprintln(os.Stderr, "building", program)
-		compile := []string{"build"}
-		if strings.HasSuffix(program, testSuffix) {
-			compile = []string{"test", "-c", "-vet=off", "-tags", "e2e"}
-		}
-		_, err := output(ctx, filepath.Join(root, source), "go", append(compile, "-o", filepath.Join(directory, program))...)
+		_, err := output(ctx, filepath.Join(root, source), "go", "build", "-o", filepath.Join(directory, program))
 		if err != nil {
 			return err
 		}

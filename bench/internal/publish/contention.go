@@ -8,8 +8,11 @@ import (
 	"github.com/viewline/viewline/internal/testkit/ratio"
 )
 
-// contention names the measurement of all concurrency modes by skew.
-const contention = "contention"
+// The measurements that compare concurrency modes.
+const (
+	contention = "contention" // all published modes, by skew
+	wideReads  = "wide-reads" // the default mode and the baselines, on a load that favors plain OCC
+)
 
 // contentionModes returns the published modes, first those with locks.
 func contentionModes() []string {
@@ -40,6 +43,28 @@ func contentionTable(f resultFile) string {
 		}
 	}
 	return runner.MarkdownTable(slices.Concat(header, figures), rows) + sources(f)
+}
+
+// wideReadsTable compares the default mode with each baseline at its best backoff.
+func wideReadsTable(f resultFile) string {
+	header := []string{"mode", figureRate, "default : mode", figureP99}
+	if f.wasSearched() {
+		header = append(header, "backoff/limit", "starved %", figureMax)
+	}
+	var rows [][]string
+	for _, mode := range append(baselineModes(), defaultMode) {
+		r := f.rowsOf(mode, "")
+		versus := "-"
+		if mode != defaultMode {
+			versus = ratioText(f.rowsOf(defaultMode, "").dividedBy(r))
+		}
+		row := []string{mode, f.median(r.setting(), figureRate), versus, f.median(r.setting(), figureP99)}
+		if f.wasSearched() {
+			row = append(row, r.backoff(), r.starvedPercent(), f.median(r.setting(), figureMax))
+		}
+		rows = append(rows, row)
+	}
+	return runner.MarkdownTable(header, rows) + sources(f)
 }
 
 // modeColor returns the color that a mode also has in the report of a sweep.

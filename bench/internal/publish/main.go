@@ -70,7 +70,7 @@ func run(ctx context.Context, o options) (err error) {
 }
 
 func newPipeline(o options) *pipeline {
-	p := &pipeline{root: ".", postgres: o.postgres, startMeter: startHostMeter}
+	p := &pipeline{root: ".", postgres: o.postgres}
 	if !o.trial { // a trial only checks that the tools work, so a busy host does not matter
 		p.busyRetries = o.busyRetries
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/sys/proc"
 )
 
@@ -28,13 +27,6 @@ type pipeline struct {
 	build     *build
 	// busyRetries is 0 in a trial.
 	busyRetries int
-	// startMeter returns a function that returns the machine's other load since the call.
-	startMeter func() func() hostload.Usage
-}
-
-func startHostMeter() func() hostload.Usage {
-	before := hostload.Read()
-	return func() hostload.Usage { return hostload.Read().Since(before) }
 }
 
 const (
@@ -112,8 +104,6 @@ func (p *pipeline) run(ctx context.Context, m measurement) error {
 		command.Args = append(command.Args, "--viewline", viewline, "--postgres", p.postgres)
 	case toolProtocols:
 		command.Args = append(command.Args, "--commit", p.build.Commit)
-	case toolGoTest:
-		return p.measureCases(ctx, m)
 	}
 	command.Args = append(command.Args, "--"+runner.BusyRetriesFlag, strconv.Itoa(p.busyRetriesOf(m)))
 	var printed strings.Builder
@@ -184,19 +174,7 @@ func (p *pipeline) figures(ctx context.Context, m measurement) (string, error) {
 	if _, err := bench("report", p.path(m.name)); err != nil {
 		return "", err
 	}
-	medians, err := bench("report", "--csv", p.path(m.name))
-	if err != nil || m.name != sustained {
-		return medians, err
-	}
-	_, runs, err := sweep.Read(p.path(m.name))
-	if err != nil {
-		return "", err
-	}
-	series, err := sustainedCSV(runs)
-	if err != nil {
-		return "", fmt.Errorf("%w; to repeat it, delete its line from %s", err, filepath.Join(p.path(m.name), sweep.FileName))
-	}
-	return notesIn(medians) + series, nil
+	return bench("report", "--csv", p.path(m.name))
 }
 
 // publish writes the result files below root, and regenerates the documents.

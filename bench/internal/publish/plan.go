@@ -15,11 +15,7 @@ const (
 	toolEtcd      = "bench-peers"
 	toolPostgres  = "bench-postgres"
 	toolProtocols = "bench-protocols" // has its own plan, and writes its own page
-	toolGoTest    = "go test"         // see goBenchmarks
 )
-
-// publishedStaleness is longer than the lag of a shard's resolved timestamp plus a failover.
-const publishedStaleness = "3s"
 
 // measurement is one call of a tool, which fills a file in docs/results.
 type measurement struct {
@@ -32,56 +28,29 @@ type measurement struct {
 	warmUp, duration, overhead time.Duration
 }
 
-// plan returns all published measurements. A trial has one tiny run of each setting, and omits the long Go benchmarks.
+// plan returns all published measurements. A trial has one tiny run of each setting.
 func plan(trial bool) []measurement {
 	const (
 		s, half = time.Second, 500 * time.Millisecond
 		small   = "--clerks 4 --keys 20000 "
 		both    = small + "--vary backend=vr,raft "
-		timely  = "--clerks 4 --value-bytes 8 --deadline 500ms "
-		distant = "--keys 1000 --callers 1 "
-		stale   = "--ycsb b --shards 1 --vary staleness=0s," + publishedStaleness + " "
+		wide    = "--clerks 4 --any-shards --value-bytes 8 --callers 32 --shards 4 --reads 16 --write-fraction 0.1 " +
+			"--keys 200 --think 20ms"
 	)
-	var shards []string
-	for _, count := range shardCounts() {
-		shards = append(shards, shardsSetting(count, false), shardsSetting(count, true))
-	}
-	varyShards := "--vary shards+placement+spread=" + strings.Join(shards, ",")
 	measurements := []measurement{
 		{"etcd", toolEtcd, peerFlags("etcd"), nil, 6, s, 5 * s, 3 * s},
 		{"postgres", toolPostgres, peerFlags("postgres"), nil, 6, s, 5 * s, 4 * s},
 		{"protocols", toolProtocols, "", nil, 1, 0, 0, 13 * time.Minute},
-		{"shards", toolSweep, "--clerks 4 " + varyShards, nil, 6, s, 5 * s, 7 * s},
 		{contention, toolBaselines, small + "--spread 2", nil, 6, half, 5 * s, 2 * s},
-		{"hot-overload", toolSweep, timely + "--reads 1 --writes 1 --keys 1 --shards 1 --think 10ms --vary offered=180", nil, 6, s, 4 * s, s},
-		{"overload", toolSweep, timely + "--keys 100000 --any-shards --vary offered=17000", nil, 6, 0, 20 * s, 4 * s},
-		{"bounded", toolPostgres, "--clients 4 --rows bounded,transfer", nil, 6, half, 3 * s, 4 * s},
+		{wideReads, toolBaselines, wide, nil, 6, half, 2 * s, 2 * s},
 		{"metadata-etcd", toolEtcd, "--clients 4 --rows metadata,metadata-tags", nil, 6, s, 5 * s, 2 * s},
 		{"metadata-postgres", toolPostgres, "--clients 4 --rows metadata,metadata-tags", nil, 6, s, 5 * s, 3 * s},
 		{"events", toolEtcd, "--clients 1 --rows event-key,event-prefix", nil, 6, half, s, 2 * s},
 		{"backends", toolSweep, both + "--vary theta=0,0.99", nil, 6, half, 5 * s, 3 * s},
 		{"failure", toolSweep, both + "--vary theta=0", []string{"kill primary at 2s"}, 6, half, 5 * s, 5 * s},
-		// The network's delay or the fixed rate determines the next four, so they vary little.
-		{"regions", toolSweep, distant + "--regions examples/regions.txt --vary kind+spread=get+1,txn+1,txn+2", nil, 3, half, 3 * s, 3 * s},
-		{"far", toolSweep, distant + "--regions examples/far.txt --vary reads+spread=0+1,0+2,2+1,2+2", nil, 3, half, 3 * s, 3 * s},
-		{"stale-latency", toolSweep, stale + "--callers 8 --clerks 8 --regions examples/near-backup.txt", nil, 3, s, s, 4 * s},
-		{"stale-failure", toolSweep, stale + "--callers 256 --rate 1000 --read-deadline 100ms", []string{"kill primary at 1s", "restart at 2s", "cut primary at 4s"}, 3, half, 6 * s, 4 * s},
-		{sustained, toolSweep, "--kind put --clerks 4 --vary backend=vr,raft", nil, 1, s, 8 * time.Minute, 15 * s},
-	}
-	for _, w := range comparedWorkloads() {
-		measurements = append(measurements, w.measurement())
 	}
 	for i := 0; trial && i < len(measurements); i++ {
 		measurements[i].shorten()
-	}
-	for _, g := range goBenchmarks() {
-		m := measurement{name: g.name, tool: toolGoTest, flags: g.flags, repeats: 1, overhead: g.duration}
-		if trial {
-			m.flags, m.overhead = g.trialFlags, 30*time.Second
-		}
-		if m.flags != "" {
-			measurements = append(measurements, m)
-		}
 	}
 	return measurements
 }
@@ -94,17 +63,13 @@ func (m measurement) isTrial() bool { return m.warmUp == trialWarmUp }
 // shorten turns a measurement into that of a trial.
 func (m *measurement) shorten() {
 	m.repeats, m.warmUp = 1, trialWarmUp
-	switch {
-	case len(m.faults) > 0: // the times of the faults remain
-	case m.name == sustained || strings.Contains(m.flags, "--regions"):
-		m.duration = 2 * time.Second
-	default:
+	if len(m.faults) == 0 { // a fault keeps its time
 		m.duration = 500 * time.Millisecond
 	}
 	switch {
 	case m.tool == toolProtocols:
 		m.flags, m.overhead = "--trial", time.Minute
-	case m.isSweep() && !strings.Contains(m.flags, "--ycsb"):
+	case m.isSweep():
 		m.flags += " --keys 1000"
 	}
 }
@@ -140,9 +105,6 @@ func (m measurement) String() string {
 		text = "viewline bench sweep DIR"
 	case toolBaselines:
 		text = "a search for the baselines' backoffs, then a sweep of the modes with"
-	case toolGoTest:
-		g := goBenchmarkNamed(m.name)
-		text = fmt.Sprintf("go test -tags e2e ./%s -timeout 0 -run '^$' -bench '^%s$'", g.directory, g.function)
 	}
 	for _, argument := range m.arguments() {
 		if strings.Contains(argument, " ") {

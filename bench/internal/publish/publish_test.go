@@ -18,8 +18,6 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/hostload"
 )
 
 // root is the repository's directory.
@@ -47,10 +45,14 @@ func TestReadmeSweepHasTheBackoffsOfItsPlot(t *testing.T) {
 	require.Contains(t, published, "dependencies+"+bench.Options{}.EffectiveBackoff().String(), "untuned")
 }
 
+func single(name string, value float64) runner.Figure {
+	return runner.Figure{Name: name, Interval: runner.Summarize([]float64{value})}
+}
+
 func TestOlderBaselinesHaveTheirBestBackoff(t *testing.T) {
-	workload := comparedWorkloads()[0]
 	const defaultSetting = "dependencies+1ms"
 	f := resultFile{set: &resultSet{}, figures: map[string]runner.Figure{}}
+	f.notes = buildNote + "a1.\n" + releaseNote + "1.3.0.\n"
 	for setting, rate := range map[string]float64{
 		defaultSetting: 100,
 		"occ+300µs":    10, "occ+3ms": 20, "occ+30ms": 200,
@@ -63,11 +65,12 @@ func TestOlderBaselinesHaveTheirBestBackoff(t *testing.T) {
 		versus := runner.Versus(defaultSetting, setting)
 		f.figures[versus+",ratio of "+figureRate] = single(figureRate, 100/rate)
 	}
-	require.Equal(t, []string{"100", "?0.50", "?2.00", "?4.00", "101 / 201 / 51 / 26"}, workload.row(f)[1:])
+	require.Contains(t, wideReadsTable(f), "| occ | 200 | ?0.50 | 201 |\n| no-wait | 50 | ?2.00 | 51 |\n"+
+		"| wait-die | 25 | ?4.00 | 26 |\n| dependencies | 100 | - | 101 |\n")
 	require.NoError(t, f.set.err)
 
 	delete(f.figures, "occ+30ms,"+figureP99)
-	workload.row(f)
+	wideReadsTable(f)
 	require.ErrorContains(t, f.set.err, "has no p99 ms for occ+30ms")
 }
 
@@ -91,55 +94,44 @@ func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
 
 func TestPlan(t *testing.T) {
 	all := plan(false)
-	require.Less(t, estimate(all...), 5*time.Hour+30*time.Minute, "the documents say about five hours")
-	headline, err := selected(all, "etcd,postgres,shards,contention,backends,failure,metadata-etcd,metadata-postgres")
+	require.Less(t, estimate(all...), 2*time.Hour+15*time.Minute, "the documents say about two hours")
+	headline, err := selected(all, "etcd,postgres,contention,backends,failure,metadata-etcd,metadata-postgres")
 	require.NoError(t, err)
-	require.Equal(t, []int{108, 72, 48}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
+	require.Equal(t, []int{108, 72, 90}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
 	for _, m := range headline {
 		require.GreaterOrEqual(t, m.duration, 5*time.Second, m.name)
 		require.GreaterOrEqual(t, m.repeats, 6, m.name)
 		require.Regexp(t, `--(clerks|clients) 4 `, m.String())
 	}
-	_, err = selected(all, "etcd,shard")
-	require.ErrorContains(t, err, `unknown measurement "shard"`)
+	_, err = selected(all, "etcd,backend")
+	require.ErrorContains(t, err, `unknown measurement "backend"`)
 }
 
 func TestPublish(t *testing.T) {
 	copied := filepath.Join(t.TempDir(), "copy")
 	require.NoError(t, copyDocs(root, copied))
-	shards := runner.Results{Parameters: []string{"shards+placement+spread"}}
-	for i, count := range shardCounts() {
-		for j, tags := range []bool{false, true} {
-			figures := []runner.Figure{single("commits/s", float64(1000*(j+1)-i)), single("p99 ms", 5)}
-			shards.Rows = append(shards.Rows, runner.Row{Setting: []string{shardsSetting(count, tags)}, Figures: figures})
+	measured := func(peer string, rate float64) string {
+		results := runner.Results{Parameters: []string{"row", "callers", "system"}}
+		add := func(r peerRow, system string, figure runner.Figure) {
+			results.Rows = append(results.Rows,
+				runner.Row{Setting: strings.Split(r.of(system), ","), Figures: []runner.Figure{figure}})
 		}
+		for _, r := range peerRows() {
+			add(r, "viewline", single(figureOperations, rate))
+			add(r, runner.Versus("viewline", peer), runner.RatioOf(figureOperations, []float64{rate / 100}))
+		}
+		return buildNote + "fedcba9.\n" + releaseNote + "9.0.0.\n" + results.CSV()
 	}
-	result := &bench.Result{P99: time.Second, PeakRSS: 300 << 20, CommitsPerSecond: 2000, Series: bench.Series{
-		Interval: 1500 * time.Millisecond, Commits: slices.Repeat([]uint64{3000}, 600), RSS: map[string][]uint64{"a": slices.Repeat([]uint64{300 << 20}, 600)},
-	}}
-	runs := []sweep.Run{{Knobs: map[string]string{"backend": "vr"}, Result: result}, {Knobs: map[string]string{"backend": "raft"}, Result: result}}
-	series, err := sustainedCSV(runs)
-	require.NoError(t, err)
-	require.Contains(t, series, "\nraft,900,commits/s,1,2000,")
-	const note = buildNote + "fedcba9.\n" + releaseNote + "9.0.0.\n"
-	files := map[string]string{"shards": note + shards.CSV(), sustained: note + series}
-	stale := runner.Results{Parameters: []string{"staleness"}}
-	for _, staleness := range []string{"0s", publishedStaleness} {
-		stale.Rows = append(stale.Rows, runner.Row{Setting: []string{staleness}, Figures: []runner.Figure{
-			single("read p50 ms", 1), single("read p99 ms", 2), single("read max ms", 3), single("reads served", 4), single("reads failed", 0),
-		}})
-	}
-	files["stale-latency"] = note + stale.CSV()
+	files := map[string]string{"etcd": measured("etcd", 300)}
 	require.ErrorContains(t, publish(copied, files), "must name the same build")
 
-	files["stale-failure"] = note + stale.CSV()
+	files["postgres"] = measured("postgres", 200)
 	require.NoError(t, publish(copied, files))
 	for name, want := range map[string][]string{
-		"README.md":                       {"up to 300 MiB with VR, and 300 MiB with Raft", "9.0.0 (sustained)"},
-		"docs/measure/BENCHMARKS.md":      {"release 9.0.0.", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,000 | 300 |"},
-		"docs/plots/shards.svg":           {"with hash tags"},
-		"docs/plots/sustained-rate.svg":   {`<polyline points="79.2,50.0 `, " 620.0,50.0\""},
-		"docs/plots/sustained-memory.svg": {">300<", ">15<"},
+		"README.md": {"| puts | 1 | ?3.00 | ?2.00 |", "9.0.0 (etcd, postgres)"},
+		"docs/measure/BENCHMARKS.md": {
+			"release 9.0.0.", "| puts | 1 | 300 | ?3.00 | ?2.00 |", "one shard | 1 | 200 | - | ?2.00 |",
+		},
 	} {
 		text, err := os.ReadFile(filepath.Join(copied, name))
 		require.NoError(t, err)
@@ -147,10 +139,11 @@ func TestPublish(t *testing.T) {
 			require.Contains(t, string(text), part, name)
 		}
 	}
+}
 
-	result.EndedEarly = "a reason"
-	_, err = sustainedCSV(runs)
-	require.ErrorContains(t, err, "the sustained run of vr is incomplete")
+func TestReadmeHasAtMostEightRows(t *testing.T) {
+	rows := slices.DeleteFunc(slices.Concat(peerRows(), metadataRows()), func(r peerRow) bool { return !r.headline })
+	require.LessOrEqual(t, len(rows), 8)
 }
 
 func TestBuildsAreNotMixed(t *testing.T) {
@@ -197,39 +190,6 @@ func TestBuildsAreNotMixed(t *testing.T) {
 	require.Equal(t, 2, compiled)
 }
 
-func TestGoBenchmarksResumeAndArePublished(t *testing.T) {
-	p := &pipeline{root: root, directory: t.TempDir(), build: &build{Commit: "fedcba9"}, busyRetries: 1}
-	stolen := []float64{0, 0, 0, 0, 0.06, 0.06, 0.06} // the last case stays disturbed
-	p.startMeter = func() func() hostload.Usage {
-		usage := hostload.Usage{Stolen: stolen[0]}
-		stolen = stolen[1:]
-		return func() hostload.Usage { return usage }
-	}
-	measurements, err := selected(plan(false), "many-shards")
-	require.NoError(t, err)
-	// The program reports the number of its calls, and prints no result in the third.
-	require.NoError(t, os.WriteFile(p.path("viewline.test"), []byte(`#!/bin/sh
-echo >>"$0.calls"; calls=$(wc -l <"$0.calls")
-[ $calls = 3 ] || printf 'cpu: any\n%s-2 \t 1\t %d form-s\t 0.5 balance-s\t 1200 stall-s\n' $(echo "$4" | tr -d '^$') $calls
-`), 0o700))
-	require.ErrorContains(t, p.measure(t.Context(), measurements),
-		"Shards/vr/256, round 1: the benchmark has printed no result")
-	require.NoFileExists(t, p.path("many-shards.csv"))
-	require.NoError(t, p.measure(t.Context(), measurements))
-	files, err := p.summarize(t.Context(), measurements)
-	require.NoError(t, err)
-	require.NoError(t, copyDocs(root, p.path("copy")))
-	require.NoError(t, publish(p.path("copy"), files))
-	require.NoError(t, p.publishRuns(p.path("copy"), measurements))
-	require.FileExists(t, p.path("copy/docs/results/runs/many-shards.jsonl"))
-	page, err := os.ReadFile(p.path("copy/docs/measure/BENCHMARKS.md"))
-	require.NoError(t, err)
-	require.Contains(t, string(page), "s | 1 | 2 |\n| balancing, s | 0.5 | 0.5 |\n| 256 shards: forming, s | 4 | 7 |")
-	require.Contains(t, string(page), "many-shards.csv) (includes busy runs): 1 run; release "+buildinfo.Version+".")
-	require.Contains(t, files["many-shards"], buildNote+"fedcba9.")
-	require.Regexp(t, buildinfo.Version+".*: "+regexp.QuoteMeta(sweep.CurrentMachine("").CPU), string(page))
-}
-
 func TestReadmeNamesItsReleases(t *testing.T) {
 	set := &resultSet{}
 	file := func(name, release, warning string) resultFile {
@@ -253,7 +213,7 @@ echo "$*" >>"$0.flags"
 case $* in *"--busy-retries 0"*) exit ;; esac
 echo 'tool: ` + runner.ErrInconclusive.Error() + "' >&2; exit 1"
 	for name, program := range map[string]string{
-		"etcd": toolEtcd, "postgres": toolPostgres, "protocols": toolProtocols, "shards": viewlineProgram,
+		"etcd": toolEtcd, "postgres": toolPostgres, "protocols": toolProtocols, "backends": viewlineProgram,
 	} {
 		require.NoError(t, os.WriteFile(p.path(program), []byte(script), 0o700))
 		measurements, err := selected(plan(false), name)

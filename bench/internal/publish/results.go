@@ -19,6 +19,8 @@ import (
 
 // The names of figures in the result files of sweeps.
 const (
+	figureRate    = "commits/s"
+	figureP99     = "p99 ms"
 	figureMax     = "max ms"
 	figureStarved = "share starved"
 )
@@ -93,14 +95,6 @@ func (f resultFile) release() string {
 	return release
 }
 
-func (f resultFile) number(text string) float64 {
-	value, err := strconv.ParseFloat(text, 64)
-	if err != nil {
-		f.set.fail(fmt.Errorf("%s.csv: %w", f.name, err))
-	}
-	return value
-}
-
 func (f resultFile) has(setting, figure string) bool { return f.figures[setting+","+figure].Runs > 0 }
 
 func (f resultFile) get(setting, figure string) runner.Interval {
@@ -166,10 +160,7 @@ func (f resultFile) method() string {
 	if duration := f.find(`(?:--duration|[Rr]uns of) (\d[\w.]*[sm])`); duration != "" {
 		text += " of " + strings.Replace(duration, "m0s", "m", 1)
 	}
-	if !strings.Contains(f.notes, toolGoTest) { // it has no flag for clients
-		text += ", " + plural(cmp.Or(f.find(`--(?:clerks|clients) (\d+)`), "1"), "client")
-	}
-	return text
+	return text + ", " + plural(cmp.Or(f.find(`--(?:clerks|clients) (\d+)`), "1"), "client")
 }
 
 // hasBusyRuns reports whether the figures include a run that was busy or disturbed.

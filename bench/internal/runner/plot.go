@@ -53,39 +53,6 @@ func Plot(title string, bars []Bar) string {
 	return c.finish()
 }
 
-// Line is a series of a line chart, with its points from left to right.
-type Line struct {
-	Name string
-	X, Y []float64
-}
-
-// PlotLines draws a line chart whose axes start at 0, as an SVG file for documents.
-func PlotLines(title, xLabel string, lines []Line) string {
-	var names []string
-	right, top := 1e-9, 0.0
-	for _, line := range lines {
-		names = append(names, line.Name)
-		for i := range line.X {
-			right, top = max(right, line.X[i]), max(top, line.Y[i])
-		}
-	}
-	c := newCanvas(title, top, names)
-	x := func(value float64) float64 { return plotLeft + plotInnerWidth*value/right }
-	for i, line := range lines {
-		var points []string
-		for j := range line.X {
-			points = append(points, fmt.Sprintf("%.1f,%.1f", x(line.X[j]), c.y(line.Y[j])))
-		}
-		c.add(`<polyline points="%s" fill="none" stroke="%s" stroke-width="2"/>`,
-			strings.Join(points, " "), colour(names, i))
-	}
-	for value, step := 0.0, gridStep(right); value <= right*1.01; value += step {
-		c.text(x(value), plotHeight-plotBottom+18, "middle", Number(value))
-	}
-	c.text(plotLeft+plotInnerWidth/2, plotHeight-8, "middle", xLabel)
-	return c.finish()
-}
-
 // canvas is an SVG file with a title, a vertical axis and a legend.
 type canvas struct {
 	svg strings.Builder
