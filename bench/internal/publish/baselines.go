@@ -209,7 +209,7 @@ func (p *pipeline) measureBaselines(ctx context.Context, m measurement) error {
 	if err != nil {
 		return err
 	}
-	return p.runOrMark(ctx, m.published(all))
+	return p.runUntilSettled(ctx, m.published(all))
 }
 
 // baselinesFile returns the result file of a completed measurement of toolBaselines, and writes its report.

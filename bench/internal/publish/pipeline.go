@@ -63,7 +63,7 @@ func (p *pipeline) measure(ctx context.Context, measurements []measurement) (err
 	for i, m := range measurements {
 		fmt.Fprintf(os.Stderr, "== %s, %d of %d: about %v, and %v to the end, less the stored runs\n", m.name, i+1, len(measurements), estimate(m), estimate(measurements[i:]...))
 		began := time.Now()
-		measure := p.runOrMark
+		measure := p.runUntilSettled
 		if m.tool == toolBaselines {
 			measure = p.measureBaselines
 		}
@@ -154,6 +154,9 @@ func (p *pipeline) notes(m measurement, figures string) (notes string) {
 			notes += fmt.Sprintf("%s%s, %d cores, %.0f GiB, %s\n",
 				machineNote, machine.CPU, machine.Cores, float64(machine.MemoryBytes)/(1<<30), machine.System)
 		}
+	}
+	if attempts := p.earlierAttempts(m); len(attempts) > 0 {
+		notes += "# Unsettled settings were repeated; their earlier runs are in " + strings.Join(attempts, " and ") + ".\n"
 	}
 	if p.isDisturbed(m) {
 		notes += disturbedNote

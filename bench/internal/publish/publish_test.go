@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -94,7 +95,7 @@ func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
 
 func TestPlan(t *testing.T) {
 	all := plan(false)
-	require.Less(t, estimate(all...), 2*time.Hour+15*time.Minute, "the documents say about two hours")
+	require.Less(t, estimate(all...), 100*time.Minute, "the documents say about 90 minutes")
 	headline, err := selected(all, "etcd,postgres,contention,backends,failure,metadata-etcd,metadata-postgres")
 	require.NoError(t, err)
 	require.Equal(t, []int{108, 72, 90}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
@@ -208,6 +209,9 @@ func TestToolsRetryOnABusyHost(t *testing.T) {
 	require.Zero(t, newPipeline(options{busyRetries: 7, trial: true}).busyRetries)
 	p := newPipeline(options{busyRetries: 7})
 	p.root, p.directory, p.build = root, t.TempDir(), &build{}
+	require.NoError(t, os.Mkdir(p.path("backends"), 0o700))
+	header := fmt.Sprintf(`{"format":%d}`, sweep.Format)
+	require.NoError(t, os.WriteFile(p.path("backends/"+sweep.FileName), []byte(header), 0o600))
 	script := `#!/bin/sh
 echo "$*" >>"$0.flags"
 case $* in *"--busy-retries 0"*) exit ;; esac
