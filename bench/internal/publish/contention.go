@@ -47,7 +47,7 @@ func contentionTable(f resultFile) string {
 
 // wideReadsTable compares the default mode with each baseline at its best backoff.
 func wideReadsTable(f resultFile) string {
-	header := []string{"mode", figureRate, "default : mode", figureP99}
+	header := []string{"mode", figureRate, runner.Versus(defaultMode, "mode"), figureP99}
 	if f.wasSearched() {
 		header = append(header, "backoff/limit", "starved %", figureMax)
 	}

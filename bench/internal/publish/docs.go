@@ -51,7 +51,7 @@ func writeDocs(root string) error {
 }
 
 // marksNote explains the marks of ratioText.
-const marksNote = "`?` is inconclusive; `=` is equal within 10 %.\n"
+const marksNote = "Brackets hold 95 % confidence intervals. `?` is inconclusive; `=` is equal within 10 %.\n"
 
 // readmeCaption names the releases of the README's figures, and says so if they include busy or short runs.
 func readmeCaption(files ...resultFile) string {
@@ -68,7 +68,7 @@ func readmeCaption(files ...resultFile) string {
 		text = "The figures and the plot are from releases " + strings.Join(parts, " and ") + ".\n"
 	}
 	if slices.ContainsFunc(files, resultFile.hasMeanRatios) {
-		text += "From release 1.4, ratios are geometric means, with 95 % confidence intervals.\n"
+		text += "From release 1.4, ratios are geometric means.\n"
 	}
 	if slices.ContainsFunc(files, resultFile.hasBusyRuns) {
 		text += "They include [busy runs](docs/measure/MEASURING.md#a-busy-host).\n"
