@@ -86,6 +86,10 @@ func TestSnapshotOfATurnFollowsTheDecision(t *testing.T) {
 			require.Equal(t, fingerprint, offer.GetCompared()[0].GetPrint())
 			requireValue(t, want, ask(t, server, snapshotRequest(txn.Timestamp(offer.GetSnapshot()), runs[1].oid)))
 			runs[1].got(offer)
+			// The offer has a commit timestamp only if one was prefetched in time, and the view has overtaken it.
+			if runs[1].ts != 0 {
+				requireStatus(t, txn.StatusRefused, txn.ReadByLater, runs[1].commit("b").await(t))
+			}
 			runs[1].mustCommit(t, "b")
 		})
 	}
