@@ -12,8 +12,8 @@ import (
 // pageStepsMax limits the work for one page of a scan or watch.
 const pageStepsMax = rows.PageStepsMax
 
-// pageCapacityMax limits the memory that a page reserves for its Limit, because the range may have far fewer keys.
-const pageCapacityMax = 100
+// pageBufferKeys is the capacity of Primary.pageBuffer. Larger pages grow on the heap.
+const pageBufferKeys = 128
 
 // Scan is a request for one page of a range at a timestamp.
 type Scan struct {
@@ -74,7 +74,7 @@ func (p *Primary) ScanNewest(scan Scan) (Page, []txn.Attempt) {
 // readPage reads a page of the applied or the proposed state. A full page ends at its last key, so that inserts after
 // that key do not conflict with it.
 func (p *Primary) readPage(scan Scan, proposed bool) Page {
-	page, steps, size, last := Page{}, 0, 0, ""
+	page, steps, size, last := Page{Found: p.pageBuffer[:0]}, 0, 0, ""
 	p.eachObject(scan, proposed, func(v Found, cost int) bool {
 		if scan.NamesOnly || v.Version <= scan.ChangedSince {
 			v.Value.Value = nil
@@ -86,15 +86,14 @@ func (p *Primary) readPage(scan Scan, proposed bool) Page {
 			return false
 		}
 		if v.Present {
-			if page.Found == nil && scan.Limit > 0 {
-				page.Found = make([]Found, 0, min(scan.Limit, pageCapacityMax))
-			}
 			page.Found = append(page.Found, v)
 		}
 		steps, last = steps+cost, v.OID
 		page.More = scan.Limit > 0 && len(page.Found) == scan.Limit
 		return !page.More
 	})
+	page.Found = append([]Found(nil), page.Found...)
+	clear(p.pageBuffer[:min(len(page.Found), pageBufferKeys)]) // or it would keep old values alive
 	page.Covers = scan.Range
 	switch {
 	case page.More && scan.Reverse:

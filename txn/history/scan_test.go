@@ -241,6 +241,21 @@ func TestPageOfAbsentKeysIsBounded(t *testing.T) {
 	}
 }
 
+// TestPageOwnsItsKeys: a page is encoded after later pages have been read, and reserves nothing for its limit.
+func TestPageOwnsItsKeys(t *testing.T) {
+	s := newShard(t)
+	s.writeRun(1, 0, 2*pageBufferKeys, txn.WriteEntry{Kind: txn.Put, Value: []byte("v")})
+	all := s.primary.PageAt(Scan{At: 1, Bytes: 1 << 20}).Found
+	require.Len(t, all, 2*pageBufferKeys)
+	for _, count := range []int{3, pageBufferKeys, pageBufferKeys + 1} {
+		page := s.primary.PageAt(Scan{At: 1, Range: txn.Range{To: all[count].OID}, Limit: 1000, Bytes: 1 << 20})
+		require.Zero(t, s.primary.pageBuffer, "the buffer keeps no values alive")
+		s.primary.PageAt(Scan{At: 1, Reverse: true, Bytes: 1 << 20})
+		require.Equal(t, all[:count], page.Found)
+		require.Less(t, cap(page.Found), 2*count)
+	}
+}
+
 // TestScanBelowTheHorizon: such a scan fails at once.
 func TestScanBelowTheHorizon(t *testing.T) {
 	s := newShard(t)
