@@ -36,8 +36,8 @@
 //  4. finish reads the values and responds.
 //
 // A snapshot at or below the resolved timestamp (threshold.go) skips the first three steps, and any replica can serve
-// it. A page of a watch (watch.go) is a snapshot read too, but the waiting requests share their timestamp and their
-// read barrier (watch_rounds.go).
+// it. A scan (scan.go) reads a page in place of the last two steps. A page of a watch (watch.go) is a snapshot read
+// too, but the waiting requests share their timestamp and their read barrier (watch_rounds.go).
 //
 // # Waiting
 //
