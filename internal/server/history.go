@@ -33,8 +33,8 @@ func (r *localReplica) extraHistoryBytesMax() int64 {
 func (r *watchedReplica) leastHistoryRoom() int64 {
 	least := int64(math.MaxInt64)
 	for _, report := range r.reports {
-		if shard := counters.OfShard(report.status.GetCounters()); shard.MemoryMaxBytes > 0 {
-			least = min(least, (int64(shard.MemoryMaxBytes)-int64(shard.MemoryBytes))/rows.ExtraMemoryShare)
+		if used, limit := counters.ShardMemory(report.status.GetCounters()); limit > 0 {
+			least = min(least, (int64(limit)-int64(used))/rows.ExtraMemoryShare)
 		}
 	}
 	return max(least, rows.ExtraBytesSmall) // a member that is briefly full must not erase a small history

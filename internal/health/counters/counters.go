@@ -79,11 +79,17 @@ type Shard struct {
 	TermsServed uint64
 }
 
+// ShardMemory returns only MemoryBytes and MemoryMaxBytes, for callers that cannot afford the lookups of OfShard.
+func ShardMemory(values map[string]uint64) (used, limit uint64) {
+	return values["memory_bytes"], values["memory_max_bytes"]
+}
+
 // OfShard converts the counters of a replica.
 func OfShard(values map[string]uint64) Shard {
+	memory, memoryMax := ShardMemory(values)
 	limited, ok := values["data_bytes"]
 	if !ok {
-		limited = values["memory_bytes"]
+		limited = memory
 	}
 	spare, writable := values["disk_spare_bytes"], values["disk_writable_bytes"]
 	if _, reported := values["disk_spare_bytes"]; !reported {
@@ -111,7 +117,7 @@ func OfShard(values map[string]uint64) Shard {
 
 		LogicalBytes: logicalBytes, HasLogicalBytes: hasLogicalBytes,
 
-		MemoryBytes: values["memory_bytes"], MemoryMaxBytes: values["memory_max_bytes"],
+		MemoryBytes: memory, MemoryMaxBytes: memoryMax,
 		DataBytes: values["data_bytes"], LimitedBytes: limited,
 		HistoryBytes: values["history_bytes"], HeldBackBytes: values["held_back_bytes"],
 		History:          time.Duration(values["history_milliseconds"]) * time.Millisecond,
