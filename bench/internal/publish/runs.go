@@ -23,7 +23,8 @@ func (m measurement) runsFile() string {
 func (p *pipeline) publishRuns(root string, measurements []measurement) error {
 	var files []string
 	for _, m := range measurements {
-		files = append(append(files, m.runsFile()), p.earlierAttempts(m)...)
+		files = append(files, m.runsFile())
+		files = append(files, p.earlierAttempts(m)...)
 		// The attempts of an earlier publication must not remain beside these runs.
 		if err := os.RemoveAll(filepath.Join(root, runsDirectory, m.name)); err != nil {
 			return err
