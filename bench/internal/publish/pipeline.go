@@ -156,7 +156,8 @@ func (p *pipeline) notes(m measurement, figures string) (notes string) {
 		}
 	}
 	if attempts := p.earlierAttempts(m); len(attempts) > 0 {
-		notes += "# Unsettled settings were repeated; their earlier runs are in " + strings.Join(attempts, " and ") + ".\n"
+		notes += "# Skews with unsettled settings were repeated; the earlier runs are in " +
+			strings.Join(attempts, " and ") + ".\n"
 	}
 	if p.isDisturbed(m) {
 		notes += disturbedNote

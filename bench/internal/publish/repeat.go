@@ -22,8 +22,8 @@ const (
 	unsettledText = "too short for the throughput to settle"
 )
 
-// runUntilSettled makes a measurement, and repeats the settings of a sweep whose throughput has not settled. It never
-// looks at which setting is faster.
+// runUntilSettled makes a measurement, and repeats the settings of a sweep whose throughput has not settled, together
+// with those that they are compared with. It never looks at which setting is faster.
 func (p *pipeline) runUntilSettled(ctx context.Context, m measurement) error {
 	for {
 		if err := p.runOrMark(ctx, m); err != nil || m.tool != toolSweep {
@@ -37,8 +37,8 @@ func (p *pipeline) runUntilSettled(ctx context.Context, m measurement) error {
 		if len(settings) == 0 || len(p.earlierAttempts(m)) >= repetitionsMax {
 			return nil
 		}
-		fmt.Fprintf(os.Stderr, "== %s: repeating the unsettled settings %v\n", m.name, settings)
-		if err := p.discard(m, settings); err != nil {
+		fmt.Fprintf(os.Stderr, "== %s: repeating the skews of the unsettled settings %v\n", m.name, settings)
+		if err := p.discard(m, withSameSkews(runs, settings)); err != nil {
 			return err
 		}
 	}
@@ -57,6 +57,27 @@ func unsettled(runs []sweep.Run) (settings []map[string]string) {
 		}
 	}
 	return settings
+}
+
+// withSameSkews returns all settings that have the skew of one of these. Ratios compare the settings of one skew, so
+// those must stay interleaved, or the ratios would include the machine's drift.
+func withSameSkews(runs []sweep.Run, settings []map[string]string) (all []map[string]string) {
+	isRepeated := map[float64]bool{}
+	for _, run := range runs {
+		if hasKnobs(settings, run.Knobs) {
+			isRepeated[run.Load.Theta] = true
+		}
+	}
+	for _, run := range runs {
+		if run.Repeat == 1 && isRepeated[run.Load.Theta] {
+			all = append(all, run.Knobs)
+		}
+	}
+	return all
+}
+
+func hasKnobs(settings []map[string]string, knobs map[string]string) bool {
+	return slices.ContainsFunc(settings, func(other map[string]string) bool { return maps.Equal(other, knobs) })
 }
 
 // attemptFile names a sweep's file as it was before a repetition, relative to the pipeline's directory.
@@ -90,7 +111,7 @@ func (p *pipeline) discard(m measurement, settings []map[string]string) error {
 		if err := json.Unmarshal(line, &run); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
-		if !slices.ContainsFunc(settings, func(knobs map[string]string) bool { return maps.Equal(knobs, run.Knobs) }) {
+		if !hasKnobs(settings, run.Knobs) {
 			kept = append(kept, line...)
 		}
 	}
