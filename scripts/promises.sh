@@ -12,6 +12,7 @@
 #            Bounded adds sell exactly their stock while the primaries change.
 #   rolling  A rolling upgrade and a rollback, under load from clients of both. No transaction fails or is lost, the history is strictly
 #            serializable, and the replicas' states are equal. From 38d56346 on, a third client has consistent reads.
+#            From ea3f11d2 on, a watch of each version gets every change exactly once, in order.
 #            ROLLING_SECONDS repeats the restarts for that long.
 #   upgrade  The same, with `viewline upgrade` after all nodes were replaced. The release then refuses each directory whose format changed.
 #            Up to 38d56346, a large transaction is refused until then, whichever release is primary. Afterwards the release's
@@ -234,19 +235,56 @@ replace() { # replace BINARY MACHINE: runs the nodes of that machine with anothe
   whole
 }
 
+timestamp_of_put() { # timestamp_of_put KEY
+  settled "$work/today" put "$1" yes -o json | grep -oE '"timestamp": *"[0-9]+"' | tail -n 1 | tr -dc 0-9
+}
+
+watch_counters() { # watch_counters PREFIX CLIENT-BINARY...: keeps adding 1 to counters, which each client watches
+  local from client
+  from=$(timestamp_of_put "$1-begun")
+  watches=()
+  for client in "${@:2}"; do
+    "$client" watch "$1/" --from "$from" >"$directory/$1-${#watches[@]}" &
+    watches+=($!)
+  done
+  while [ ! -e "$directory/$1-stop" ]; do
+    printf 'add %s 1\n' "$1"/{a,b,c,d} | "$work/today" txn >/dev/null || test $? = 6 # the outcome is unknown
+  done &
+  adder=$!
+}
+
+check_watches() { # check_watches PREFIX: each watch must have every value of each counter, up to a final key
+  local end count watch counter
+  touch "$directory/$1-stop"
+  wait "$adder"
+  end=$(timestamp_of_put "$1/end")
+  count=$("$work/today" get "$1/a" --at "$end")
+  for watch in "${!watches[@]}"; do
+    timeout 60 bash -c 'until grep -q "^$1/end" "$0"; do sleep 0.1; done' "$directory/$1-$watch" "$1"
+    kill "${watches[watch]}"
+    for counter in "$1"/{a,b,c,d}; do
+      awk -v key="$counter" -v end="$1/end" '$1 == end { exit } $1 == key { print $2 }' "$directory/$1-$watch" |
+        diff - <(seq -f '"%.0f"' "$count")
+    done
+  done
+  echo "${#watches[@]} watches got all $count changes of each counter"
+}
+
 rolling() { # rolling RELEASE OLD-BINARY NEW-BINARY BACKEND [LOG]
-  local machine binary end
+  local machine binary end watches adder
   set_up "$1" "$2" "${@:4}"
   for machine in 1 2 3; do start "$2" "$machine"; done
   whole
   for binary in "$3" "$2"; do
     load "$2" "$3"
     if is_at_least 38d56346 "$1"; then VIEWLINE_TEST_CONSISTENT_READS=1 load "$3"; fi
+    if is_at_least ea3f11d2 "$1"; then watch_counters "to-${binary##*/}" "$2" "$3"; fi
     end=$((SECONDS + ${ROLLING_SECONDS:-0} / 2))
     while true; do
       for machine in 1 2 3; do replace "$binary" "$machine"; done
       if [ "$SECONDS" -ge "$end" ]; then break; fi
     done
+    if is_at_least ea3f11d2 "$1"; then check_watches "to-${binary##*/}"; fi
     check_histories
   done
   echo "nodes of $1 were replaced by today's, and back, under load on ${*:4}"
