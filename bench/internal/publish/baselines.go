@@ -235,33 +235,13 @@ func (p *pipeline) baselinesFile(m measurement) (string, error) {
 
 // modeRows are the rows of one mode in a result file.
 type modeRows struct {
-	file resultFile
-	// value is that of the first parameter: the mode, and in releases up to 1.3 also its backoff.
-	value, skew string
+	file       resultFile
+	mode, skew string
 }
 
-// rowsOf returns the rows of a mode. Releases up to 1.3 may have several backoffs, of which it takes the fastest.
-func (f resultFile) rowsOf(mode, skew string) modeRows {
-	best, most := modeRows{f, mode, skew}, 0.0
-	for _, setting := range f.settings {
-		value, at, _ := strings.Cut(setting, ",")
-		rate := f.figures[setting+","+figureRate].Median
-		if modeOf(value) == mode && at == skew && rate > most {
-			best.value, most = value, rate
-		}
-	}
-	return best
-}
+func (f resultFile) rowsOf(mode, skew string) modeRows { return modeRows{f, mode, skew} }
 
-func modeOf(setting string) string {
-	mode, _, _ := strings.Cut(setting, "+")
-	return mode
-}
-
-// wasSearched reports whether the baselines have the backoffs of a search. The file then also has their starvation.
-func (f resultFile) wasSearched() bool { return strings.Contains(f.notes, chosenNote) }
-
-func (r modeRows) setting() string { return settingOf(r.value, r.skew) }
+func (r modeRows) setting() string { return settingOf(r.mode, r.skew) }
 
 // backoff returns the backoff and the limit that the search chose, or "-" for a mode that is not tuned.
 func (r modeRows) backoff() string {
@@ -280,9 +260,9 @@ func (r modeRows) starvedPercent() string {
 // dividedBy returns the ratio of the throughput to that of another mode. A file has it in one direction.
 func (r modeRows) dividedBy(other modeRows) runner.Figure {
 	const name = "ratio of " + figureRate
-	reverse := settingOf(runner.Versus(other.value, r.value), r.skew)
+	reverse := settingOf(runner.Versus(other.mode, r.mode), r.skew)
 	if !r.file.has(reverse, name) {
-		return r.file.figure(settingOf(runner.Versus(r.value, other.value), r.skew), name)
+		return r.file.figure(settingOf(runner.Versus(r.mode, other.mode), r.skew), name)
 	}
 	f := r.file.figure(reverse, name)
 	f.Median = 1 / f.Median

@@ -11,7 +11,7 @@ import (
 // The measurements that compare concurrency modes.
 const (
 	contention = "contention" // all published modes, by skew
-	wideReads  = "wide-reads" // the default mode and the baselines, on a load that favors plain OCC
+	wideReads  = "wide-reads" // the default mode and the baselines, on a load whose writes are unpredictable
 )
 
 // contentionModes returns the published modes, first those with locks.
@@ -24,17 +24,14 @@ func skews() []string { return []string{"0", "0.9", "1.2"} }
 
 func contentionTable(f resultFile) string {
 	figures := []string{"aborts/commit", "p50 ms", figureP99, "queues ms", "backoff ms", "failed runs ms"}
-	header := []string{"skew", "mode", figureRate}
-	if f.wasSearched() {
-		header = append(header, "backoff/limit", "starved %", figureMax)
-	}
+	header := []string{"skew", "mode", figureRate, "backoff/limit", "starved %", figureMax}
 	var rows [][]string
 	for _, skew := range skews() {
 		for _, mode := range contentionModes() {
 			r := f.rowsOf(mode, skew)
-			row := []string{skew, mode, f.get(r.setting(), figureRate).Text()}
-			if f.wasSearched() {
-				row = append(row, r.backoff(), r.starvedPercent(), f.median(r.setting(), figureMax))
+			row := []string{
+				skew, mode, f.get(r.setting(), figureRate).Text(),
+				r.backoff(), r.starvedPercent(), f.median(r.setting(), figureMax),
 			}
 			for _, figure := range figures {
 				row = append(row, f.median(r.setting(), figure))
@@ -47,9 +44,8 @@ func contentionTable(f resultFile) string {
 
 // wideReadsTable compares the default mode with each baseline at its best backoff.
 func wideReadsTable(f resultFile) string {
-	header := []string{"mode", figureRate, runner.Versus(defaultMode, "mode"), figureP99}
-	if f.wasSearched() {
-		header = append(header, "backoff/limit", "starved %", figureMax)
+	header := []string{
+		"mode", figureRate, runner.Versus(defaultMode, "mode"), figureP99, "backoff/limit", "starved %", figureMax,
 	}
 	var rows [][]string
 	for _, mode := range append(baselineModes(), defaultMode) {
@@ -58,11 +54,10 @@ func wideReadsTable(f resultFile) string {
 		if mode != defaultMode {
 			versus = ratioText(f.rowsOf(defaultMode, "").dividedBy(r))
 		}
-		row := []string{mode, f.median(r.setting(), figureRate), versus, f.median(r.setting(), figureP99)}
-		if f.wasSearched() {
-			row = append(row, r.backoff(), r.starvedPercent(), f.median(r.setting(), figureMax))
-		}
-		rows = append(rows, row)
+		rows = append(rows, []string{
+			mode, f.median(r.setting(), figureRate), versus, f.median(r.setting(), figureP99),
+			r.backoff(), r.starvedPercent(), f.median(r.setting(), figureMax),
+		})
 	}
 	return runner.MarkdownTable(header, rows) + sources(f)
 }
@@ -75,10 +70,7 @@ func modeColor(name string) string {
 
 // contentionPlot shows the throughput of each mode, and the ratio of the default mode to it.
 func contentionPlot(f resultFile) string {
-	ratios := "Bars and ratios are medians"
-	if f.hasMeanRatios() {
-		ratios = "Bars are medians, ratios geometric means"
-	}
+	const ratios = "Bars are medians, ratios geometric means"
 	plot := runner.RowPlot{
 		Title: "commits per second by Zipf skew: 64 callers", NoteHeading: "default ÷ mode",
 		Footer: []string{ratios + "; lines and brackets " + f.intervals() + ".", ratio.Legend},

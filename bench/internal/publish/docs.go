@@ -67,9 +67,6 @@ func readmeCaption(files ...resultFile) string {
 		}
 		text = "The figures and the plot are from releases " + strings.Join(parts, " and ") + ".\n"
 	}
-	if slices.ContainsFunc(files, resultFile.hasMeanRatios) {
-		text += "From release 1.4, ratios are geometric means.\n"
-	}
 	if slices.ContainsFunc(files, resultFile.hasBusyRuns) {
 		text += "They include [busy runs](docs/measure/MEASURING.md#a-busy-host).\n"
 	}

@@ -37,42 +37,20 @@ func TestDocsHaveTheMeasuredFigures(t *testing.T) {
 func TestReadmeSweepHasTheBackoffsOfItsPlot(t *testing.T) {
 	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
 	require.NoError(t, err)
-	const settings = `bench sweep .*--vary concurrency\+backoff=([\wµ+,-]+)`
-	match := regexp.MustCompile(settings).FindStringSubmatch(string(readme))
+	match := regexp.MustCompile(`bench sweep .*--theta (\S+) --vary ` + regexp.QuoteMeta(backoffKnob) + `=([\wµ+,-]+)`).
+		FindStringSubmatch(string(readme))
 	require.NotNil(t, match, "the README's sweep sets no backoffs")
-	published := strings.Split((&resultSet{root: root}).read("contention").find(settings), ",")
-	published = slices.DeleteFunc(published, func(setting string) bool { return modeOf(setting) == "queues" })
-	require.ElementsMatch(t, published, strings.Split(match[1], ","))
-	require.Contains(t, published, "dependencies+"+bench.Options{}.EffectiveBackoff().String(), "untuned")
+	f := (&resultSet{root: root}).read(contention)
+	published := []string{defaultMode + "/" + untuned().String()}
+	for _, mode := range baselineModes() {
+		published = append(published, mode+"/"+f.rowsOf(mode, match[1]).backoff())
+	}
+	require.ElementsMatch(t, published, strings.Split(strings.ReplaceAll(match[2], "+", "/"), ","))
+	require.Equal(t, bench.Options{}.EffectiveBackoff(), untuned().first)
 }
 
 func single(name string, value float64) runner.Figure {
 	return runner.Figure{Name: name, Interval: runner.Summarize([]float64{value})}
-}
-
-func TestOlderBaselinesHaveTheirBestBackoff(t *testing.T) {
-	const defaultSetting = "dependencies+1ms"
-	f := resultFile{set: &resultSet{}, figures: map[string]runner.Figure{}}
-	f.notes = buildNote + "a1.\n" + releaseNote + "1.3.0.\n"
-	for setting, rate := range map[string]float64{
-		defaultSetting: 100,
-		"occ+300µs":    10, "occ+3ms": 20, "occ+30ms": 200,
-		"no-wait+300µs": 50, "no-wait+3ms": 20, "no-wait+30ms": 10,
-		"wait-die+300µs": 10, "wait-die+3ms": 25, "wait-die+30ms": 20,
-	} {
-		f.settings = append(f.settings, setting)
-		f.figures[setting+","+figureRate] = single(figureRate, rate)
-		f.figures[setting+","+figureP99] = single(figureP99, rate+1)
-		versus := runner.Versus(defaultSetting, setting)
-		f.figures[versus+",ratio of "+figureRate] = single(figureRate, 100/rate)
-	}
-	require.Contains(t, wideReadsTable(f), "| occ | 200 | ?0.50 | 201 |\n| no-wait | 50 | ?2.00 | 51 |\n"+
-		"| wait-die | 25 | ?4.00 | 26 |\n| dependencies | 100 | - | 101 |\n")
-	require.NoError(t, f.set.err)
-
-	delete(f.figures, "occ+30ms,"+figureP99)
-	wideReadsTable(f)
-	require.ErrorContains(t, f.set.err, "has no p99 ms for occ+30ms")
 }
 
 func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
@@ -84,18 +62,19 @@ func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
 	require.Contains(t, sources(resultFile{name: "x", notes: notes}),
 		"(includes busy runs; the run may be too short; the disk was full)")
 
-	const older = "# Warning: 2 of 6 runs may be too short for their throughput to settle: " +
-		"the slowest call took more than half of the warm-up and the run.\n"
-	f := resultFile{name: "x", notes: releaseNote + "1.3.0.\n" + older}
-	require.Equal(t, []string{"2 of 6 runs may understate latency"}, f.warnings())
-	require.NotContains(t, readmeCaption(f), "too short", "the README has only throughput")
+	f := resultFile{name: "x", notes: releaseNote + "9.0.0.\n"}
+	require.NotContains(t, readmeCaption(f), "too short")
 	f.notes += "# Warning: " + sweep.Warning([]sweep.Run{run, run}) + ".\n"
 	require.Contains(t, readmeCaption(f), "2 of 2 x runs may be too short.")
+
+	run.Result = &bench.Result{Seconds: 2, Max: 7 * time.Second, Sample: &bench.Sample{MaxIsLowerBound: true}}
+	f.notes = "# Warning: " + sweep.Warning([]sweep.Run{run}) + ".\n"
+	require.Contains(t, f.warnings(), "the run ended before the longest call")
 }
 
 func TestPlan(t *testing.T) {
 	all := plan(false)
-	require.Less(t, estimate(all...), 100*time.Minute, "the documents say about 90 minutes")
+	require.Less(t, estimate(all...), 100*time.Minute, "the documents say about 100 minutes")
 	headline, err := selected(all, "etcd,postgres,contention,backends,failure,metadata-etcd,metadata-postgres")
 	require.NoError(t, err)
 	require.Equal(t, []int{108, 72, 90}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -118,12 +117,6 @@ func (f resultFile) median(setting, name string) string {
 	return figure.Text()
 }
 
-// hasMeanRatios reports whether the ratios are geometric means. Releases up to 1.3 have only their medians.
-func (f resultFile) hasMeanRatios() bool {
-	hasMean := func(figure runner.Figure) bool { return figure.Estimate.Pairs > 0 }
-	return slices.ContainsFunc(slices.Collect(maps.Values(f.figures)), hasMean)
-}
-
 // intervals completes a sentence about the file's intervals.
 func (f resultFile) intervals() string {
 	for _, setting := range f.settings {
@@ -173,10 +166,9 @@ func (f resultFile) warnings() (all []string) {
 	abbreviations := []struct{ pattern, short string }{
 		{`^the (host kept stealing|machine was busy during) .*`, "includes busy runs"},
 		{`^\d+ runs? \w+ repeated, .*`, ""}, // the figures exclude the discarded runs
-		// Releases up to 1.3 doubted the throughput of runs with long calls, but it was their latency that was wrong.
-		{`^(.* runs) may be too short for their throughput .*`, "$1 may understate latency"},
 		{`^(.* may be too short) .*`, "$1"},
 		{`^(.* starved) .*`, "$1 callers"},
+		{`^(.* ended before the longest call), .*`, "$1"},
 		{`: (raise|lower) --.*`, ""},
 	}
 	for _, line := range regexp.MustCompile(`(?m)^# Warning: (.*?)\.?$`).FindAllStringSubmatch(f.notes, -1) {
