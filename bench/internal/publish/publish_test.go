@@ -53,6 +53,15 @@ func single(name string, value float64) runner.Figure {
 	return runner.Figure{Name: name, Interval: runner.Summarize([]float64{value})}
 }
 
+func TestATableNeedsAllItsFigures(t *testing.T) {
+	f := (&resultSet{root: root}).read(wideReads)
+	wideReadsTable(f)
+	require.NoError(t, f.set.err)
+	delete(f.figures, "occ,"+figureMax)
+	wideReadsTable(f)
+	require.ErrorContains(t, f.set.err, "wide-reads.csv has no max ms for occ")
+}
+
 func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
 	run := sweep.Run{BusyRetries: 2, Result: &bench.Result{}}
 	run.Result.Series.Commits = []uint64{90, 90, 90, 10, 10, 10, 10}
