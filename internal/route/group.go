@@ -33,12 +33,11 @@ type group struct {
 	// Queued requests are in ends if they end a transaction, in watches if they are long polls, and otherwise in
 	// others.
 	ends, watches, others queue
-	// inFlight counts the requests of each lane. held holds back further ones of a lane that has too many, oldest
-	// transaction first. Invariant: a request of that lane is in flight or in others, and its completion releases them.
-	inFlight map[laneAtNode]int
-	held     map[lane]*queue
-	heldAt   string // the address of the node that has those requests
-	flows    map[lane]flow
+	// held holds back the further requests of a lane that has too many in flight, oldest transaction first. Invariant:
+	// a request of that lane is in flight or in others, and its completion releases them.
+	held   map[lane]*queue
+	heldAt string // the address of the node that has those requests
+	flows  map[lane]flow
 	// onHeld has the observers of Call.OnHeld that are due.
 	onHeld []HoldObserver
 	// node has been the destination of the queued requests since the time moved. It is nil if the queues are empty.
@@ -77,10 +76,10 @@ func (r *request) laneOf(key string) lane {
 	return lane{key, r.priority.Start != 0, r.isCommit} // rule: Lanes, CommitsHaveOwnLanes
 }
 
-// laneAtNode exists because requests that a hung node has not answered must not hold back those for its successor.
-type laneAtNode struct {
-	node *node
-	lane lane
+// groupLane identifies a lane among those of all groups at a node.
+type groupLane struct {
+	group *group
+	lane  lane
 }
 
 // setMembers stores the members of an epoch, unless a later epoch is known. It returns whether they have changed. A
@@ -306,7 +305,7 @@ func (g *group) pick(n *node, free, open int, now int64) *request {
 // Commits that share a batch of timestamps arrive youngest first, and would otherwise take all slots but one.
 func (g *group) isCrowded(n *node, q *request, key string, open int, now int64) bool {
 	l := q.laneOf(key)
-	if g.inFlight[laneAtNode{n, l}] < open || g.isFlowing(l, now) {
+	if n.inLane(g, l) < open || g.isFlowing(l, now) {
 		return false
 	}
 	if !q.overtakes {
@@ -343,17 +342,26 @@ func (g *group) hold(q *request, crowded lane) {
 	g.held[crowded].insertByPriority(q)
 }
 
-// countInLanes adjusts the number of requests in flight at a node for the keys of a request, by 1 or -1.
-func (g *group) countInLanes(n *node, q *request, change int) {
-	if len(q.keys) > 0 && g.inFlight == nil {
-		g.inFlight = map[laneAtNode]int{}
+// inLane returns the number of requests of a group's lane that are in flight at the node. Counting begins with the
+// first call, because most nodes never have enough requests for a lane to be crowded.
+func (n *node) inLane(g *group, l lane) int {
+	if n.lanes == nil {
+		n.lanes = map[groupLane]int{}
+		for _, q := range n.sent {
+			n.countInLanes(q, 1)
+		}
 	}
+	return n.lanes[groupLane{g, l}]
+}
+
+// countInLanes adjusts the numbers of the lanes of a request, by 1 or -1.
+func (n *node) countInLanes(q *request, change int) {
 	for _, key := range q.keys {
-		target := laneAtNode{n, q.laneOf(key)}
-		if change < 0 && g.inFlight[target] == -change {
-			delete(g.inFlight, target)
+		target := groupLane{q.group, q.laneOf(key)}
+		if change < 0 && n.lanes[target] == -change {
+			delete(n.lanes, target)
 		} else {
-			g.inFlight[target] += change
+			n.lanes[target] += change
 		}
 	}
 }

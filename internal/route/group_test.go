@@ -1,6 +1,8 @@
 package route
 
 import (
+	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -237,6 +239,7 @@ func readOfHot(priority uint64) *request {
 // occupy counts some copies of a request as in flight.
 func occupy(g *group, n *node, q *request, copies int) {
 	q.group = g
+	n.inLane(g, lane{}) // begins the counting
 	n.count(q, copies)
 }
 
@@ -318,10 +321,51 @@ func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
 			return q
 		}
 		for _, priority := range []uint64{20, 30, 40} {
-			n.sent[priority] = read(priority)
-			occupy(g, n, n.sent[priority], 1)
+			q := read(priority)
+			q.id = priority
+			n.addInFlight(q)
 		}
 		g.others.push(read(c.priority))
 		require.Equal(t, c.held, g.pick(n, c.open, c.open, 0) == nil, "%+v", c)
 	}
+}
+
+func TestLanesAreCountedFromAnyMoment(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	groups, keys := []*group{{}, {}}, []string{"a", "b", "c"}
+	n := &node{sent: map[uint64]*request{}}
+	for range 20_000 {
+		id := random.Uint64N(6)
+		if q := n.sent[id]; q != nil {
+			delete(n.sent, id)
+			n.count(q, -1)
+		} else {
+			n.addInFlight(&request{
+				id: id, group: groups[random.IntN(2)], keys: keys[random.IntN(3):], endsTxn: random.IntN(4) == 0,
+			})
+		}
+		if random.IntN(10) > 0 {
+			continue
+		}
+		g, key, expected := groups[random.IntN(2)], keys[random.IntN(3)], 0
+		for _, q := range n.sent {
+			if q.group == g && slices.Contains(q.keys, key) {
+				expected++
+			}
+		}
+		require.Equal(t, expected, n.inLane(g, lane{key: key}))
+	}
+}
+
+func TestLanesAreCountedOnlyWhileANodeIsBusy(t *testing.T) {
+	g, n, first := &group{}, &node{sent: map[uint64]*request{}}, readOfHot(5)
+	first.group = g
+	n.addInFlight(first)
+	g.others.push(readOfHot(10))
+	require.NotNil(t, g.pick(n, 2, 2, 0))
+	require.Nil(t, n.lanes)
+	require.Nil(t, g.pick(n, 1, 1, 0))
+	require.Len(t, n.lanes, 1)
+	n.count(first, -1)
+	require.Nil(t, n.lanes)
 }

@@ -77,6 +77,9 @@ type node struct {
 	// the number of the rest that do not end a transaction.
 	sent            map[uint64]*request
 	watches, others int
+	// lanes counts the requests of sent by lane, or is nil; see inLane. Each node has its own, because requests that a
+	// hung node has not answered must not hold back those for its successor.
+	lanes map[groupLane]int
 	// watchesMax is the node's separate limit for watches; 0 for a node of an older release, which has none.
 	watchesMax int
 
@@ -346,7 +349,11 @@ func (n *node) count(q *request, change int) {
 	case !q.endsTxn:
 		n.others += change
 	}
-	q.group.countInLanes(n, q, change)
+	if n.others == 0 {
+		n.lanes = nil
+	} else if n.lanes != nil {
+		n.countInLanes(q, change)
+	}
 }
 
 // free releases a request's slot at its node.
