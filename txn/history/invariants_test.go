@@ -33,15 +33,22 @@ func check(t testing.TB, s *State) {
 
 func checkLine(t testing.TB, s *State) {
 	t.Helper()
-	counted := newLine(newObjectTable())
+	var total usage
+	byParticipant := map[txn.ShardID]usage{}
 	s.line.each(func(pending *pendingTxn) {
-		counted.updateUsage(pending.txn, usage.plus)
+		total = total.plus(usageOf(pending.txn))
+		for _, shard := range pending.txn.Participants {
+			byParticipant[shard] = byParticipant[shard].plus(usageOf(pending.txn))
+		}
 		require.True(t, s.IsPrepared(pending.txn.Attempt),
 			"%v is on the history line but has no record", pending.txn.Attempt)
 		require.Greater(t, pending.txn.TS, s.versions.horizon, "compacted over a prepared transaction")
 	})
-	require.Equal(t, counted.total, s.line.total)
-	require.Equal(t, counted.byParticipant, s.line.byParticipant)
+	require.Equal(t, total, s.line.total)
+	require.Len(t, s.line.byParticipant, len(byParticipant))
+	for shard, used := range byParticipant {
+		require.Equal(t, used, s.line.byParticipant.of(shard), "shard %d", shard)
+	}
 	checkAccessLists(t, &s.line)
 }
 

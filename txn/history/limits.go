@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
@@ -95,12 +96,39 @@ func (l *line) updateUsage(t *txn.Transaction, change func(usage, usage) usage) 
 	size := usageOf(t)
 	l.total = change(l.total, size)
 	for _, shard := range t.Participants {
-		next := change(l.byParticipant[shard], size)
-		l.byParticipant[shard] = next
-		if next.txns == 0 {
-			delete(l.byParticipant, shard)
+		i, found := l.byParticipant.find(shard)
+		if !found {
+			l.byParticipant = slices.Insert(l.byParticipant, i, shardUsage{shard: shard})
+		}
+		entry := &l.byParticipant[i]
+		entry.usage = change(entry.usage, size)
+		if entry.txns == 0 {
+			l.byParticipant = slices.Delete(l.byParticipant, i, i+1)
 		}
 	}
+}
+
+// shardUsages is sorted by shard, and has no entry without transactions. Each replica updates it twice for every
+// transaction, and a map would cost several cache misses each time.
+type shardUsages []shardUsage
+
+type shardUsage struct {
+	shard txn.ShardID
+	usage
+}
+
+// find returns the position that a shard's entry has or would have.
+func (all shardUsages) find(shard txn.ShardID) (position int, found bool) {
+	return slices.BinarySearchFunc(all, shard, func(entry shardUsage, shard txn.ShardID) int {
+		return cmp.Compare(entry.shard, shard)
+	})
+}
+
+func (all shardUsages) of(shard txn.ShardID) usage {
+	if i, found := all.find(shard); found {
+		return all[i].usage
+	}
+	return usage{}
 }
 
 // SetUnreachable sets the shards that currently do not respond. Only a few transactions that involve such a shard may
@@ -125,7 +153,7 @@ func (p *Primary) checkLineCapacity(t *txn.Transaction) string {
 		return fmt.Sprintf("%d bytes of transactions are prepared and undecided", total.bytes)
 	}
 	for _, shard := range t.Participants {
-		used := s.line.byParticipant[shard].plus(p.inFlight.byParticipant[shard])
+		used := s.line.byParticipant.of(shard).plus(p.inFlight.byParticipant.of(shard))
 		switch {
 		case shard == s.options.Shard || used.txns == 0:
 		case p.unreachable[shard] && used.txns >= min(unreachableTxnsMax, max(s.options.PreparedMax/8, 1)):

@@ -41,12 +41,12 @@ type line struct {
 	indexed  bool // the index by key is built; from format 2 on only the primary needs it
 	// total is the usage of all transactions, and byParticipant that of the transactions that involve each shard.
 	total         usage
-	byParticipant map[txn.ShardID]usage
+	byParticipant shardUsages
 	dependents    int // the transactions that have dependencies
 }
 
 func newLine(objects *objectTable) line {
-	return line{byTS: opaque.NewTree(entryLess), objects: objects, byParticipant: map[txn.ShardID]usage{}}
+	return line{byTS: opaque.NewTree(entryLess), objects: objects}
 }
 
 func entryLess(a, b lineEntry) bool {
