@@ -60,6 +60,14 @@ func Or(e Env) Env {
 	return e
 }
 
+// Since is e.Now().Sub(t). On the real machine it reads only the monotonic clock, which takes half as long.
+func Since(e Env, t time.Time) time.Duration {
+	if _, isReal := e.(machine); isReal {
+		return time.Since(t)
+	}
+	return e.Now().Sub(t)
+}
+
 type machine struct{}
 
 func (machine) Now() time.Time                            { return time.Now() }

@@ -468,6 +468,6 @@ func (r *Router) failPending(err error) {
 }
 
 // now returns the time since the Router's start, in nanoseconds.
-func (r *Router) now() int64 { return int64(r.env.Now().Sub(r.start)) }
+func (r *Router) now() int64 { return int64(env.Since(r.env, r.start)) }
 
 func (r *Router) random() uint64 { return r.env.Uint64() }

@@ -61,7 +61,7 @@ func (r *Router) LastTimestamp() (timestamp txn.Timestamp, since time.Duration) 
 	if last == nil {
 		return 0, 0
 	}
-	return last.timestamp, r.env.Now().Sub(last.requested)
+	return last.timestamp, env.Since(r.env, last.requested)
 }
 
 // PendingTimestamp is a timestamp that has been requested. Wait or Discard must be called once. The zero value

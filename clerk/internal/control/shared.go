@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/contention/turns"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -84,7 +85,7 @@ func (s *Shared) AdmitRun(ctx context.Context, control Control, run *Run, shards
 	}
 	err := s.Admit(ctx, shards, call)
 	run.IsAdmitted = err == nil
-	waited := s.Env.Now().Sub(call.Began)
+	waited := env.Since(s.Env, call.Began)
 	run.Watch.RecordQueued(waited)
 	control.Observe(Event{Kind: Admitted, Shard: shards[0], Duration: waited})
 	return err

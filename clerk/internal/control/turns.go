@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/contention/turns"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -86,10 +87,14 @@ func (t *Turns) callTime(at time.Time) int64 {
 	if at.IsZero() {
 		return 0
 	}
-	return callOrigin + int64(min(max(at.Sub(t.began), -callSpan), callSpan))
+	return callTimeAfter(at.Sub(t.began))
 }
 
-func (t *Turns) now() int64 { return t.callTime(t.Env.Now()) }
+func callTimeAfter(elapsed time.Duration) int64 {
+	return callOrigin + int64(min(max(elapsed, -callSpan), callSpan))
+}
+
+func (t *Turns) now() int64 { return callTimeAfter(env.Since(t.Env, t.began)) }
 
 func (t *Turns) moment() turns.Moment {
 	deadline := t.fixedDeadline

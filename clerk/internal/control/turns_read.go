@@ -134,7 +134,7 @@ func (t *Turns) readOnce(ctx context.Context, run *Run, next nextRead, intent In
 		run.Offer.accept(part)
 		return t.addValues(run, part)
 	})
-	took := t.Env.Now().Sub(sent)
+	took := env.Since(t.Env, sent)
 	longestWait = min(longestWait, took) // the shard measures it with another clock
 	result.roundTrip = took - longestWait
 	if run.Piggybacked != piggybacked || result.Found() {

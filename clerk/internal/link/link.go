@@ -77,7 +77,7 @@ func (l *Link) AdmitRead(ctx context.Context, oids []string) error {
 func (l *Link) ClusterTime(at time.Time) (ts txn.Timestamp, fallback bool) {
 	last, age := l.Router.LastTimestamp()
 	if last != 0 {
-		at = time.UnixMilli(int64(last.Millis())).Add(age - l.Env.Now().Sub(at))
+		at = time.UnixMilli(int64(last.Millis())).Add(age - env.Since(l.Env, at))
 	}
 	micros := uint64(max(at.UnixMicro(), 1))
 	return txn.TimestampAt(micros/1000) + txn.Timestamp(micros%1000), last == 0
