@@ -38,7 +38,8 @@ func newCICheckout(t *testing.T) ciCheckout {
 	require.NoError(t, os.CopyFS(filepath.Join(c.directory, ".ci"), os.DirFS(filepath.Join(root(t), ".ci"))))
 	// A process writes the programs: a file that this one held open during a parallel fork could not be executed.
 	c.shell(`git init && mkdir -p bin scripts txn/history && echo /bin/ >.gitignore
-		for program in scripts/promises.sh bin/{go,make,viewline,apt-get,micromamba,chromium,npm,promtool}; do
+		source .ci/programs.sh && installed=("${programs[@]%:*}")
+		for program in scripts/promises.sh bin/{go,make,viewline,apt-get,micromamba} "${installed[@]/#/bin/}"; do
 			echo '` + fakeProgram + `' >$program && chmod +x $program
 		done
 		touch README.md txn/history/{apply,apply_test}.go && git add .`)
