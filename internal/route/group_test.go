@@ -332,7 +332,8 @@ func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
 
 func TestLanesAreCountedFromAnyMoment(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	groups, keys := []*group{{}, {}}, []string{"a", "b", "c"}
+	groups := []*group{{}, {}}
+	keys := []string{"a", "b", "c"}
 	n := &node{sent: map[uint64]*request{}}
 	for range 20_000 {
 		id := random.Uint64N(6)
@@ -347,7 +348,9 @@ func TestLanesAreCountedFromAnyMoment(t *testing.T) {
 		if random.IntN(10) > 0 {
 			continue
 		}
-		g, key, expected := groups[random.IntN(2)], keys[random.IntN(3)], 0
+		g := groups[random.IntN(2)]
+		key := keys[random.IntN(3)]
+		expected := 0
 		for _, q := range n.sent {
 			if q.group == g && slices.Contains(q.keys, key) {
 				expected++
@@ -358,7 +361,9 @@ func TestLanesAreCountedFromAnyMoment(t *testing.T) {
 }
 
 func TestLanesAreCountedOnlyWhileANodeIsBusy(t *testing.T) {
-	g, n, first := &group{}, &node{sent: map[uint64]*request{}}, readOfHot(5)
+	g := &group{}
+	n := &node{sent: map[uint64]*request{}}
+	first := readOfHot(5)
 	first.group = g
 	n.addInFlight(first)
 	g.others.push(readOfHot(10))
