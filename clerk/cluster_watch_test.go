@@ -64,9 +64,10 @@ func testWatchOfACluster(t *testing.T, c *cluster.Cluster) {
 		_, err = c.Transfer(ctx, 2, 0)
 		require.NoError(t, err)
 	})
+	ended := make(chan error, 1)
 	go func() {
 		writers.Wait()
-		_ = connected.Put(ctx, "watch/end", nil)
+		ended <- connected.Put(ctx, "watch/end", nil)
 	}()
 	var got []string
 	for event, err := range connected.Watch(ctx, began, clerk.WatchOptions{}, clerk.Prefix("watch/")) {
@@ -76,6 +77,7 @@ func testWatchOfACluster(t *testing.T, c *cluster.Cluster) {
 			break
 		}
 	}
+	require.NoError(t, <-ended) // a watch can report a commit before its writer calls the hook
 	mu.Lock()
 	defer mu.Unlock()
 	slices.SortFunc(want, cmp.Compare[string])
