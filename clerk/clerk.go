@@ -38,6 +38,7 @@ type Clerk struct {
 	largeTxns     sync.Map // shards known to have wire.FormatLargeTxns; see checkFormatLimits and scansAreGuards
 	latencies     sync.Map // *commitLatency by shard
 	load          linkLoad
+	linkToken     linkToken
 	placeholders  placeholderRefresher
 	boundsRefused atomic.Pointer[time.Time] // see fallBackFromBounds
 	// currentDeclined is when a shard last declined to fetch the timestamp of a read, or nil.
@@ -90,7 +91,7 @@ func Over(router *route.Router, options Options, _, _ omit.Set) *Clerk {
 	c := &Clerk{
 		options: options, router: router, env: router.Env(), limiter: newAdmissionLimiter(options.BackgroundMax, router),
 		ends: newEndBatcher(router), id: env.ID(router.Env()), cache: newCache(options.CacheBytes), // the id must be unique
-		routerHolder: route.Hold(router),
+		routerHolder: route.Hold(router), linkToken: newLinkToken(),
 	}
 	if user := options.user(); user != "" {
 		mark := grants.Owner(user) // a user may commit or abort only transactions whose id has this prefix

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -245,6 +246,88 @@ func TestSlowCommitsShareALink(t *testing.T) {
 			}
 			require.Zero(t, failedPercent(calls...))
 		}
+	})
+}
+
+// slowWrites are the kinds of commits that announce their transit. Each writes a value to a key of shard 2.
+func slowWrites(s *turnStage, value []byte) map[string]func(key string) action {
+	return map[string]func(string) action{
+		"one shard":  func(key string) action { return put(key, value) },
+		"two shards": func(key string) action { return inOrder(write(onShard(s.own, 1, key)), put(key, value)) },
+		"stamped":    func(key string) action { return stampAt(key, string(value)) },
+	}
+}
+
+// startEach starts calls of the clerk own, each for another key of shard 2.
+func (s *turnStage) startEach(count int, timeout time.Duration, function func(key string) action) (calls []*turnCall) {
+	for i := range count {
+		calls = append(calls, s.start(s.own, timeout, function(onShard(s.own, 2, fmt.Sprint("slow", i, "/")))))
+	}
+	return calls
+}
+
+// Each commit needs the link for a second, and the deadline leaves time for two attempts. A watch follows the keys.
+func TestRetriesQueueForASlowLink(t *testing.T) {
+	skipInQuickSuite(t)
+	onStages(t, omit.Of(clerk.RuleLateRetriesQueue), func(t *testing.T, s *turnStage) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		options := clerk.WatchOptions{KeysOnly: true}
+		s.running.Go(func() {
+			for _, err := range s.other.Watch(ctx, 0, options, clerk.Prefix("slow")) {
+				assert.True(t, err == nil || ctx.Err() != nil, "%v", err)
+			}
+		})
+		for name, function := range slowWrites(s, s.slowDown()) {
+			failed := failedPercent(s.startEach(30, 65*time.Second, function)...)
+			require.Equal(t, !omit.Enabled, failed == 0, "%s: %.0f %% failed", name, failed)
+			time.Sleep(time.Minute) // abandoned attempts leave the link
+		}
+	})
+}
+
+// The deadline ends while one retry is in transit, and others are waiting for it.
+func TestCommitThatWaitsForTheLinkAbortsAtItsDeadline(t *testing.T) {
+	skipInQuickSuite(t)
+	onStages(t, 0, func(t *testing.T, s *turnStage) {
+		for name, function := range slowWrites(s, s.slowDown()) {
+			calls := s.startEach(30, 40500*ms, function)
+			aborted := percentOf(calls, func(c *turnCall) bool { return errors.Is(c.err, clerk.ErrAborted) })
+			require.Positive(t, aborted, name)
+			require.InDelta(t, aborted, failedPercent(calls...), 4, "%s: at most one outcome is unknown", name)
+			time.Sleep(2 * time.Second)
+			require.Zero(t, failedPercent(s.startEach(10, 22*time.Second, function)...), "%s: the token is free", name)
+		}
+	})
+}
+
+func TestPanicOfAStampedRetryFreesTheLink(t *testing.T) {
+	skipInQuickSuite(t)
+	onStages(t, 0, func(t *testing.T, s *turnStage) {
+		value := s.slowDown()
+		var panics atomic.Int64
+		began := time.Now()
+		for i := range 30 {
+			builds := 0
+			build := func(txn.Timestamp) (string, []byte, error) {
+				builds++
+				if builds > 1 {
+					panic("second build")
+				}
+				return onShard(s.own, 2, fmt.Sprint("slow", i, "/")), value, nil
+			}
+			s.running.Go(func() {
+				defer func() {
+					if recover() != nil {
+						panics.Add(1)
+					}
+				}()
+				assert.NoError(t, s.own.Update(t.Context(), func(tx *clerk.Txn) error { return tx.PutStamped(build) }))
+			})
+		}
+		s.running.Wait()
+		require.Greater(t, panics.Load(), int64(10))
+		require.Less(t, time.Since(began), 35*time.Second, "the first attempts take 30 s")
 	})
 }
 

@@ -21,6 +21,7 @@ const (
 
 	RuleExpiriesAreLimited    = ruleExpiriesAreLimited
 	RuleTransitIsLimited      = ruleTransitIsLimited
+	RuleLateRetriesQueue      = ruleLateRetriesQueue
 	RuleBlindCommitIsRepeated = ruleBlindCommitIsRepeated
 
 	RuleStampIsFresh           = ruleStampIsFresh

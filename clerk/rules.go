@@ -55,6 +55,8 @@ const (
 	ruleExpiriesAreLimited
 	// ruleTransitIsLimited: a commit ends when an announced attempt takes longer than the shards grant.
 	ruleTransitIsLimited
+	// ruleLateRetriesQueue: commits that together have taken that long make their next attempts one at a time.
+	ruleLateRetriesQueue
 	// ruleBlindCommitIsRepeated: a commit that has read nothing has no conflict with a reader.
 	ruleBlindCommitIsRepeated
 

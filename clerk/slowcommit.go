@@ -117,12 +117,34 @@ func (call *commitCall) awaitTransit(ctx context.Context) time.Duration {
 
 // announceTransit asks the shards to keep accepting the timestamp that the next attempt is about to get. That delays
 // the watches of its keys, and the snapshots that would overtake it again. So it is skipped if a single shard can
-// assign the timestamp on arrival. Errors cost only an attempt.
-func (call *commitCall) announceTransit(ctx context.Context, transit time.Duration, source timestampSource) {
+// assign the timestamp on arrival. Errors cost only an attempt. The caller must release the hold.
+func (call *commitCall) announceTransit(ctx context.Context, transit time.Duration, source timestampSource) *linkHold {
 	if transit == 0 || (source == sourceShard && len(call.shards) == 1 && transit <= transitWithinSpan) {
-		return
+		return nil
 	}
-	call.transitMax = cmp.Or(call.clerk.announceTransit(ctx, call.control, call.shards, transit), call.transitMax)
+	exceeded, hold := call.clerk.awaitLink(ctx, call.control, call.shards, transit)
+	call.transitMax = cmp.Or(exceeded, call.transitMax)
+	if exceeded > 0 {
+		call.mu.Lock()
+		defer call.mu.Unlock()
+		call.beginAttempt(call.clerk.env.Now()) // the wait for the token is no transit
+	}
+	return hold
+}
+
+// awaitLink announces an attempt. If its transit exceeds the shards' limit, it also waits for the link token, and
+// returns that limit and the hold. The hold is nil if ctx ends first.
+func (c *Clerk) awaitLink(
+	ctx context.Context, owner control.Control, shards []txn.ShardID, transit time.Duration,
+) (exceeded time.Duration, hold *linkHold) {
+	exceeded = c.announceTransit(ctx, owner, shards, transit)
+	if exceeded > 0 { // rule: LateRetriesQueue
+		hold = c.linkToken.take(ctx, c.env, exceeded)
+	}
+	if hold != nil {
+		c.announceTransit(ctx, owner, shards, transit) // the first announcement may have expired
+	}
+	return exceeded, hold
 }
 
 // announceTransit sends an announcement to some shards. It returns their limit if the transit exceeds it, or else 0.

@@ -67,6 +67,7 @@ type stampedCommit struct {
 	late      int           // the attempts that have arrived too late for their timestamp
 	transit   time.Duration // see commitCall.transit
 	roundTrip time.Duration // of the last attempt
+	hold      *linkHold     // of the next attempt, until its call takes over
 }
 
 // run is Txn.runCommit for stamped writes. It repeats only an attempt that has certainly aborted.
@@ -75,6 +76,7 @@ func (s *stampedCommit) run(ctx context.Context, all workset.Content) (*commitCa
 	// An earlier timestamp could order the stamps of unrelated transactions against real time.
 	t.run.Prefetch.Discard() // rule: StampIsFresh
 	t.run.Piggybacked = 0
+	defer func() { s.hold.release() }() // start has failed or panicked
 	for failures := 0; ; {
 		call, err := s.start(ctx, all)
 		if err != nil {
@@ -84,6 +86,8 @@ func (s *stampedCommit) run(ctx context.Context, all workset.Content) (*commitCa
 			return nil, commit.Outcome{}, err
 		}
 		outcome := call.wait(ctx, &t.timestamps)
+		call.releaseOnArrival(s.hold)
+		s.hold = nil
 		t.recordCommit(call.shards, outcome, call.lastRejection())
 		if !needsNewStamp(outcome) { // rule: StampedAgainAfterAbort
 			return call, outcome, nil
@@ -163,7 +167,8 @@ func (s *stampedCommit) announce(ctx context.Context) (transitMax time.Duration)
 		return 0
 	}
 	if s.transit > 0 {
-		return c.announceTransit(ctx, s.txn.control, c.router.Map().Shards(), s.transit)
+		transitMax, s.hold = c.awaitLink(ctx, s.txn.control, c.router.Map().Shards(), s.transit)
+		return transitMax
 	}
 	// The announcement would expire during a longer wait for a silent shard.
 	bounded, cancel := env.WithTimeout(ctx, c.env, s.roundTrip+s.roundTrip/2)
@@ -191,6 +196,7 @@ func (s *stampedCommit) start(ctx context.Context, all workset.Content) (*commit
 	}
 	if !wasAdmitted && c.env.Now().Sub(began) > gateWaitMax { // readers may have overtaken the timestamp
 		call.cancel(nil, nil)
+		s.hold.release()
 		return s.start(ctx, all)
 	}
 	call.built = built.Writes
