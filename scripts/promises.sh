@@ -4,6 +4,7 @@
 # Checks that this tree is compatible with the released versions: by default every step, for every archive in cluster/testdata/releases.
 #   api      The exported API has no incompatible change, except new methods of generated interfaces, the value of FormatNewest, and the names
 #            of rules that tests disable. This covers every package outside internal; for 80e8a3a and 0d62cec, the packages that they declared public.
+#   programs The frozen examples of the latest release, in examples/testdata/released, build and pass their tests.
 #   names    The latest release's commands, flags, exit codes, JSON fields, HTTP routes, metrics, Protobuf field numbers
 #            and Python signatures still exist.
 #   chart    Each value of the latest release's Helm chart has the same effect on the manifests. It needs helm, or
@@ -39,10 +40,10 @@ apidiff=$PWD/bin/apidiff
 jobs=${JOBS:-$(($(getconf _NPROCESSORS_ONLN) + 1))}
 ports_each=9 # the most that a scenario needs
 
-latest=ea3f11d2
+latest=c57c087b
 earlier=$(basename -s .tar.gz cluster/testdata/releases/*.tar.gz | grep -vx "$latest" | xargs)
 known="$earlier $latest"
-all_steps="api joined wire rolling upgrade moves backup python tables names chart"
+all_steps="api programs joined wire rolling upgrade moves backup python tables names chart"
 releases=() steps=() thorough=true
 for argument in "$@"; do
   if [[ " $all_steps " = *" $argument "* ]]; then
@@ -118,6 +119,12 @@ api() { # api RELEASE
     exit 1
   fi
   echo "the API is compatible with $1"
+}
+
+programs() { # programs RELEASE
+  (cd "$directory" && go work init "$OLDPWD" "$OLDPWD/examples/testdata/released")
+  GOWORK=$directory/go.work go test -C examples/testdata/released -tags e2e ./...
+  echo "the examples of $1 pass their tests"
 }
 
 names() { # names RELEASE
@@ -608,7 +615,7 @@ for release in $known; do
       api "$release" & # on the left of ||, it would ignore set -e
       wait $! || { echo "FAILED: api $release" && touch "$work/failed"; }
       ;;
-    names | chart)
+    programs | names | chart)
       if [ "$release" = "$latest" ]; then scenarios+=("$step $release"); fi
       ;;
     moves) # clients do not depend on the backend, so each release gets one

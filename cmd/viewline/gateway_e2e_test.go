@@ -60,8 +60,13 @@ func needPrograms(t *testing.T, programs ...string) {
 // runExample runs a program in the directory of the examples, and returns its output.
 func runExample(t *testing.T, program string, arguments ...string) string {
 	t.Helper()
+	return runExampleIn(t, httpExamples, program, arguments...)
+}
+
+func runExampleIn(t *testing.T, directory, program string, arguments ...string) string {
+	t.Helper()
 	command := exec.CommandContext(t.Context(), program, arguments...)
-	command.Dir, command.Env = httpExamples, append(os.Environ(), "no_proxy=*", "PYTHONDONTWRITEBYTECODE=1")
+	command.Dir, command.Env = directory, append(os.Environ(), "no_proxy=*", "PYTHONDONTWRITEBYTECODE=1")
 	out, err := command.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return string(out)
@@ -69,12 +74,17 @@ func runExample(t *testing.T, program string, arguments ...string) string {
 
 func TestHTTPExamples(t *testing.T) {
 	needPrograms(t, "curl", "python3", "node")
+	t.Run("today", func(t *testing.T) { testHTTPExamples(t, httpExamples) })
+	t.Run("released", func(t *testing.T) { testHTTPExamples(t, "../../examples/testdata/released/examples/http") })
+}
+
+func testHTTPExamples(t *testing.T, directory string) {
 	address := startHTTP(t, "start", "--dir", filepath.Join(t.TempDir(), "data"), "--http", "127.0.0.1:0")
 	require.Regexp(t, `(?s)\nhello\n.*"demo/greeting","value":"hello again".*"demo/visitor","value":"curl".*"demo/visits","value":"1"`,
-		runExample(t, "sh", "curl.sh", address))
-	require.Equal(t, "account/alice 90\naccount/bob 10\n", runExample(t, "python3", "transfer.py", address))
+		runExampleIn(t, directory, "sh", "curl.sh", address))
+	require.Equal(t, "account/alice 90\naccount/bob 10\n", runExampleIn(t, directory, "python3", "transfer.py", address))
 	for _, want := range []string{"booked by alice\n", "booked by alice\n", "booked by alice\n", "sold out\n"} {
-		require.Equal(t, want, runExample(t, "node", "watch.mjs", address))
+		require.Equal(t, want, runExampleIn(t, directory, "node", "watch.mjs", address))
 	}
 }
 

@@ -112,7 +112,15 @@ class TLSTest(StoreTest):
         self.assertRaisesRegex(TypeError, "pass a function", pickle.dumps, db)
 
     def test_manual(self):
-        page = (Path(__file__).parents[3] / "docs/guide/PYTHON.md").read_text()
+        self.run_manual("docs/guide/PYTHON.md")
+
+    def test_released_manual(self):
+        self.run_manual("examples/testdata/released/manual/PYTHON.md")
+
+    def run_manual(self, path):
+        for key in ("account/bob", "lock"):
+            self.db.delete(key)
+        page = (Path(__file__).parents[3] / path).read_text()
         code = "".join(re.findall(r"(?s)```python\n(.*?)```", page)).replace("ca.crt", self.authority)
         code = re.sub(r'http(s?)://[^"]+', lambda url: self.https if url[1] else self.url, code)
         names = {"print": mock.Mock()}

@@ -211,10 +211,10 @@ func readDocument(t *testing.T, path string) string {
 	return string(text)
 }
 
-// filesNamed returns the contents of all files in the repository whose base name matches a pattern.
+// filesNamed returns the contents of all files outside testdata whose base name matches a pattern.
 func filesNamed(t *testing.T, pattern string) (texts []string) {
 	require.NoError(t, fs.WalkDir(os.DirFS(root(t)), ".", func(path string, entry fs.DirEntry, err error) error {
-		if err == nil && entry.IsDir() && entry.Name() == "node_modules" {
+		if err == nil && entry.IsDir() && (entry.Name() == "node_modules" || entry.Name() == "testdata") {
 			return fs.SkipDir
 		}
 		if matches, _ := filepath.Match(pattern, filepath.Base(path)); matches {

@@ -27,7 +27,10 @@ import (
 //   - A block whose first line is a comment with a file name is saved under that name.
 func TestTutorialCommandsRun(t *testing.T) {
 	bin := t.TempDir() // shared, so that the binary is linked once
-	for _, page := range []string{"README.md", "docs/guide/GETTING-STARTED.md"} {
+	const released = "examples/testdata/released/manual/"
+	for _, page := range []string{
+		"README.md", "docs/guide/GETTING-STARTED.md", released + "README.md", released + "GETTING-STARTED.md",
+	} {
 		t.Run(page, func(t *testing.T) {
 			outputs := t.TempDir()
 			localize, coordinators := localizer(t)
