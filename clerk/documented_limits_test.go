@@ -57,7 +57,7 @@ func TestLimitsBeforeAnUpgrade(t *testing.T) {
 		update := func(scans int, written string) error {
 			return c.Update(t.Context(), func(tx *Txn) error {
 				for range scans {
-					for _, err := range tx.Scan(t.Context(), Range{}, ScanOptions{KeysOnly: true}) {
+					for _, err := range tx.Scan(t.Context(), Range{To: "a"}, ScanOptions{KeysOnly: true}) {
 						require.NoError(t, err)
 					}
 				}

@@ -43,7 +43,9 @@ func (r *rangeReader) start(ctx context.Context, rest Range, options ScanOptions
 
 // stop cancels the requests in flight.
 func (r *rangeReader) stop() {
-	r.shards.stop()
+	if r.shards != nil {
+		r.shards.stop()
+	}
 	if r.turn != nil {
 		r.turn.stop()
 	}

@@ -253,7 +253,7 @@ func scanFarShards(t *testing.T, count int, shard func(*pb.Request) *pb.Response
 		time.Sleep(time.Second)
 		tx, began := c.Begin(), time.Now()
 		defer tx.Abort()
-		for _, err := range tx.Scan(t.Context(), Range{}, ScanOptions{KeysOnly: true}) {
+		for _, err := range tx.Scan(t.Context(), Range{To: "v"}, ScanOptions{KeysOnly: true}) {
 			require.NoError(t, err)
 			count--
 			if count == 0 {
@@ -280,9 +280,9 @@ func TestShardsPassDeletedKeysTogether(t *testing.T) {
 	const pages = 10
 	require.Equal(t, pages, scanFarShards(t, 4, func(request *pb.Request) *pb.Response {
 		number := len(request.GetScan().GetFrom())
-		page := &pb.ScanResponse{More: number < pages-1, Next: []byte(strings.Repeat("x", number+1))}
+		page := &pb.ScanResponse{More: number < pages-1, Next: []byte(strings.Repeat("b", number+1))}
 		if number == 0 || !page.GetMore() {
-			page.Oids = [][]byte{fmt.Append(nil, strings.Repeat("x", number), request.GetGroup())}
+			page.Oids = [][]byte{fmt.Append(nil, strings.Repeat("b", number), request.GetGroup())}
 		}
 		return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
 	}))

@@ -91,7 +91,7 @@ func TestScanTimeCountsAsReads(t *testing.T) {
 		lines := logTo(c)
 		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
 			time.Sleep(time.Second)
-			for _, err := range tx.Scan(t.Context(), Range{}, ScanOptions{}) {
+			for _, err := range tx.Scan(t.Context(), Prefix("a"), ScanOptions{}) {
 				return err
 			}
 			return nil

@@ -41,7 +41,7 @@ func TestViewAgoRefreshesItsTimestampInTheBackground(t *testing.T) {
 			seen = nil
 			require.NoError(t, c.ViewAgo(t.Context(), age, func(s *Snapshot) error {
 				_, err := s.Get(t.Context(), "a")
-				for _, err := range s.Scan(t.Context(), Range{}, ScanOptions{}) {
+				for _, err := range s.Scan(t.Context(), Prefix("a"), ScanOptions{}) {
 					require.NoError(t, err)
 				}
 				seen = append(seen, s.Timestamp())

@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/testkit/oldformat"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/testutil/tempdir"
@@ -89,7 +90,7 @@ func (f *revertFixture) report(arguments string) (report revert.Report) {
 func (f *revertFixture) snapshot() (at txn.Timestamp, objects []clerk.Object) {
 	require.NoError(f, f.clerk.View(f.Context(), func(s *clerk.Snapshot) error {
 		at = s.Timestamp()
-		for object, err := range s.Scan(f.Context(), clerk.Range{}, clerk.ScanOptions{}) {
+		for object, err := range s.Scan(callopt.IncludeRecords(f.Context()), clerk.Range{}, clerk.ScanOptions{}) {
 			require.NoError(f, err)
 			objects = append(objects, object)
 		}

@@ -260,7 +260,7 @@ func (r *copier) scan(ctx context.Context, s *clerk.Snapshot) error {
 	next := query(r.tracker, (*order.Copy).Next)
 	keys := clerk.Range{From: cmp.Or(next.From, r.within.From), To: cmp.Or(next.To, r.within.To)}
 	p, end := covering(next.From), ""
-	for object, err := range s.Scan(ctx, keys, clerk.ScanOptions{ChangedSince: next.Since}) {
+	for object, err := range s.Scan(callopt.IncludeRecords(ctx), keys, clerk.ScanOptions{ChangedSince: next.Since}) {
 		if errors.Is(err, clerk.ErrSnapshotTooOld) && len(p.Objects) > 0 {
 			return cmp.Or(r.covered(ctx, p, end), err)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -100,7 +101,7 @@ func copySnapshot(
 	defer stall.Close()
 	out := newWriter(scratch, s.Timestamp())
 	p := &part{BackupPart: &pb.BackupPart{}}
-	for object, err := range s.Scan(scanning, within, clerk.ScanOptions{}) {
+	for object, err := range s.Scan(callopt.IncludeRecords(scanning), within, clerk.ScanOptions{}) {
 		if err != nil {
 			return nil, stall.Explain(err)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/bulk"
 	"github.com/viewline/viewline/internal/base/sentinel"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/operator/storelayout"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -227,7 +228,7 @@ func (c *comparison) skipMissing(ctx context.Context, to string) (err error) {
 func scan(ctx context.Context, c *clerk.Clerk, within clerk.Range, keysOnly bool, fn func(clerk.Object) error) error {
 	for {
 		err := c.View(ctx, func(s *clerk.Snapshot) error {
-			for object, err := range s.Scan(ctx, within, clerk.ScanOptions{KeysOnly: keysOnly}) {
+			for object, err := range s.Scan(callopt.IncludeRecords(ctx), within, clerk.ScanOptions{KeysOnly: keysOnly}) {
 				if err != nil {
 					return err
 				}

@@ -8,6 +8,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -94,6 +95,7 @@ func (t *tracker) watch(ctx context.Context, c *clerk.Clerk, within clerk.Range)
 // watch began, no shard has lost anything in between. Otherwise the next watch fetches the event again.
 func (t *tracker) follow(ctx context.Context, c *clerk.Clerk, within clerk.Range) error {
 	after, terms := query(t, (*order.Copy).WatchAfter), t.anchor.terms
+	ctx = callopt.IncludeRecords(ctx)
 	for event, err := range c.Watch(ctx, after, clerk.WatchOptions{KeysOnly: true, Marks: true}, within) {
 		if err == nil {
 			err = t.anchorAbove(ctx, c, max(event.Timestamp, event.Mark))

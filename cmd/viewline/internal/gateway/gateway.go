@@ -34,6 +34,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/logging/lograte"
 	"github.com/viewline/viewline/internal/operator"
 )
@@ -41,7 +42,7 @@ import (
 // The defaults of Options.
 const (
 	DefaultTimeout           = 10 * time.Second
-	DefaultIdempotencyPrefix = "viewline/idempotency/"
+	DefaultIdempotencyPrefix = callopt.RecordPrefix
 	DefaultIdempotencyTTL    = 10 * time.Minute
 )
 
