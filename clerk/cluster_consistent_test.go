@@ -27,6 +27,7 @@ type readerStage struct {
 	*testing.T
 	cluster       *cluster.Cluster
 	reader, other *clerk.Clerk
+	stopWriters   []func() // of the current run of update
 }
 
 func newReaderStage(t *testing.T, c *cluster.Cluster) *readerStage {
@@ -79,7 +80,9 @@ const readerRunsMax = 8
 
 // update calls Update, and returns the number of runs. It gives up at readerRunsMax.
 func (s *readerStage) update(function func(tx *clerk.Txn, run int)) (runs int) {
+	defer s.endRun()
 	require.NoError(s, s.reader.Update(s.Context(), func(tx *clerk.Txn) error {
+		s.endRun()
 		runs++
 		if runs < readerRunsMax {
 			function(tx, runs)
@@ -87,6 +90,18 @@ func (s *readerStage) update(function func(tx *clerk.Txn, run int)) (runs int) {
 		return nil
 	}))
 	return runs
+}
+
+// bumpDuringRun keeps changing a key until the current run of update has committed, or the next one begins.
+func (s *readerStage) bumpDuringRun(key string) {
+	s.stopWriters = append(s.stopWriters, s.keepBumping(key))
+}
+
+func (s *readerStage) endRun() {
+	for _, stop := range s.stopWriters {
+		stop()
+	}
+	s.stopWriters = nil
 }
 
 func (s *readerStage) write(tx *clerk.Txn, key string) { require.NoError(s, tx.Add(key, 1)) }
@@ -311,12 +326,11 @@ func numberedKeys(count int) (keys []string) {
 func commitsOnChangingKeys(s *readerStage) bool {
 	keys := numberedKeys(readerRunsMax)
 	return s.update(func(tx *clerk.Txn, run int) {
-		defer s.keepBumping(keys[run])()
+		s.bumpDuringRun(keys[run])
 		s.number(tx.GetMulti, "constant")
 		time.Sleep(30 * time.Millisecond)
 		s.number(tx.GetMulti, keys[run])
 		s.write(tx, keys[run])
-		_, _ = tx.Commit(s.Context()) // before the writer stops; Update gets the result
 	}) < readerRunsMax
 }
 
@@ -324,13 +338,12 @@ func commitsOnChangingKeys(s *readerStage) bool {
 func commitsOnGrowingRange(s *readerStage) bool {
 	keys := numberedKeys(readerRunsMax + 1)
 	return s.update(func(tx *clerk.Txn, run int) {
-		defer s.keepBumping(keys[run])()
+		s.bumpDuringRun(keys[run])
 		for _, err := range tx.Scan(s.Context(), clerk.Range{From: "k/", To: keys[run+1]}, clerk.ScanOptions{}) {
 			require.NoError(s, err)
 		}
 		time.Sleep(30 * time.Millisecond)
 		s.write(tx, "result")
-		_, _ = tx.Commit(s.Context()) // before the writer stops; Update gets the result
 	}) < readerRunsMax
 }
 
@@ -343,7 +356,7 @@ func commitsOnMovingRange(constants, earlierScans int) func(*readerStage) bool {
 		}
 		return s.update(func(tx *clerk.Txn, run int) {
 			prefix := fmt.Sprintf("cold/%d/", run)
-			defer s.keepBumping(prefix + "hot")()
+			s.bumpDuringRun(prefix + "hot")
 			s.number(tx.GetMulti, "constant")
 			for i := range earlierScans {
 				other := fmt.Sprintf("other/%d/%d/", run, i)
@@ -354,7 +367,6 @@ func commitsOnMovingRange(constants, earlierScans int) func(*readerStage) bool {
 			s.sum(tx, prefix)
 			time.Sleep(30 * time.Millisecond)
 			s.write(tx, "result")
-			_, _ = tx.Commit(s.Context()) // before the writer stops; Update gets the result
 		}) <= 4
 	}
 }
@@ -363,13 +375,12 @@ func commitsOnMovingRange(constants, earlierScans int) func(*readerStage) bool {
 func commitsAfterABusySnapshot(s *readerStage) bool {
 	keys := numberedKeys(readerRunsMax)
 	return s.update(func(tx *clerk.Txn, run int) {
-		defer s.keepBumping(keys[run])()
-		defer s.keepBumping("a")()
+		s.bumpDuringRun(keys[run])
+		s.bumpDuringRun("a")
 		getsA(s, s.snapshot(tx))
 		time.Sleep(30 * time.Millisecond)
 		s.number(tx.GetMulti, keys[run])
 		s.write(tx, keys[run])
-		_, _ = tx.Commit(s.Context()) // before the writers stop; Update gets the result
 	}) <= 4
 }
 

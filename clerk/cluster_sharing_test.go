@@ -296,7 +296,8 @@ func TestCancelledReadDoesNotSkipValidation(t *testing.T) {
 		require.Equal(t, 2, runs)
 
 		runs, err = update("b")
-		require.ErrorIs(t, err, broken, "the reads were valid")
+		require.ErrorContains(t, err, broken.Error())
+		require.NotErrorIs(t, err, clerk.ErrAborted, "the reads were valid")
 		require.Equal(t, 1, runs)
 	})
 }

@@ -210,12 +210,9 @@ func TestFailureOfBuildIsValidated(t *testing.T) {
 			return errors.Join(err, tx.PutStamped(func(txn.Timestamp) (string, []byte, error) { panic(declined) }))
 		}
 		require.PanicsWithValue(t, declined, func() { _ = s.own.Update(t.Context(), panicking) })
-		err := s.own.Update(t.Context(), func(tx *clerk.Txn) error {
-			require.NoError(t, panicking(tx))
-			require.Panics(t, func() { _, _ = tx.Commit(t.Context()) })
-			return nil
-		})
-		require.ErrorIs(t, err, clerk.ErrAborted)
+		tx := s.own.Begin()
+		require.NoError(t, panicking(tx))
+		require.PanicsWithValue(t, declined, func() { _, _ = tx.Commit(t.Context()) })
 	})
 }
 
@@ -224,7 +221,7 @@ func TestBuildCannotUseItsTransaction(t *testing.T) {
 		call := s.start(s.own, 0, func(r turnRun) error {
 			return r.tx.PutStamped(func(txn.Timestamp) (string, []byte, error) { return "k", nil, read(s.a)(r) })
 		})
-		require.ErrorIs(t, call.wait().err, clerk.ErrAborted)
+		require.ErrorIs(t, call.wait().err, clerk.ErrTxnDone)
 	})
 }
 

@@ -80,8 +80,10 @@
 //		... // if err is nil, outcome.Committed is the final answer
 //	}
 //
-// An error describes only its own call. If the context has ended, it matches the context's error and the program's own
-// causes. An error of this module in the cause, such as that of another call in an errgroup, appears only in the text.
+// CanRetry reports whether repeating a failed call can help.
+//
+// An error describes only its own call. If the context has ended, it matches the context's error. The context's cause,
+// which in an errgroup is the error of another call, appears only in the text; context.Cause returns it.
 //
 // # Concurrency and dependencies
 //

@@ -48,6 +48,8 @@ var (
 	ErrExpiry = sentinel.New("clerk: bad expiry")
 	// ErrTxnDone means that the transaction has already committed or aborted.
 	ErrTxnDone = sentinel.New("clerk: transaction is done")
+	// ErrCommitInUpdate means that the function of Update has called Commit, which had no effect.
+	ErrCommitInUpdate = sentinel.New("clerk: Commit inside Update; return nil from the function to commit")
 	// ErrConcurrentUse means that a transaction was ended during another call of its Txn: by Commit, by Abort, or by the
 	// return of its function. The transaction had no effect.
 	ErrConcurrentUse = sentinel.New("clerk: concurrent use of a Txn as it ends; wait for its goroutines first")

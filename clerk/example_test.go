@@ -52,7 +52,7 @@ func Example() {
 	}
 }
 
-// The error of a cancelled call also matches the cause of its context, which may come from another call.
+// The error of a cancelled call does not match the cause of its context, which may come from another call.
 func ExampleClerk_Update_errors() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -61,10 +61,12 @@ func ExampleClerk_Update_errors() {
 		switch err := c.Update(ctx, pay); {
 		case err == nil:
 			return "paid"
+		case errors.Is(err, errNoFunds):
+			return "declined"
 		case errors.Is(err, clerk.ErrOutcomeUnknown):
 			return "perhaps paid" // ask Outcome
-		case ctx.Err() == nil && errors.Is(err, errNoFunds):
-			return "declined"
+		case clerk.CanRetry(ctx, err):
+			return "try again"
 		default:
 			return "not paid"
 		}

@@ -165,6 +165,13 @@ func (l *txnLock) close() (hasRead bool, err error) {
 	return l.hasRead, l.closeLocked()
 }
 
+// closedError returns the error of new calls, or nil if the transaction is open.
+func (l *txnLock) closedError() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.refusal
+}
+
 func (l *txnLock) closeLocked() error {
 	if l.calls > 0 || errors.Is(l.refusal, ErrConcurrentUse) { // rule: CommitNeedsIdleTxn
 		l.refusal = ErrConcurrentUse

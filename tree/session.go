@@ -96,7 +96,7 @@ func (s *Session) extend(ctx context.Context, read func(*clerk.Txn) (sessionReco
 	return err
 }
 
-// KeepAlive renews the session three times in each time to live, until ctx ends; it then returns the context's cause.
+// KeepAlive renews the session three times in each time to live, until ctx ends; its error then matches ctx.Err().
 // If no renewal succeeds, it returns ErrSessionExpired a tenth of the time to live before the nodes can expire, so that
 // the caller can stop acting as their owner. The tenth allows for clock drift.
 func (s *Session) KeepAlive(ctx context.Context) error {

@@ -73,14 +73,16 @@ func testReleasedBackup(t *testing.T, directory string) {
 
 func requireReleasedKeys(t *testing.T, c *clerk.Clerk) {
 	t.Helper()
+	const year = 365 * 24 * time.Hour
 	values, expiries := map[string]string{}, map[string]int{}
 	require.NoError(t, scan(within(t), c, clerk.Range{}, false, func(object clerk.Object) error {
 		values[object.OID] = string(object.Value)
 		if object.Expires != 0 {
-			expiries[object.OID] = time.UnixMilli(int64(object.Expires.Millis())).UTC().Year()
+			left := time.Until(time.UnixMilli(int64(object.Expires.Millis())))
+			expiries[object.OID] = int(left.Round(year) / year)
 		}
 		return nil
 	}))
 	require.Equal(t, map[string]string{"apple": "1", "zebra": "2", "count": "12", "settings": "4", "late": "l", "session": "s"}, values)
-	require.Equal(t, map[string]int{"session": 2036}, expiries)
+	require.Equal(t, map[string]int{"session": 10}, expiries, "years left")
 }

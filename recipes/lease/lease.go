@@ -65,12 +65,12 @@ var (
 	ErrOptions = sentinel.New("lease: invalid options")
 )
 
-// The causes of a Term's end. A call that the end of the term cancels matches them, like a program's own causes.
+// The causes of a Term's end, which context.Cause returns for its Context.
 var (
 	// ErrLost means that the lease could not be renewed in time.
-	ErrLost = errors.New("lease: lost")
+	ErrLost = sentinel.New("lease: lost")
 	// ErrReleased means that Release was called.
-	ErrReleased = errors.New("lease: released")
+	ErrReleased = sentinel.New("lease: released")
 )
 
 // Options configure a Lease. The zero value is valid.
@@ -120,7 +120,7 @@ func (l *Lease) newValue() []byte { return []byte(l.options.Owner + " " + rand.T
 // Term is valid, and is renewed in the background until it is released, even after ctx ends. Acquire returns ErrLost if
 // the cluster repeatedly responds too slowly to keep a term of Options.Lasts.
 //
-// If ctx ends first, the error wraps its cause. Acquire then waits up to 100 ms to leave the queue; that, and the release of a lease
+// If ctx ends first, the error wraps ctx.Err(). Acquire then waits up to 100 ms to leave the queue; that, and the release of a lease
 // that was taken at that very moment, continue in the background.
 func (l *Lease) Acquire(ctx context.Context) (*Term, error) {
 	select {

@@ -20,7 +20,7 @@ func (l *Lease) Owner(ctx context.Context) (string, error) {
 }
 
 // Observe yields the current holder's Options.Owner and then every change, until ctx ends. "" means that the lease is
-// free. A change is reported within a few round trips. An error ends the sequence; it is the cause of ctx's end, or
+// free. A change is reported within a few round trips. An error ends the sequence; it matches ctx.Err(), or is
 // an error of clerk.Clerk.Watch.
 func (l *Lease) Observe(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {

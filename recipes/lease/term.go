@@ -61,8 +61,7 @@ func (t *Term) Token() txn.Timestamp { return t.token }
 func (t *Term) Guard(tx *clerk.Txn) error { return tx.Expect(t.lease.name, t.value) }
 
 // Release ends the term, and returns once others can acquire the lease. It returns an ErrLost if the term was already
-// lost. If ctx ends first, the release continues in the background, and the error matches ctx.Err(). It may then
-// match the ErrLost of another term, if that is the cause of ctx.
+// lost. If ctx ends first, the release continues in the background, and the error matches ctx.Err().
 func (t *Term) Release(ctx context.Context) error {
 	t.endIfOverdue()
 	t.end(ErrReleased)

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -34,41 +33,37 @@ func cancelled(parent context.Context, cause error) context.Context {
 	return ctx
 }
 
-func TestCauseMatchesOnlyTheProgramsErrors(t *testing.T) {
-	limit, specific := &txn.LimitError{Name: "keys"}, sentinel.Errorf("%w: specific", txn.ErrWrite)
-	derived := fmt.Errorf("the program's value: %w", txn.ErrWrite)
-	targets := []error{
-		context.Canceled, context.DeadlineExceeded, io.EOF, derived, txn.ErrWrite, txn.ErrLimit, specific, limit,
-	}
-	for name, c := range map[string]struct {
-		cause   error
-		matches []error // besides context.Canceled
-	}{
-		"none":                   {nil, nil},
-		"a program's":            {io.EOF, []error{io.EOF}},
-		"a program's timeout":    {fmt.Errorf("dial: %w", context.DeadlineExceeded), []error{context.DeadlineExceeded}},
-		"a value":                {txn.ErrWrite, nil},
-		"a value that wraps":     {specific, nil},
-		"a type":                 {limit, nil},
-		"another call's timeout": {fmt.Errorf("%w: %w", txn.ErrWrite, context.DeadlineExceeded), nil},
-		"ours in a program's":    {derived, []error{derived}},
-		"both":                   {&programError{errors.Join(limit, io.EOF)}, []error{io.EOF}},
-		"not comparable":         {errorList{limit, io.EOF}, []error{io.EOF}},
-		"filtered before":        {fmt.Errorf("get: %w", ctxerr.Cause(cancelled(t.Context(), derived))), []error{derived}},
+func TestCauseMatchesOnlyTheContextsError(t *testing.T) {
+	limit, specific := &txn.LimitError{Name: "keys"}, fmt.Errorf("%w: specific", txn.ErrWrite)
+	targets := []error{context.DeadlineExceeded, io.EOF, txn.ErrWrite, txn.ErrLimit, specific, limit}
+	for name, cause := range map[string]error{
+		"none":                   nil,
+		"a program's":            io.EOF,
+		"a program's timeout":    fmt.Errorf("dial: %w", context.DeadlineExceeded),
+		"a value":                txn.ErrWrite,
+		"a value that wraps":     specific,
+		"a type":                 limit,
+		"another call's timeout": fmt.Errorf("%w: %w", txn.ErrWrite, context.DeadlineExceeded),
+		"both":                   &programError{errors.Join(limit, io.EOF)},
+		"not comparable":         errorList{limit, io.EOF},
+		"filtered before":        fmt.Errorf("get: %w", ctxerr.Cause(cancelled(t.Context(), specific))),
 	} {
-		ctx := cancelled(t.Context(), c.cause)
+		ctx := cancelled(t.Context(), cause)
 		err := ctxerr.Cause(ctx)
 		assert.ErrorContains(t, err, context.Cause(ctx).Error(), name)
 		assert.ErrorIs(t, err, ctxerr.Cause(ctx), name)
-		var matches []error
+		assert.ErrorIs(t, err, context.Canceled, name)
 		for _, target := range targets {
-			if errors.Is(err, target) {
-				matches = append(matches, target)
-			}
+			assert.NotErrorIs(t, err, target, name)
 		}
-		assert.Equal(t, append([]error{context.Canceled}, c.matches...), matches, name)
 		assert.NotErrorAs(t, err, new(*txn.LimitError), name)
+		assert.NotErrorAs(t, err, new(*programError), name)
+		assert.NotErrorAs(t, err, new(interface{ Timeout() bool }), name)
 	}
+}
+
+func TestCancellationByADeadlineIsATimeout(t *testing.T) {
+	assert.ErrorIs(t, ctxerr.Cause(cancelled(t.Context(), context.DeadlineExceeded)), context.DeadlineExceeded)
 }
 
 func TestCauseOfAContextWithoutOne(t *testing.T) {
@@ -79,18 +74,9 @@ func TestCauseOfAContextWithoutOne(t *testing.T) {
 }
 
 func TestTextMarksTheErrorOfAnotherCall(t *testing.T) {
-	assert.EqualError(t, ctxerr.Cause(cancelled(t.Context(), io.EOF)), "EOF")
+	assert.EqualError(t, ctxerr.Cause(cancelled(t.Context(), io.EOF)), "context canceled, caused by: EOF")
 	assert.EqualError(t, ctxerr.Cause(cancelled(t.Context(), txn.ErrWrite)),
 		"context canceled, caused by: "+txn.ErrWrite.Error())
-}
-
-func TestAsFindsOnlyTheProgramsErrors(t *testing.T) {
-	cause := &programError{errors.Join(&txn.LimitError{}, context.DeadlineExceeded)}
-	err := ctxerr.Cause(cancelled(t.Context(), cause))
-	found, _ := errors.AsType[*programError](err)
-	assert.Same(t, cause, found)
-	assert.NotErrorAs(t, err, new(*fs.PathError))
-	assert.NotErrorAs(t, err, new(interface{ Timeout() bool }), "the timeout of another call")
 }
 
 func TestOwnCause(t *testing.T) {
@@ -105,22 +91,24 @@ func TestOwnCause(t *testing.T) {
 	assert.NotErrorIs(t, ctxerr.OwnCause(running, parent), txn.ErrLimit)
 }
 
-func TestFilterChangesOnlyErrorsThatExposeOurs(t *testing.T) {
+func TestFilterChangesOnlyErrorsThatExposeTheCause(t *testing.T) {
 	cause := fmt.Errorf("put: %w", txn.ErrWrite)
 	ctx := cancelled(t.Context(), cause)
 	exposing := fmt.Errorf("%w: %w", io.EOF, cause)
 	filtered := ctxerr.Filter(ctx, exposing)
 	assert.EqualError(t, filtered, "context canceled, caused by: "+exposing.Error())
 	assert.NotErrorIs(t, filtered, txn.ErrWrite)
-	assert.ErrorIs(t, filtered, io.EOF)
 	assert.True(t, ctxerr.Caused(ctx, filtered))
 
 	own := fmt.Errorf("add: %w", txn.ErrWrite)
 	assert.Same(t, own, ctxerr.Filter(ctx, own))
 	assert.False(t, ctxerr.Caused(ctx, own))
 	assert.Same(t, exposing, ctxerr.Filter(t.Context(), exposing))
-	assert.Same(t, exposing, ctxerr.Filter(cancelled(t.Context(), io.EOF), exposing))
-	assert.True(t, ctxerr.Caused(cancelled(t.Context(), io.EOF), exposing))
+	assert.NotErrorIs(t, ctxerr.Filter(cancelled(t.Context(), io.EOF), exposing), io.EOF)
+
+	plain := fmt.Errorf("%w: %w", io.EOF, context.Canceled)
+	assert.Same(t, plain, ctxerr.Filter(cancelled(t.Context(), nil), plain))
+	assert.True(t, ctxerr.Caused(cancelled(t.Context(), nil), plain))
 }
 
 // funcError is not comparable, and not even deeply equal to itself.

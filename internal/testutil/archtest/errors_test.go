@@ -64,7 +64,7 @@ func TestErrorValuesAreSentinels(t *testing.T) {
 			}
 		}
 	}
-	assert.ElementsMatch(t, []string{"lease.ErrLost", "lease.ErrReleased"}, found, "use package sentinel")
+	assert.Empty(t, found, "use package sentinel")
 }
 
 func createsPlainError(value ast.Expr) bool {

@@ -274,8 +274,8 @@ func judge(t *testing.T, tr trial, whole, seen outcome, cause error) {
 	}
 	require.ErrorContains(t, seen.err, cause.Error())
 	if isSpy {
-		require.ErrorAs(t, seen.err, new(*spy))
-		require.ErrorIs(t, seen.err, errProgram)
+		require.NotErrorAs(t, seen.err, new(*spy))
+		require.NotErrorIs(t, seen.err, errProgram)
 	}
 }
 
