@@ -92,7 +92,8 @@ const ExitCodesHelp = `Exit codes:
   2    unavailable: no primary responded in time; nothing was changed
   3    refused: for example a limit, an insecure or occupied address, another replica's directory
   4    aborted: the transaction did not commit
-  5    other error, on a server or on this machine, such as unwritable output
+  5    other error, on a server or on this machine, such as unwritable output; also a command of
+       several transactions that has stopped after some of them
   6    outcome unknown: the transaction may have committed
   7    not found
   8    verification failed
@@ -403,6 +404,9 @@ func (e hintedError) Unwrap() error { return e.error }
 // the command that failed, such as "viewline get".
 func Classify(err error, command string, tools ...ToolErrors) (code int, hint string) {
 	code, hint = classify(err, command, tools...)
+	if _, isPartial := errors.AsType[partialError](err); isPartial && (code == ExitUnavailable || code == ExitAborted) {
+		return ExitServer, hint
+	}
 	if code == ExitUsage || code == ExitServer {
 		hint = cmp.Or(mountHint(err), hint)
 	}

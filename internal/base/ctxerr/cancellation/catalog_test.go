@@ -120,6 +120,9 @@ func namesOf(errs ...error) (names []string) {
 // isExempt reports whether a call belongs to a tool that starts processes or a simulator, or needs real sockets. For
 // those, only TestCausesAreFiltered in internal/testutil/archtest checks the rule.
 func isExempt(call string) bool {
+	if call == "clerk.CanRetry" { // it returns no error
+		return true
+	}
 	return regexp.MustCompile(`^(sim/|cluster/process\.|bench/|replication/replicationtest\.|bench\.(Start|Echo))`).MatchString(call)
 }
 
