@@ -3,6 +3,7 @@ package table
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -15,6 +16,8 @@ type binding struct {
 	schema  *schema
 	// indexes are all indexes of the schema, including those that are being built, unless there is a refusal.
 	indexes []*boundIndex
+	// unenforced are the unique indexes that the program relies on, but that are not ready.
+	unenforced []index
 	// refusal is why the program may not write, or nil.
 	refusal error
 }
@@ -30,6 +33,7 @@ func (t *rowStore) bindSchema(stored clerk.Value) (*binding, error) {
 	}
 	b := &binding{encoded: bytes.Clone(stored.Bytes), schema: s}
 	b.indexes, b.refusal = t.maintainedIndexes(s)
+	b.unenforced = t.unenforcedIndexes(s)
 	t.lastRead.Store(b)
 	return b, nil
 }
@@ -50,6 +54,16 @@ func (t *rowStore) maintainedIndexes(s *schema) (indexes []*boundIndex, _ error)
 		indexes = append(indexes, bound)
 	}
 	return indexes, nil
+}
+
+func (t *rowStore) unenforcedIndexes(s *schema) (unenforced []index) {
+	for _, name := range slices.Sorted(maps.Keys(t.indexes)) {
+		stored := s.find(name)
+		if t.indexes[name].Unique && (stored == nil || !stored.Ready) && !slices.Contains(t.pending, name) {
+			unenforced = append(unenforced, t.indexes[name])
+		}
+	}
+	return unenforced
 }
 
 func (t *rowStore) checkVersion(s *schema) error {

@@ -25,8 +25,8 @@ const (
 // to give up. Concurrent calls are safe.
 //
 // If a row cannot be indexed, the error names it: a *DuplicateError for a unique index, ErrMismatch if it does not
-// decode, or a *txn.LimitError if its entry is too long. Change or delete that row before you resume. ErrIndexNotReady
-// means that the index was dropped meanwhile.
+// decode, or a *txn.LimitError if its entry is too long. Change or delete that row before you resume; changing a unique
+// value needs Definition.PendingIndexes. ErrIndexNotReady means that the index was dropped meanwhile.
 func (t *Table[R]) BuildIndex(ctx context.Context, name string) error {
 	b, err := t.beginBuild(ctx, name)
 	for ready := false; err == nil && !ready; {
@@ -170,7 +170,8 @@ func (t *rowStore) backfill(ctx context.Context, tx *clerk.Txn, x *boundIndex, r
 }
 
 // DropIndex removes an index from the stored table, whether or not the definition has it. Programs that still declare
-// the index keep writing, but their queries of it return ErrIndexNotReady. Dropping an absent index is not an error.
+// the index get ErrIndexNotReady from its queries. They keep writing, unless the index is unique and not in their
+// Definition.PendingIndexes. Dropping an absent index is not an error.
 //
 // The entries are deleted in many small transactions. After an error, call DropIndex again to delete the rest.
 func (t *Table[R]) DropIndex(ctx context.Context, name string) error {

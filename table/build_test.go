@@ -66,3 +66,37 @@ func TestTablesBeyondTheLimitsOfATransaction(t *testing.T) {
 		require.NoError(f, f.verify())
 	})
 }
+
+func TestAUniqueIndexThatIsNotReadyRefusesNewValues(t *testing.T) {
+	states := map[string]func(*fixture, *Table[user]){
+		"new":        func(*fixture, *Table[user]) {},
+		"half built": func(f *fixture, users *Table[user]) { f.beginBuild(users, "email") },
+		"dropped": func(f *fixture, users *Table[user]) {
+			require.NoError(f, users.BuildIndex(f.ctx, "email"))
+			require.NoError(f, users.DropIndex(f.ctx, "email"))
+		},
+	}
+	runBackends(t, func(f *fixture) {
+		for name, reach := range states {
+			f.name = name
+			users := f.unindexed(byEmail, someUsers(3)...)
+			reach(f, users)
+			require.ErrorIs(f, put(f, users, user{ID: 9, Email: new("0")}), ErrIndexNotReady, name)
+			require.ErrorContains(f, put(f, users, user{ID: 1, Email: new("0")}), "Definition.PendingIndexes", name)
+			_, _, err := users.Rewrite(f.ctx, Query{}, func(row user) (user, error) {
+				row.Email = new("same")
+				return row, nil
+			})
+			require.ErrorIs(f, err, ErrIndexNotReady, name)
+			require.NoError(f, put(f, users, user{ID: 0, Age: 30, Email: new("0")}, user{ID: 1}, user{ID: 9}), name)
+			require.NoError(f, remove(f, users, 2), name)
+
+			pending := f.openPending(byEmail)
+			require.NoError(f, put(f, pending, user{ID: 9, Email: new("9")}), name)
+			require.NoError(f, users.BuildIndex(f.ctx, "email"), name)
+			require.NoError(f, put(f, users, user{ID: 1, Email: new("1")}), name)
+			require.ErrorIs(f, put(f, pending, user{ID: 2, Email: new("9")}), ErrDuplicate, name)
+			require.NoError(f, f.verify())
+		}
+	})
+}

@@ -141,26 +141,26 @@ type structChange struct {
 	indexes []Index
 	// finish is the step that follows the deployment, if there is one. It excludes the old program.
 	finish func(program) error
-	// refused is set if the new program must not write, and erases if one program drops a field of the other.
-	refused, erases bool
+	// refused is set if the new program must not write.
+	refused bool
 }
 
 func structChanges() []structChange {
 	same := itemIndexes("group", "Group")
 	return []structChange{
-		{name: "added", start: start[itemAndExtra], indexes: same, erases: true},
-		{name: "removed", start: start[itemLessNote], indexes: same, erases: true},
-		{name: "renamed", start: start[itemAndComment], indexes: same, erases: true},
+		{name: "added", start: start[itemAndExtra], indexes: same},
+		{name: "removed", start: start[itemLessNote], indexes: same},
+		{name: "renamed", start: start[itemAndComment], indexes: same},
 		{name: "retyped", start: start[itemWith[int32, string, int]], indexes: same},
 		{name: "optional", start: start[itemWith[int32, string, *string]], indexes: same},
 		{name: "both renamed in Go", start: start[itemRenamedInGo], indexes: itemIndexes("group", "Team")},
 		{
 			name: "indexed, added", start: start[itemAndExtra], indexes: itemIndexes("group", "Group", "extra", "Extra"),
-			finish: func(p program) error { return p.build("extra") }, erases: true,
+			finish: func(p program) error { return p.build("extra") },
 		},
 		{
 			name: "indexed, removed", start: start[itemLessGroup], indexes: itemIndexes(),
-			finish: func(p program) error { return p.drop("group") }, refused: true, erases: true,
+			finish: func(p program) error { return p.drop("group") }, refused: true,
 		},
 		{name: "indexed, renamed", start: start[itemRetagged], indexes: same, refused: true},
 		{name: "indexed, nested", start: start[itemNested], indexes: same, refused: true},
@@ -220,9 +220,8 @@ func TestTwoProgramsShareATable(t *testing.T) {
 		t.Run(backend, func(t *testing.T) {
 			runOn(t, cluster.Options{Backend: backend}, func(f *fixture) {
 				var tables sync.WaitGroup
-				erasures := make([]int, len(structChanges()))
-				for i, change := range structChanges() {
-					tables.Go(func() { erasures[i] = shareTable(*f, change, 0, false) })
+				for _, change := range structChanges() {
+					tables.Go(func() { assert.Zero(f, shareTable(*f, change, 0, false), change.name) })
 					tables.Go(func() { assert.Zero(f, shareTable(*f, change, 1, true), change.name) })
 					tables.Go(func() { assert.Zero(f, shareTable(*f, change, 1, false), change.name) })
 				}
@@ -230,7 +229,6 @@ func TestTwoProgramsShareATable(t *testing.T) {
 				f.failOver(1)
 				f.failOver(2)
 				tables.Wait()
-				require.NotEqual(f, make([]int, len(erasures)), erasures, "without a version, Put replaces the row")
 			})
 		})
 	}
@@ -254,21 +252,20 @@ func shareTable(f fixture, change structChange, version int, allowOlder bool) (e
 		return olds, news
 	}
 	olds, news := together()
-	mayRefuse := change.erases && version > 0
 	if change.refused {
 		assert.Zero(f, news.commits+olds.refusals, f.name)
-	} else if !mayRefuse {
+	} else {
 		assert.Zero(f, news.refusals, f.name)
 	}
 	if enforced := version > 0 && !allowOlder && news.commits > 0; enforced {
 		assert.Zero(f, f.write(old, 1).commits, f.name)
-	} else if !mayRefuse {
+	} else {
 		assert.Zero(f, olds.refusals, f.name)
 	}
 	if change.finish != nil {
 		assert.NoError(f, change.finish(next), f.name)
 		_, news = together()
-		assert.True(f, news.refusals == 0 || mayRefuse, f.name)
+		assert.Zero(f, news.refusals, f.name)
 	}
 	return erasures
 }
@@ -278,7 +275,9 @@ func TestAUniqueFieldBecomesOptional(t *testing.T) {
 	run(t, func(f *fixture) {
 		old := open[item](f, f.definition(itemIndexes()...))
 		require.NoError(f, put(f, old, item{ID: 1, Code: 1}))
-		next := open[changed](f, f.definition(itemIndexes()[0], Index{Name: "code2", Fields: []string{"Code"}, Unique: true}))
+		definition := f.definition(itemIndexes()[0], Index{Name: "code2", Fields: []string{"Code"}, Unique: true})
+		definition.PendingIndexes = []string{"code", "code2"}
+		next := open[changed](f, definition)
 		require.NoError(f, put(f, next, changed{ID: 2}))
 		require.ErrorIs(f, put(f, old, item{ID: 3}), ErrDuplicate, "nil counts as zero")
 		require.NoError(f, put(f, old, item{ID: 2, Code: 2}))
@@ -319,15 +318,17 @@ func TestAVersionKeepsFields(t *testing.T) {
 		require.NoError(f, put(f, first,
 			full{ID: 1, Addresses: []address{{City: "Rome"}}}, full{ID: 2, Limit: new(0)},
 			full{ID: 3, Addresses: []address{{}, {Street: "Via Appia"}}}))
-		require.Regexp(f, `row \(2\) of "users" would erase .*"Limit"`, put(f, second, partial{ID: 2}))
-		require.ErrorContains(f, put(f, second, partial{ID: 3}), `"Street"`)
-		require.NoError(f, put(f, first, full{ID: 2}), "a refused write does not raise the version")
+		require.Regexp(f, `row \(3\) of "users" would erase .*"Addresses.Street"`, put(f, second, partial{ID: 3}))
+		require.NoError(f, put(f, first, full{ID: 4}), "a refused write does not raise the version")
 		require.NoError(f, put(f, second, partial{ID: 1}, partial{ID: 2}))
+		kept, err := get(f, first, 2)
+		require.NoError(f, err)
+		require.Equal(f, full{ID: 2, Limit: new(0)}, kept)
 		require.NoError(f, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
 			return cmp.Or(second.Delete(f.ctx, tx, 3), second.Put(f.ctx, tx, partial{ID: 3}))
 		}))
 
-		_, err := get(f, openVersion[full](f, 1), 1)
+		_, err = get(f, openVersion[full](f, 1), 1)
 		require.NoError(f, err, "an older program can read")
 		require.ErrorContains(f, remove(f, first, 1), "has version 2, so this program, with version 1, can only read it")
 		require.ErrorIs(f, first.DropIndex(f.ctx, "any"), ErrMismatch)

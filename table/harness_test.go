@@ -68,6 +68,15 @@ func (f *fixture) definition(indexes ...Index) Definition {
 // open returns the table as a program that declares these indexes sees it.
 func (f *fixture) open(indexes ...Index) *Table[user] { return open[user](f, f.definition(indexes...)) }
 
+// openPending is open for a program that does not rely on its indexes.
+func (f *fixture) openPending(indexes ...Index) *Table[user] {
+	definition := f.definition(indexes...)
+	for _, x := range indexes {
+		definition.PendingIndexes = append(definition.PendingIndexes, x.Name)
+	}
+	return open[user](f, definition)
+}
+
 func openVersion[R any](f *fixture, version int) *Table[R] {
 	return open[R](f, Definition{Name: f.name, Key: []string{"ID"}, Version: version})
 }

@@ -1,7 +1,6 @@
 package table
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -114,25 +113,6 @@ func (t *rowStore) decodeOnly(fs fields, data []byte) reflect.Value {
 		return reflect.Value{}
 	}
 	return row.Elem()
-}
-
-// checkFieldsKept fails if a program with a version replaces a row that has a member, at any depth, which its row type
-// lacks. Without the member's type, it cannot tell a zero value from one that matters. A row that does not decode at
-// all may be replaced.
-func (t *rowStore) checkFieldsKept(rowKey string, data []byte) error {
-	if _, isJSON := t.codec.(jsonCodec); !isJSON || t.version == 0 {
-		return nil
-	}
-	strict := json.NewDecoder(bytes.NewReader(data))
-	strict.DisallowUnknownFields()
-	strict.UseNumber() // like the codec, it must accept numbers beyond the range of float64
-	unknown := strict.Decode(reflect.New(t.rowType).Interface())
-	if unknown != nil && t.codec.Unmarshal(data, reflect.New(t.rowType).Interface()) == nil {
-		return fmt.Errorf("%w: replacing %s would erase a field that %v lacks (%w); "+
-			"declare it with omitzero, and remove it only when no row has it",
-			ErrMismatch, t.describe(rowKey), t.rowType, unknown)
-	}
-	return nil
 }
 
 // recordJSONNames adds the JSON names to a schema that release 1.0.0 wrote, so that programs with other names are

@@ -243,13 +243,14 @@ func TestEveryReadKeepsNumbersExact(t *testing.T) {
 	})
 }
 
-func TestVersionProtectsRowsWithHugeNumbers(t *testing.T) {
+func TestUnknownFieldsAreKeptInRowsWithHugeNumbers(t *testing.T) {
 	run(t, func(f *fixture) {
 		rows := openVersion[attributed](f, 1)
 		const stored = `{"ID":1,"Attributes":{"huge":1e400}}`
 		key := rows.rowPrefix + f.pack(1)
 		require.NoError(f, f.clerk.Put(f.ctx, key, bytes.Replace([]byte(stored), []byte("}}"), []byte(`},"New":1}`), 1)))
-		require.ErrorContains(f, put(f, rows, attributed{ID: 1}), `unknown field "New"`)
+		require.NoError(f, put(f, rows, attributed{ID: 1}))
+		require.Contains(f, f.stored(f.clerk.Begin(), "row")[f.pack(1)], `"New":1`)
 		require.NoError(f, f.clerk.Put(f.ctx, key, []byte(stored)))
 		require.NoError(f, put(f, rows, attributed{ID: 1}))
 	})
@@ -271,7 +272,7 @@ func TestWhatJSONChanges(t *testing.T) {
 	run(t, func(f *fixture) {
 		rows := open[row](f, f.definition())
 		require.NoError(f, put(f, rows, row{
-			1, "a\xff",
+			1, "a\ufffd",
 			[]any{7, []byte("a"), noon(time.UTC), tagged{}},
 			noon(time.FixedZone("LMT", 53*60+28)),
 			json.RawMessage(`[ "<" ]`),

@@ -17,7 +17,8 @@ import (
 const rewriteTimeMax = 50 * time.Millisecond
 
 // Rewrite passes each row of a query to change, and stores the result. With a nil change, it only encodes the rows
-// again. The zero Query selects the whole table; Index and Reverse are ErrInvalid.
+// again, which erases Definition.DroppedFields. The zero Query selects the whole table; Index and Reverse are
+// ErrInvalid.
 //
 // Rewrite is not atomic. It goes through the rows in the order of the primary key, in small transactions that fit the
 // limits, while other programs keep writing. It changes each row once, and loses no concurrent write, but may miss rows
@@ -109,10 +110,10 @@ func (t *Table[R]) rewriteFirst(
 		if err != nil {
 			return batch, err
 		}
-		if w.row.IsValid() && !bytes.Equal(w.encoded, object.Value) {
+		if w.row.IsValid() && !bytes.Equal(w.merged, object.Value) {
 			writes = append(writes, w)
 		}
-		size, spent = size+max(len(object.Value), len(w.encoded)), spent+time.Since(began)
+		size, spent = size+max(len(object.Value), len(w.merged)), spent+time.Since(began)
 		if size >= batchBytesMax || spent >= rewriteTimeMax {
 			break
 		}
@@ -143,6 +144,9 @@ func (t *Table[R]) rewriteRow(
 	}
 	if err == nil && w.key != stored.OID {
 		err = fmt.Errorf("%w: the function changes its primary key, to that of %s", ErrInvalid, t.describe(w.key))
+	}
+	if err == nil {
+		w.merged, err = t.keepUnknown(w.key, stored.Value, w.encoded)
 	}
 	if err != nil {
 		return w, fmt.Errorf("table: rewrite %s: %w", t.describe(stored.OID), err)

@@ -135,15 +135,16 @@ func TestRewriteOfRowsThatDoNotDecode(t *testing.T) {
 			return row, nil
 		})
 		require.Equal(f, []any{2, narrowUser{ID: 4}, nil, []int{1, 3}}, []any{count, rest.After, err, skipped})
-		before[f.pack(2)], before[f.pack(4)] = `{"ID":2,"Age":7}`, `{"ID":4,"Age":0}`
+		before[f.pack(2)] = `{"ID":2,"City":"","Age":7,"Email":null,"Notes":""}`
 		require.Equal(f, before, f.stored(f.clerk.Begin(), "row"))
 	})
 }
 
 func TestRewriteWritesOnlyChangesAndKeepsExpiries(t *testing.T) {
 	runBackends(t, func(f *fixture) {
-		users := f.open()
-		require.NoError(f, putMulti(f, users, someUsers(1)...))
+		users := open[user](f, Definition{Name: f.name, Key: []string{"ID"}, DroppedFields: []string{"Removed"}})
+		const unchanged = `{"ID":0,"Unknown":1,"City":"","Age":0,"Email":null,"Notes":""}`
+		require.NoError(f, f.clerk.Put(f.ctx, f.pack("table", f.name, "row", 0), []byte(unchanged)))
 		require.NoError(f, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
 			return tx.PutFor(f.pack("table", f.name, "row", 1), []byte(`{"ID":1,"Removed":true}`), time.Hour)
 		}))
@@ -171,8 +172,8 @@ func TestRewriteObeysVersions(t *testing.T) {
 		older := openVersion[user](f, 1)
 		require.NoError(f, putMulti(f, older, someUsers(3)...))
 		_, _, err := openVersion[narrowUser](f, 2).Rewrite(f.ctx, Query{}, nil)
-		require.ErrorContains(f, err, "would erase a field")
-		require.Equal(f, 1, f.storedVersion())
+		require.NoError(f, err)
+		require.Equal(f, 1, f.storedVersion(), "no row has changed")
 		_, _, err = openVersion[user](f, 2).Rewrite(f.ctx, Query{}, birthday)
 		require.NoError(f, err)
 		_, _, err = older.Rewrite(f.ctx, Query{}, birthday)

@@ -43,8 +43,12 @@ const (
 	ruleSearchReadsCursor
 	// ruleRowVersion: a program with a lower version than the table does not write.
 	ruleRowVersion
-	// ruleFieldsKept: a program with a version does not replace a row that has a field which it lacks.
+	// ruleFieldsKept: a write keeps the stored fields that its row type lacks.
 	ruleFieldsKept
+	// ruleSameAfterMerge: unknown fields are kept only if the program then reads the row that it has written.
+	ruleSameAfterMerge
+	// ruleUniqueReady: a row gets new values in a declared unique index only if that is ready or pending.
+	ruleUniqueReady
 	// ruleRaisedFirst: a write that has read a lower version than its program requires raises the table first.
 	ruleRaisedFirst
 	// ruleRewriteReads: Rewrite reads the rows in the transaction that replaces them.

@@ -40,6 +40,8 @@ func TestRules(t *testing.T) {
 			{ruleSearchReadsCursor, unreadableRowDeletedDuringBackfill},
 			{ruleRowVersion, olderProgramWrites},
 			{ruleFieldsKept, fieldRenamed},
+			{ruleSameAfterMerge, pointerWithUnknownFieldCleared},
+			{ruleUniqueReady, duplicateWrittenBeforeBuild},
 			{ruleRaisedFirst, tableRecreatedWithoutVersion},
 			{ruleRewriteReads, rowChangedDuringRewrite},
 		} {
@@ -252,7 +254,20 @@ func fieldRenamed(f *fixture) bool {
 		Comment string
 	}
 	require.NoError(f, put(f, openVersion[user](f, 1), user{ID: 1, Notes: "old"}))
-	return errors.Is(put(f, openVersion[changed](f, 2), changed{ID: 1}), ErrMismatch)
+	require.NoError(f, put(f, openVersion[changed](f, 2), changed{ID: 1}))
+	row, err := get(f, f.open(), 1)
+	return err == nil && row.Notes == "old"
+}
+
+func pointerWithUnknownFieldCleared(f *fixture) bool {
+	rows := open[rich](f, f.definition())
+	require.NoError(f, f.clerk.Put(f.ctx, rows.rowPrefix+f.pack(1), []byte(`{"ID":1,"Pointer":{"X":1}}`)))
+	return errors.Is(put(f, rows, rich{ID: 1}), ErrMismatch)
+}
+
+func duplicateWrittenBeforeBuild(f *fixture) bool {
+	users := f.unindexed(byEmail, user{ID: 1, Email: new("a")})
+	return errors.Is(put(f, users, user{ID: 2, Email: new("a")}), ErrIndexNotReady)
 }
 
 func tableRecreatedWithoutVersion(f *fixture) bool {

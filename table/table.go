@@ -28,15 +28,18 @@ type Definition struct {
 	// Codec encodes the rows. The default is encoding/json, with the name "json". It decodes a number in an any as a
 	// float64, or as a json.Number if writing that float64 back would change the number's value.
 	Codec Codec
-	// RequiredIndexes names the indexes that the program relies on. Unless they are ready, Open and all writes fail
-	// with ErrIndexNotReady. Without it, a unique index that has not been built or was dropped enforces nothing.
+	// PendingIndexes names the unique indexes that are being added or dropped, and that the program does not rely on.
+	// While any other unique index is not ready, a write that gives a row new values in it fails with ErrIndexNotReady.
+	PendingIndexes []string
+	// RequiredIndexes names indexes without which the program should not start. Unless they are ready, Open and all
+	// writes fail with ErrIndexNotReady.
 	RequiredIndexes []string
+	// DroppedFields names the fields that were removed from the row type, and that writes erase instead of keeping. Each
+	// is a path of names in JSON, such as "Address.Fax". The elements of slices and maps add nothing to a path.
+	DroppedFields []string
 	// Version is the version of the row type; 0 means none. The program's first write raises the table to it. Within
 	// Update that is a separate transaction, which takes effect even if the caller's then fails. From then on, the
-	// writes of programs with a lower version fail with ErrMismatch, so they cannot erase new fields.
-	//
-	// With a version and the default codec, Put also refuses to replace a row that has a field which the row type
-	// lacks. Give new fields the option omitzero.
+	// writes of programs with a lower version fail with ErrMismatch.
 	Version int
 	// AllowOlderWriters keeps the program from raising the table's version. Set it in the release that introduces a
 	// version, and remove it once no older program writes.
@@ -70,6 +73,9 @@ type rowStore struct {
 	key      fields
 	indexes  map[string]index // as declared, without ID and state
 	required []string
+	pending  []string
+	shape    *shape // of rowType; nil unless the codec is the default
+	dropped  []string
 	// version is Definition.Version, and versionMin the lowest version that may write after this program has.
 	version, versionMin     int
 	rowPrefix, schemaPrefix string
@@ -85,8 +91,8 @@ const nameBytesMax = 255
 
 // Open returns a table, and creates it with all its indexes if it does not exist. The table needs no closing.
 //
-// An index that is new in the definition has no effect until BuildIndex. Open returns ErrMismatch if the table has
-// another primary key or codec, and ErrIndexNotReady if it lacks one of Definition.RequiredIndexes.
+// An index that is new in the definition needs BuildIndex; see also Definition.PendingIndexes. Open returns ErrMismatch
+// if the table has another primary key or codec, and ErrIndexNotReady if it lacks one of Definition.RequiredIndexes.
 func Open[R any](ctx context.Context, c *clerk.Clerk, definition Definition) (*Table[R], error) {
 	store, err := openRowStore(ctx, c, reflect.TypeFor[R](), definition)
 	if err != nil {
@@ -134,7 +140,8 @@ func newRowStore(c *clerk.Clerk, rowType reflect.Type, definition Definition) (_
 	t := &rowStore{
 		clerk: c, name: definition.Name, codec: definition.Codec,
 		rowType: indirect(rowType), indexes: map[string]index{},
-		required: slices.Clone(definition.RequiredIndexes), version: definition.Version, raising: make(chan struct{}, 1),
+		required: slices.Clone(definition.RequiredIndexes), pending: slices.Clone(definition.PendingIndexes),
+		version: definition.Version, raising: make(chan struct{}, 1),
 	}
 	if !definition.AllowOlderWriters {
 		t.versionMin = t.version
@@ -145,7 +152,7 @@ func newRowStore(c *clerk.Clerk, rowType reflect.Type, definition Definition) (_
 	if t.rowType.Kind() != reflect.Struct {
 		return nil, fmt.Errorf("the row type %v is not a struct", t.rowType)
 	}
-	if err := cmp.Or(checkName(t.name), t.checkVersioned()); err != nil {
+	if err := cmp.Or(checkName(t.name), t.checkVersioned(), t.declareShape(definition.DroppedFields)); err != nil {
 		return nil, err
 	}
 	if t.key, err = resolveFields(t.rowType, t.codec, definition.Key); err != nil {
@@ -161,16 +168,26 @@ func newRowStore(c *clerk.Clerk, rowType reflect.Type, definition Definition) (_
 			return nil, fmt.Errorf("index %q: %w", declared.Name, err)
 		}
 	}
-	for _, name := range t.required {
-		if _, declared := t.indexes[name]; !declared {
-			return nil, fmt.Errorf("the required index %q is not declared", name)
-		}
+	if err := t.checkIndexLists(); err != nil {
+		return nil, err
 	}
 	t.rowPrefix, t.schemaPrefix = t.subspace("row"), t.subspace("schema")
 	for i := range t.schemaKeys {
 		t.schemaKeys[i] = t.subspace("schema", i)
 	}
 	return t, nil
+}
+
+func (t *rowStore) checkIndexLists() error {
+	for _, name := range slices.Concat(t.required, t.pending) {
+		if _, declared := t.indexes[name]; !declared {
+			return fmt.Errorf("the required or pending index %q is not declared", name)
+		}
+		if slices.Contains(t.required, name) && slices.Contains(t.pending, name) {
+			return fmt.Errorf("the index %q is both required and pending", name)
+		}
+	}
+	return nil
 }
 
 // checkVersioned fails if the definition's version cannot protect the fields of the row type.

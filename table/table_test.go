@@ -62,6 +62,7 @@ func TestInvalidDefinitions(t *testing.T) {
 		Tags []string
 	}
 	id := []string{"ID"}
+	age := []string{"age"}
 	for want, definition := range map[string]Definition{
 		"1 to 255 bytes":    {Key: id},
 		"UTF-8":             {Name: "\xff", Key: id},
@@ -74,6 +75,8 @@ func TestInvalidDefinitions(t *testing.T) {
 		"declared twice":    {Name: "t", Key: id, Indexes: []Index{byAge, byAge}},
 		"version is -1":     {Name: "t", Key: id, Version: -1},
 		"is not declared":   {Name: "t", Key: id, RequiredIndexes: []string{"age"}},
+		`index "x" is not`:  {Name: "t", Key: id, PendingIndexes: []string{"x"}},
+		"both required":     {Name: "t", Key: id, Indexes: []Index{byAge}, RequiredIndexes: age, PendingIndexes: age},
 		`index ""`:          {Name: "t", Key: id, Indexes: []Index{{Fields: id}}},
 	} {
 		_, err := Open[row](t.Context(), nil, definition)

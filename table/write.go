@@ -12,8 +12,12 @@ import (
 )
 
 // Put inserts a row, or replaces the one with the same primary key, and updates the indexes. It returns a
-// *DuplicateError if the row violates a unique index, and ErrMismatch if the table has an index that the definition
-// lacks, or a higher version.
+// *DuplicateError if the row violates a unique index, and ErrIndexNotReady if one cannot be checked yet. It returns
+// ErrMismatch if the table has an index that the definition lacks, or a higher version.
+//
+// With the default codec, Put keeps the stored fields that R lacks, at any depth, except Definition.DroppedFields. It
+// returns ErrMismatch if they are in a slice that it changes, or in a value that it removes. To replace a row with all
+// its fields, Delete it first. A string that is not valid UTF-8 is ErrInvalid.
 //
 // A write that fails is never applied in part: either the transaction's writes are unchanged, or it cannot commit.
 func (t *Table[R]) Put(ctx context.Context, tx *clerk.Txn, row R) error {
@@ -67,6 +71,7 @@ type rowWrite struct {
 	encoded  []byte
 	expires  txn.Timestamp // 0 unless Rewrite keeps an expiry
 	replaced clerk.Value   // the stored row
+	merged   []byte        // encoded, with the unknown fields of the stored row
 }
 
 func (t *Table[R]) writeRows(ctx context.Context, tx *clerk.Txn, kind writeKind, rows []R) error {
@@ -94,6 +99,9 @@ func (t *Table[R]) encode(kind writeKind, row R) (rowWrite, error) {
 		return rowWrite{kind: kind, key: key}, err
 	}
 	encoded, err := t.codec.Marshal(value.Addr().Interface())
+	if err == nil && t.shape != nil {
+		err = checkText(value, encoded)
+	}
 	if err != nil {
 		return rowWrite{}, fmt.Errorf("table: encode %s: %w", t.describe(key), err)
 	}
@@ -136,9 +144,15 @@ func (t *rowStore) planWrites(ctx context.Context, tx *clerk.Txn, writes []rowWr
 	if err != nil {
 		return writePlan{}, err
 	}
-	for _, w := range writes {
-		if err := t.checkWrite(b.indexes, w); err != nil {
+	for i, w := range writes {
+		if err := t.checkWrite(b, w); err != nil {
 			return writePlan{}, err
+		}
+		writes[i].merged = w.encoded
+		if w.kind == putRow && w.replaced.Present { // rule: FieldsKept
+			if writes[i].merged, err = t.keepUnknown(w.key, w.replaced.Bytes, w.encoded); err != nil {
+				return writePlan{}, err
+			}
 		}
 	}
 	entries, err := t.planEntries(ctx, tx, b.indexes, writes)
@@ -149,9 +163,9 @@ func (t *rowStore) applyWrites(tx *clerk.Txn, plan writePlan) (err error) {
 	for _, w := range plan.rows {
 		switch {
 		case w.expires != 0:
-			err = tx.PutUntil(w.key, w.encoded, w.expires)
+			err = tx.PutUntil(w.key, w.merged, w.expires)
 		case w.kind != deleteRow:
-			err = tx.Put(w.key, w.encoded)
+			err = tx.Put(w.key, w.merged)
 		case w.replaced.Present:
 			err = tx.Delete(w.key)
 		}
@@ -183,16 +197,17 @@ func (t *rowStore) readReplaced(ctx context.Context, tx *clerk.Txn, writes []row
 }
 
 // checkWrite makes the checks that concern only one row.
-func (t *rowStore) checkWrite(indexes []*boundIndex, w rowWrite) error {
+func (t *rowStore) checkWrite(b *binding, w rowWrite) error {
 	if w.kind == deleteRow {
 		return nil
 	}
 	if w.replaced.Present && w.kind == insertRow {
 		return &DuplicateError{Table: t.name, detail: t.describe(w.key) + " exists"}
 	}
-	if w.replaced.Present { // rule: FieldsKept
-		if err := t.checkFieldsKept(w.key, w.replaced.Bytes); err != nil {
-			return err
+	for _, x := range b.unenforced {
+		if t.changesEntry(x, w) { // rule: UniqueReady
+			return fmt.Errorf("%w: cannot check %s against the unique index %q; call BuildIndex, or list the index in "+
+				"Definition.PendingIndexes to write without that check", ErrIndexNotReady, t.describe(w.key), x.Name)
 		}
 	}
 	decoded, err := t.unmarshal(w.key, w.encoded)
@@ -200,10 +215,25 @@ func (t *rowStore) checkWrite(indexes []*boundIndex, w rowWrite) error {
 		return err
 	}
 	err = t.checkRoundTrip(t.key, w, decoded)
-	for _, x := range indexes {
+	for _, x := range b.indexes {
 		err = cmp.Or(err, t.checkRoundTrip(x.entryFields, w, decoded))
 	}
 	return err
+}
+
+// changesEntry reports whether a write gives a row values in an index that it did not have. No other write can cause a
+// duplicate.
+func (t *rowStore) changesEntry(x index, w rowWrite) bool {
+	next, err := x.Fields.packRow("", w.row)
+	if err != nil || next == "" || !w.replaced.Present {
+		return err != nil || next != ""
+	}
+	replaced, err := t.unmarshal(w.key, w.replaced.Bytes)
+	if err != nil {
+		return true
+	}
+	current, _ := x.Fields.packRow("", replaced)
+	return current != next
 }
 
 // checkRoundTrip fails if the codec changes a field of a key. The next write finds the row's entries by decoding it,

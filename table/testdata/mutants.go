@@ -24,6 +24,8 @@ const (
 	RuleSearchReadsCursor = ruleSearchReadsCursor
 	RuleRowVersion        = ruleRowVersion
 	RuleFieldsKept        = ruleFieldsKept
+	RuleSameAfterMerge    = ruleSameAfterMerge
+	RuleUniqueReady       = ruleUniqueReady
 	RuleRaisedFirst       = ruleRaisedFirst
 )
 

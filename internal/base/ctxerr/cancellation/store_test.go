@@ -28,7 +28,7 @@ import (
 type row struct{ ID, Badge int }
 
 func definition(name string, indexes ...string) table.Definition {
-	result := table.Definition{Name: name, Key: []string{"ID"}}
+	result := table.Definition{Name: name, Key: []string{"ID"}, PendingIndexes: indexes}
 	for _, index := range indexes {
 		result.Indexes = append(result.Indexes, table.Index{Name: index, Fields: []string{"Badge"}, Unique: true})
 	}
