@@ -24,6 +24,7 @@
 #            load while slots move. A node of the release joins a cluster of this tree.
 #   backup   Both versions add to one backup destination, and each restores it into nodes of the other.
 #   python   The release's Python client passes its own tests against the gateway and the nodes of this tree.
+#   gateways A gateway of this tree accepts the `seen` strings of the latest release's, which responds to today's with 200 or 409.
 #   tables   Programs built with the release and with this tree write one table with different structs, while nodes restart. Its indexes stay
 #            correct. Each respects a version that the other has given the table; 1.0.0, which has no versions, is refused.
 # Without a RELEASE, checks that mostly repeat others are left out: api runs only for the latest release, which is compatible with the earlier
@@ -43,7 +44,7 @@ ports_each=9 # the most that a scenario needs
 latest=c57c087b
 earlier=$(basename -s .tar.gz cluster/testdata/releases/*.tar.gz | grep -vx "$latest" | xargs)
 known="$earlier $latest"
-all_steps="api programs joined wire rolling upgrade moves backup python tables names chart"
+all_steps="api programs joined wire rolling upgrade moves backup python gateways tables names chart"
 releases=() steps=() thorough=true
 for argument in "$@"; do
   if [[ " $all_steps " = *" $argument "* ]]; then
@@ -547,6 +548,28 @@ python_client() { # python_client RELEASE
   echo "the Python client of $1 passes its tests with today's gateway"
 }
 
+gateways() { # gateways RELEASE
+  local old=127.0.0.1:${ports[1]} new=127.0.0.1:${ports[2]} request
+  run "$work/$1-viewline" 1 start --dir "$directory/node" --listen "127.0.0.1:${ports[0]}" --http "$old"
+  run "$work/today" 2 gateway --coordinators "127.0.0.1:${ports[0]}" --listen "$new"
+  local curl=(curl --silent --show-error --noproxy '*')
+  for gateway in "$old" "$new"; do
+    "${curl[@]}" --fail --retry 60 --retry-delay 1 --retry-all-errors -X PUT -H "Idempotency-Key: $gateway" -d 1 "$gateway/v1/keys/view1"
+  done
+  commit_status() { # commit_status READ-AT COMMIT-AT REQUEST
+    local seen
+    seen=$("${curl[@]}" --fail -d "$3" "$1/v1/read" | grep -o '"seen":"[^"]*"' | cut -d: -f2)
+    "${curl[@]}" -o /dev/null -w '%{http_code}' -d "{\"seen\": [$seen], \"writes\": [{\"op\": \"delete\", \"key\": \"a\"}]}" "$2/v1/commit"
+  }
+  for request in '{}' '{"keys": ["view1", "absent"]}' '{"ranges": [{"prefix": "view"}]}' \
+    '{"ranges": [{"prefix": "", "keys_only": true, "reverse": true, "limit": 2}]}'; do
+    echo "$request"
+    commit_status "$old" "$new" "$request" | grep -x 200
+    commit_status "$new" "$old" "$request" | grep -xE '200|409'
+  done
+  echo "the gateways of $1 and of today understand each other's reads"
+}
+
 whole() { # waits until every replica has caught up
   for _ in $(seq 300); do
     "$work/today" status >"$directory/status" 2>&1 && grep -q '^Every group can lose' "$directory/status" && return
@@ -615,7 +638,7 @@ for release in $known; do
       api "$release" & # on the left of ||, it would ignore set -e
       wait $! || { echo "FAILED: api $release" && touch "$work/failed"; }
       ;;
-    programs | names | chart)
+    programs | names | chart | gateways)
       if [ "$release" = "$latest" ]; then scenarios+=("$step $release"); fi
       ;;
     moves) # clients do not depend on the backend, so each release gets one

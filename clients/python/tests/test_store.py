@@ -32,6 +32,32 @@ class APITest(StoreTest):
             self.assertEqual(next(watch).changes, (Change(self.key, "é".encode()),))
             self.assertEqual(next(watch).changes, (Change(self.key, None, expired=True),))
 
+    def test_commit_validates_the_version_and_the_expiry(self):
+        def delete_if_it_expires(tx):
+            runs.append(tx.get_item(self.key))
+            if len(runs) == 1:
+                self.db.put(self.key, "same")
+            if runs[-1].expires:
+                tx.delete(self.key)
+
+        runs = []
+        self.db.put(self.key, "same", ttl=3600)
+        self.db.transact(delete_if_it_expires)
+        self.assertEqual((len(runs), self.db.get(self.key)), (2, b"same"))
+
+    def test_ranges_skip_the_idempotency_records(self):
+        def clear(tx):
+            tx.put(own, "2")
+            self.assertEqual(list(tx.scan_keys("viewline")), [])
+            tx.delete_prefix("viewline")
+            return tx.get_many([stored, own]), dict(tx.scan(stored))
+
+        stored = b"viewline/idempotency/" + self.key
+        own = stored + b"own"
+        self.db.put(stored, "1")
+        self.assertEqual(self.db.transact(clear), ([b"1", b"2"], {stored: b"1", own: b"2"}))
+        self.assertEqual(self.db.get_many([stored, own]), [b"1", b"2"])
+
     def test_versions_and_expiry(self):
         def write(tx, ttl):
             tx.put(self.key, "1", ttl=ttl)

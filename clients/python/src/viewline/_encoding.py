@@ -34,6 +34,11 @@ def decode_optional(data: str | JSON | None) -> bytes | None:
     return None if data is None else decode(data)
 
 
+# The default range of the gateway's idempotency records.
+_RECORDS_START = b"viewline/idempotency/"
+_RECORDS_END = b"viewline/idempotency0"
+
+
 class Range(NamedTuple):
     """The keys in [start, end). An end of None means no bound."""
 
@@ -51,6 +56,13 @@ class Range(NamedTuple):
 
     def contains(self, key: bytes) -> bool:
         return self.start <= key and (self.end is None or key < self.end)
+
+    def covers(self, key: bytes) -> bool:
+        """Report whether a scan or a delete of the range includes a key. It skips records unless it lies among them."""
+        if key.startswith(_RECORDS_START):
+            is_inside = self.start >= _RECORDS_START and self.end is not None and self.end <= _RECORDS_END
+            return is_inside and self.contains(key)
+        return self.contains(key)
 
     def is_empty(self) -> bool:
         return not self.contains(self.start)

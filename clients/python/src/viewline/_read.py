@@ -98,7 +98,7 @@ class Reader(abc.ABC):
     def get_item(self, key: str | bytes) -> Item | None:
         """Return a key's value with its version and expiry, or None if it is absent.
 
-        A transaction must call this before it writes the key. Its commit validates only the value.
+        A transaction must call this before it writes the key. Its commit validates the version and the expiry too.
         """
         response = self._read_key(to_bytes(key))
         (item,) = response["keys"]

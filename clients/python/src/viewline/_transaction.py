@@ -157,7 +157,7 @@ class Transaction(Reader):
         if not bounds.is_empty():
             self._request["writes"].append({"op": "delete_range", **bounds.to_json()})
             self._deleted_ranges.append(bounds)
-            self._writes = {key: writes for key, writes in self._writes.items() if not bounds.contains(key)}
+            self._writes = {key: writes for key, writes in self._writes.items() if not bounds.covers(key)}
 
     def _get(self, keys: list[bytes]) -> list[bytes | None]:
         self._check_active()
@@ -189,7 +189,7 @@ class Transaction(Reader):
     def _is_overwritten(self, key: bytes) -> bool:
         if key in self._writes and self._writes[key][0].overwrites():
             return True
-        return any(bounds.contains(key) for bounds in self._deleted_ranges)
+        return any(bounds.covers(key) for bounds in self._deleted_ranges)
 
     def _value(self, key: bytes) -> bytes | None:
         value = None if self._is_overwritten(key) else self._fetched[key]
@@ -199,7 +199,7 @@ class Transaction(Reader):
 
     def _scan(self, scan: Scan) -> Source:
         self._check_active()
-        written = {key for key in self._writes if scan.bounds.contains(key)}
+        written = {key for key in self._writes if scan.bounds.covers(key)}
         present = sorted((key for key in written if self._writes[key][-1].op != "delete"), reverse=scan.reverse)
         values = [b""] * len(present) if scan.keys_only else [value or b"" for value in self._get(present)]
         deleted = tuple(self._deleted_ranges)
@@ -209,7 +209,7 @@ class Transaction(Reader):
             for key, value in read_range(self._read, rest):
                 while own and (own[0][0] < key) != rest.reverse:
                     yield own.popleft()
-                if key not in written and not any(bounds.contains(key) for bounds in deleted):
+                if key not in written and not any(bounds.covers(key) for bounds in deleted):
                     yield key, value
             yield from own
 

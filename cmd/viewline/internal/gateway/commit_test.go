@@ -196,16 +196,17 @@ func TestAClientExtendsTheLifetimeOfItsRecord(t *testing.T) {
 
 func TestADelayedCopyOfARejectedRequestDoesNotCommit(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		f.put("count", "1")
 		for status, body := range map[int]string{
-			409: dependent(f.read(`{"keys": ["count"]}`).Seen),
+			409: dependent(f.read(`{"keys": ["flag"]}`).Seen), // only an absence can return
 			412: `{"expect": [{"key": "count", "value": "1"}], "writes": [{"op": "delete", "key": "count"}]}`,
 			422: increment,
 		} {
 			header := fmt.Sprint("Idempotency-Key: ", status)
 			f.put("count", "text")
+			f.put("flag", "")
 			first := f.commit(status, body, header)
 			require.Equal(t, "not_applied", first.field("outcome"))
+			f.do(200, "DELETE", "/v1/keys/flag", "")
 			f.put("count", "1")
 			require.Equal(t, first.body, f.commit(status, body, header).body)
 			require.Equal(t, "1", f.get("count"))

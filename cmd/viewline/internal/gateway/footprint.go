@@ -35,7 +35,7 @@ func (c *call) readFootprint(request *readRequest) footprint {
 	var token readSet
 	if token.UnmarshalText([]byte(c.r.Header.Get(turnHeader))) == nil && request.At != 0 {
 		for _, past := range c.turns.readsOf(token.sum, c.entry) {
-			f.addReads(&past.readSet)
+			f.addReads(&past)
 		}
 	}
 	return f

@@ -369,10 +369,9 @@ func TestAJobEndsWithoutItsClient(t *testing.T) {
 	})
 }
 
-// The commit has no token, so only a record keeps a delayed copy from committing when the value returns.
+// The commit has no token, so only a record keeps a delayed copy from committing when the key is absent again.
 func TestACommitThatOpensATurnRecordsItsConflict(t *testing.T) {
 	onBackends(t, 1, func(t *testing.T, f *fixture) {
-		f.put("k", "0")
 		run := turnClient{seen: []string{f.read(`{"keys": ["k"]}`).Seen}}
 		body, c := run.body(putNumber("done", 1)), f.newCall(time.Minute)
 		f.put("k", "1")
@@ -381,7 +380,7 @@ func TestACommitThatOpensATurnRecordsItsConflict(t *testing.T) {
 		f.requireTurns(1)
 		f.do(200, "POST", "/v1/release", "", turnHeader+": "+r.field("turn"))
 		require.Empty(t, f.commit(409, body, turnHeader+": new").field("turn"), "only a described call gets a turn")
-		f.put("k", "0")
+		f.do(200, "DELETE", "/v1/keys/k", "")
 		require.Equal(t, 409, c.post("/v1/commit", body, "Idempotency-Key: 1", turnHeader+": new").status)
 		f.do(404, "GET", "/v1/keys/done", "")
 

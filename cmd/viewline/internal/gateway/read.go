@@ -168,16 +168,13 @@ func (c *call) readSnapshot(ctx context.Context, request *readRequest) (*reader,
 // reader builds the response to a read.
 type reader struct {
 	response     readResponse
-	found        fingerprint // of the keys and values
-	versions     fingerprint // of their versions and expiries
+	found        findings
 	items, bytes int
 	encodedBytes int // of the keys and values in JSON
 }
 
 func newReader() *reader {
-	return &reader{
-		found: newFingerprint(), versions: newFingerprint(), response: readResponse{Keys: []item{}, Ranges: []page{}},
-	}
+	return &reader{found: newFindings(), response: readResponse{Keys: []item{}, Ranges: []page{}}}
 }
 
 func (r *reader) read(ctx context.Context, s *clerk.Snapshot, request *readRequest) error {
@@ -207,8 +204,7 @@ func (r *reader) read(ctx context.Context, s *clerk.Snapshot, request *readReque
 }
 
 func (r *reader) add(object clerk.Object, hasValue bool) item {
-	r.found.addItem(object.OID, object.Value, hasValue)
-	r.versions.addVersion(object)
+	r.found.add(object, hasValue)
 	r.items++
 	r.bytes += len(object.OID) + len(object.Value)
 	r.encodedBytes += strictjson.Bytes(object.OID).EncodedSize() + strictjson.Bytes(object.Value).EncodedSize()

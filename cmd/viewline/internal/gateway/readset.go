@@ -1,12 +1,12 @@
 package gateway
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
-	"hash"
 	"strings"
 
 	"github.com/viewline/viewline/clerk"
@@ -29,16 +29,28 @@ type readRange struct {
 	reverse, keysOnly bool
 }
 
+// objectReader is a transaction or a snapshot.
+type objectReader interface {
+	clerk.Reader
+	Objects(ctx context.Context, keys ...string) (map[string]clerk.Object, error)
+}
+
 // validate repeats the reads, and returns a conflict if their result has changed. In a transaction, the shards validate
 // them at commit, which also excludes phantoms. scanned is the memory that it then needs for the ranges.
-func (s *readSet) validate(ctx context.Context, from clerk.Reader) (scanned int, err error) {
-	found := newFingerprint()
-	values, err := from.GetMulti(callopt.WithSplitReads(ctx, false), s.keys...)
+func (s *readSet) validate(ctx context.Context, from objectReader) (scanned int, err error) {
+	found := newFindings()
+	found.isOld = !bytes.HasPrefix(s.sum[:], []byte(findingsTag))
+	if found.isOld {
+		ctx = callopt.IncludeRecords(ctx)
+	}
+	objects, err := from.Objects(callopt.WithSplitReads(ctx, false), s.keys...)
 	if err != nil {
 		return 0, err
 	}
-	for i, value := range values {
-		found.addItem(s.keys[i], value.Bytes, value.Present)
+	for _, key := range s.keys {
+		object, present := objects[key]
+		object.OID = key
+		found.add(object, present)
 	}
 	for _, r := range s.ranges {
 		scanned += len(r.From) + len(r.To) + keyOverheadBytes
@@ -47,7 +59,7 @@ func (s *readSet) validate(ctx context.Context, from clerk.Reader) (scanned int,
 				return 0, err
 			}
 			scanned += len(object.OID) + keyOverheadBytes
-			found.addItem(object.OID, object.Value, !r.keysOnly)
+			found.add(object, !r.keysOnly)
 		}
 		found.endRange()
 	}
@@ -56,36 +68,6 @@ func (s *readSet) validate(ctx context.Context, from clerk.Reader) (scanned int,
 			"retry the transaction from its first read (the read covered %s)", s.summary())
 	}
 	return scanned, nil
-}
-
-// pastRead identifies all results of a read. Its readSet alone has only what a commit depends on.
-type pastRead struct {
-	readSet
-	versions [sha256.Size]byte
-}
-
-// holdsAt reports whether the read has the same results in another snapshot, including versions and expiries.
-func (p *pastRead) holdsAt(ctx context.Context, s *clerk.Snapshot) (bool, error) {
-	again := newReader()
-	objects, err := s.Objects(callopt.WithSplitReads(ctx, false), p.keys...)
-	if err != nil {
-		return false, err
-	}
-	for _, key := range p.keys {
-		object, present := objects[key]
-		object.OID = key
-		again.add(object, present)
-	}
-	for _, r := range p.ranges {
-		for object, err := range s.Scan(ctx, r.Range, clerk.ScanOptions{Reverse: r.reverse, KeysOnly: r.keysOnly}) {
-			if err != nil {
-				return false, err
-			}
-			again.add(object, !r.keysOnly)
-		}
-		again.found.endRange()
-	}
-	return again.found.sum() == p.sum && again.versions.sum() == p.versions, nil
 }
 
 // summary names the first keys and ranges. The fingerprint does not tell which of them have changed.
@@ -170,25 +152,3 @@ func (s *readSet) UnmarshalText(text []byte) error {
 	}
 	return nil
 }
-
-// fingerprint hashes a sequence of items. Its encoding is unambiguous: different sequences hash different bytes.
-type fingerprint struct{ hash hash.Hash }
-
-func newFingerprint() fingerprint { return fingerprint{sha256.New()} }
-
-func (f fingerprint) addItem(key string, value []byte, hasValue bool) {
-	if !hasValue {
-		f.hash.Write(appendString([]byte{0}, key))
-		return
-	}
-	f.hash.Write(binary.AppendUvarint(appendString([]byte{1}, key), uint64(len(value))))
-	f.hash.Write(value)
-}
-
-func (f fingerprint) addVersion(object clerk.Object) {
-	f.hash.Write(binary.AppendUvarint(binary.AppendUvarint(nil, uint64(object.Version)), uint64(object.Expires)))
-}
-
-func (f fingerprint) endRange() { f.hash.Write([]byte{2}) }
-
-func (f fingerprint) sum() [sha256.Size]byte { return [sha256.Size]byte(f.hash.Sum(nil)) }

@@ -48,7 +48,7 @@ type turn struct {
 
 	// at is the snapshot of the client's current run, and seen is all that the run has read from it.
 	at   timestamp
-	seen []pastRead
+	seen []readSet
 
 	bytes int // its share of turnTable.bytes
 	idle  *time.Timer
@@ -192,7 +192,7 @@ func (table *turnTable) take(id turnID, entry *poolEntry) *turn {
 }
 
 // readsOf returns the reads of a parked turn's current run.
-func (table *turnTable) readsOf(id turnID, entry *poolEntry) []pastRead {
+func (table *turnTable) readsOf(id turnID, entry *poolEntry) []readSet {
 	table.mu.Lock()
 	defer table.mu.Unlock()
 	if t := table.parked[id]; t != nil && t.entry == entry {

@@ -257,7 +257,6 @@ func TestReadsInATurnShareASnapshot(t *testing.T) {
 	})
 }
 
-// A commit compares only values, but a client has also seen versions and expiries.
 func TestATurnDoesNotAdvancePastANewVersion(t *testing.T) {
 	onBackends(t, 1, func(t *testing.T, f *fixture) {
 		const lock = `{"op": "put", "key": "lock", "value": "me", "ttl": "1m"}`

@@ -128,7 +128,7 @@ func (c *call) readInTurn(ctx context.Context, request *readRequest) (r *reader,
 	}
 	t.at = 0
 	if continues {
-		t.at, t.seen = r.response.At, append(t.seen, pastRead{r.response.Seen, r.versions.sum()})
+		t.at, t.seen = r.response.At, append(t.seen, r.response.Seen)
 	}
 	return r, nil
 }
@@ -140,7 +140,11 @@ func (t *turn) readLatest(ctx context.Context, request *readRequest) (*reader, e
 		return nil, err
 	}
 	for _, seen := range t.seen {
-		if holds, err := seen.holdsAt(ctx, s); !holds {
+		_, err := seen.validate(ctx, s)
+		if isConflict(err) {
+			return nil, nil
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

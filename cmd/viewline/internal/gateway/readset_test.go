@@ -1,0 +1,67 @@
+package gateway
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestACommitValidatesVersionsAndExpiries(t *testing.T) {
+	reads := map[string]int{
+		`{"keys": ["k"]}`:                                  409,
+		`{"ranges": [{"prefix": "k"}]}`:                    409,
+		`{"ranges": [{"prefix": "k", "reverse": true}]}`:   409,
+		`{"ranges": [{"prefix": "k", "keys_only": true}]}`: 200,
+	}
+	onBackends(t, 1, func(t *testing.T, f *fixture) {
+		for read, status := range reads {
+			for _, rewrite := range []struct{ before, after string }{
+				{"k", "k"}, {"k?ttl=1h", "k"}, {"k", "k?ttl=1h"}, {"k?ttl=1m", "k?ttl=1h"},
+			} {
+				f.put(rewrite.before, "same")
+				body := dependent(f.read(read).Seen)
+				f.commit(200, body)
+				f.put(rewrite.after, "same")
+				f.commit(status, body)
+			}
+		}
+	})
+}
+
+// The gateway of 1.4.0 returned these strings for the keys view1 and viewline/idempotency/a.
+func TestReleasedReadSetsStayValid(t *testing.T) {
+	const (
+		keys     = "AYRop3o-TU8r36JO17cA-po_TXNpveMYVpZaf1oODDKoAAV2aWV3MQAGYWJzZW50"
+		values   = "AVR8D8g2Juyz_2GrYYDiYVgxHKjYv0qIsG1T3fpVKTBBAQR2aWV3BHZpZXg"
+		keysOnly = "ASUidGY8nHr-NKb_uJoin4DKTrZ8qmElklIvS9yNlF_4BwR2aWV3BHZpZXg"
+		nothing  = "AeOwxEKY_BwUmvv0yJlvuSQnrkHkZJuTTKSVmRt4UrhV"
+	)
+	run(t, func(t *testing.T, f *fixture) {
+		f.put("view1", "1")
+		f.put(DefaultIdempotencyPrefix+"a", "r")
+		f.commit(200, dependent(keys, values, keysOnly, nothing))
+		f.put("view1", "2")
+		f.commit(409, dependent(keys))
+		f.commit(409, dependent(values))
+		f.put("view2", "")
+		f.commit(409, dependent(keysOnly))
+		require.Equal(t, nothing, f.read(`{}`).Seen, "any other string without reads is the token of a turn")
+	})
+}
+
+func TestRangesSkipOnlyTheDefaultRecords(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		const all = `{"ranges": [{"prefix": "view"}]}`
+		f.put("view1", "")
+		read := f.read(all)
+		f.commit(200, increment, "Idempotency-Key: 1")
+		require.Len(t, f.read(all).Ranges[0].Items, 1)
+		f.commit(200, `{"seen": ["`+read.Seen+`"], "writes": [{"op": "delete_range", "prefix": "view"}]}`)
+		f.commit(200, increment, "Idempotency-Key: 1")
+		require.Equal(t, "1", f.get("count"))
+
+		custom := serve(t, f.cluster, Options{Clerk: f.cluster.ClerkOptions(), IdempotencyPrefix: "viewline/other/"})
+		custom.commit(200, increment, "Idempotency-Key: 1")
+		require.Len(t, custom.read(all).Ranges[0].Items, 1)
+	})
+}
