@@ -44,6 +44,16 @@ CHART_CASES = [
     (BACKUP, "fullnameOverride=other,enabled=true,global.a=b,leases=true,gateway.caSecret=ca,backup.keepFull=0"),
     (RESTORE, ",".join([*OPTIONAL.split(), "restore.location=/backups/b"])),
 ]
+# Whether the gateway serves plaintext with these values, or None if the chart refuses them.
+PLAINTEXT_CASES = {
+    "": None,
+    RESTORE: None,
+    "gateway.plaintext=false": None,
+    "gateway.plaintext=true": True,
+    "gateway.replicas=0": False,
+    "gateway.tlsSecret=https": False,
+    "gateway.tlsSecret=https,gateway.plaintext=true": False,
+}
 
 
 def output(*command):
@@ -172,7 +182,10 @@ def check_programs(old, new, old_binary, new_binary):
 def render(chart, values):
     """Return the lines of the manifests, each after the kind of its object and the keys above it."""
     lines = set()
-    text = output("helm", "template", "db", chart, "--set", "image=viewline", "--set", values.strip(","))
+    required = "image=viewline"
+    if "gateway.plaintext" in chart_values(chart):  # the default up to 1.4.0
+        required += ",gateway.plaintext=true"
+    text = output("helm", "template", "db", chart, "--set", required, "--set", values.strip(","))
     text = re.sub(r"(^| +)# .*|(?<=-restore-)\w+", "", text, flags=re.M)  # comments, and a hash of all values
     for manifest in text.split("---\n")[1:]:
         parents = [(-1, re.search(r"^kind: (\w+)", manifest, re.M)[1])]
@@ -195,17 +208,33 @@ def value_names(schema):
         yield from [f"{name}.{inner}" for inner in value_names(child)] or [name]
 
 
+def chart_values(chart):
+    return list(value_names(json.loads((Path(chart) / "values.schema.json").read_text())))
+
+
+def check_plaintext(chart):
+    """The gateway may serve plaintext only if a value says so."""
+    for values, may_serve in PLAINTEXT_CASES.items():
+        command = ["helm", "template", "db", chart, "--set", f"image=viewline,{values}".strip(",")]
+        result = subprocess.run(command, capture_output=True, text=True)
+        serves = None if "set gateway.tlsSecret" in result.stderr else "- --insecure" in result.stdout
+        if serves != may_serve or (serves is not None and result.returncode != 0):
+            yield f"the choice of plaintext with the values {values!r}"
+
+
 def check_chart(old, new):
     old /= "contrib/helm/viewline"
     new /= "contrib/helm/viewline"
-    for name in value_names(json.loads((old / "values.schema.json").read_text())):
+    for name in chart_values(old):
         if not any(re.search(rf"(^|,){name}\b", change) for _, change in CHART_CASES):
             sys.exit(f"add the released value {name} to CHART_CASES")
     yield from lost(effects, old, new)
+    yield from check_plaintext(new)
     with tempfile.TemporaryDirectory() as reused:  # helm upgrade --reuse-values ignores the new defaults
         shutil.copytree(new, reused, dirs_exist_ok=True)
         shutil.copy(old / "values.yaml", reused)
         yield from (f"with --reuse-values, {line}" for line in lost(effects, old, reused))
+        yield from (f"with --reuse-values, {line}" for line in check_plaintext(reused))
 
 
 if __name__ == "__main__":

@@ -66,8 +66,10 @@ gateway:
   # prints, or an existing Secret with the cluster's CA certificate under the key "ca.crt".
   caFingerprint: ""
   caSecret: ""
-  # An existing kubernetes.io/tls Secret, for HTTPS. Without it, callers' tokens and data are not encrypted.
+  # Required: an existing kubernetes.io/tls Secret, for HTTPS. Or set plaintext to true, so that a gateway without
+  # tlsSecret serves HTTP. Callers' tokens and data then cross the pod network unencrypted.
   tlsSecret: ""
+  plaintext: false
   # More flags for viewline gateway, such as --allow-host=store.example.org.
   extraArgs: []
   resources:

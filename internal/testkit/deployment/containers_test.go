@@ -93,7 +93,10 @@ func (c *containers) installAndUpgrade(tolerated disruption) {
 	})
 	c.checkOut(*current)
 	c.perform(procedure{"upgrade", tolerated, func() {
-		c.follow("Upgrade")
+		if c.engine == kubernetes { // the previous chart does not have this value
+			c.run("echo 'gateway: {plaintext: true}' >>settings.yaml")
+		}
+		c.follow("Upgrade", "--reset-then-reuse-values", "--reset-then-reuse-values --set gateway.plaintext=true")
 		require.NotContains(c, c.run("vl status -o json"), `"`+c.versionOf(*previous))
 	}})
 }

@@ -26,7 +26,7 @@ const (
 func newChartOperator(t *testing.T) *operator {
 	o := newOperator(t, kubernetes)
 	o.functions = "chart=" + *current + `/contrib/helm/viewline
-		render() { helm template "$1" $chart --set image=viewline:first --set "${@:2}"; }
+		render() { helm template "$1" $chart --set image=viewline:first,gateway.plaintext=true --set "${@:2}"; }
 		validate() { kubectl create --dry-run=server --validate=strict --warnings-as-errors -f -; }
 	`
 	return o
@@ -37,14 +37,14 @@ func TestKubernetesAcceptsTheChart(t *testing.T) {
 	for _, values := range []string{
 		"", optionalValues, backupValues, s3Values, s3Values + ",bootstrap=false,restore.location=s3://bucket",
 	} {
-		o.run("helm lint --strict $chart --set image=viewline --set '%s'; render %s '%[1]s' | validate",
-			values, strings.Repeat("a", 52))
+		o.run(`helm lint --strict $chart --set image=viewline,gateway.plaintext=true --set '%s'
+			render %s '%[1]s' | validate`, values, strings.Repeat("a", 52))
 	}
 	o.refuse("unknown field", `render db '' | sed s/fsGroup/group/ | validate`)
 	o.refuse("PodSecurity", `render db '' | sed s/ALL/KILL/ | validate`)
 	for _, value := range []string{
 		"image=", "nodes=2", "backend=paxos", "replicas=5", "leases=no", "electionTimeout=500", "electionTimeout=1sec",
-		"podAnnotations={a}", "gateway.caSecret=ca,gateway.caFingerprint=ab", "bootstrap=no",
+		"podAnnotations={a}", "gateway.caSecret=ca,gateway.caFingerprint=ab", "bootstrap=no", "gateway.plaintext=false",
 		"bootstrap=true,restore.location=s3://bucket", "restore.location=/backups,bootstrap=false",
 		"backup.location=/backups,backup.schedule=@daily",
 		"backup.location=/backups/../tmp,backup.claim=backups,backup.schedule=@daily",
@@ -76,7 +76,8 @@ func TestKubernetesValuesKeepTheirMeaning(t *testing.T) {
 		}
 		released := o.run("%s", pods)
 		for _, flags := range []string{"--reuse-values --set nodes=7", "--reset-then-reuse-values"} {
-			require.Contains(t, o.run("helm upgrade -n old db $chart %s", flags), "Set image too")
+			notes := o.run("helm upgrade -n old db $chart --set gateway.plaintext=true %s", flags)
+			require.Contains(t, notes, "Set image too")
 			require.Equal(t, released, o.run("%s", pods), flags)
 		}
 		o.run("helm uninstall -n old db")

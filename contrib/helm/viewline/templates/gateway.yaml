@@ -2,6 +2,9 @@
 {{- $name := print (include "viewline.name" .) "-gateway" -}}
 {{- $host := print $name "." .Release.Namespace -}}
 {{- $tls := .Values.gateway.tlsSecret -}}
+{{- if and .Values.gateway.replicas (not $tls) (not .Values.gateway.plaintext) -}}
+{{- fail "set gateway.tlsSecret to a TLS Secret, or gateway.plaintext=true to send tokens and data unencrypted" -}}
+{{- end -}}
 {{- if not (.Values.restore).location }}
 apiVersion: v1
 kind: Service
@@ -59,7 +62,7 @@ spec:
             {{- if $tls }}
             - --tls-cert=/run/secrets/tls/tls.crt
             - --tls-key=/run/secrets/tls/tls.key
-            {{- else }}
+            {{- else if .Values.gateway.plaintext }}
             - --insecure # allows plaintext HTTP; connections to the nodes still use TLS
             - --allow-host={{ $name }},{{ $host }},{{ $host }}.svc,{{ $host }}.svc.{{ .Values.clusterDomain }}
             {{- end }}
