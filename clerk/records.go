@@ -3,6 +3,7 @@ package clerk
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/viewline/viewline/internal/callopt"
 )
@@ -10,14 +11,14 @@ import (
 // The gateway's idempotency records are ordinary keys to the shards. The clerk keeps them out of every range that does
 // not lie inside their prefix, so that an application neither sees nor deletes them by accident.
 
-// records is the range of the gateway's records.
-var records = Prefix(callopt.RecordPrefix)
+// The bounds of Prefix(callopt.RecordPrefix).
+const recordsFrom, recordsTo = callopt.RecordPrefix, "viewline/idempotency0"
 
-func isInsideRecords(r Range) bool { return r.From >= records.From && r.To != "" && r.To <= records.To }
+func isInsideRecords(r Range) bool { return r.From >= recordsFrom && r.To != "" && r.To <= recordsTo }
 
 // skipsRecords reports whether a range overlaps the records, and must leave them out.
 func skipsRecords(ctx context.Context, r Range) bool {
-	overlaps := r.From < records.To && (r.To == "" || r.To > records.From)
+	overlaps := r.From < recordsTo && (r.To == "" || r.To > recordsFrom)
 	return overlaps && !isInsideRecords(r) && !callopt.IncludesRecords(ctx)
 }
 
@@ -33,12 +34,12 @@ func partsOf(ctx context.Context, within Range, reverse bool) scanParts {
 	if !skipsRecords(ctx, within) {
 		return scanParts{first: within}
 	}
-	below := Range{From: within.From, To: records.From}
-	above := Range{From: records.To, To: within.To}
+	below := Range{From: within.From, To: recordsFrom}
+	above := Range{From: recordsTo, To: within.To}
 	switch {
-	case within.From >= records.From:
+	case within.From >= recordsFrom:
 		return scanParts{first: above}
-	case within.To != "" && within.To <= records.To:
+	case within.To != "" && within.To <= recordsTo:
 		return scanParts{first: below}
 	case reverse:
 		return scanParts{first: above, second: below, hasSecond: true}
@@ -55,6 +56,7 @@ func recordFilter(ctx context.Context, ranges []Range) func(Event) bool {
 	}
 	inside := slices.DeleteFunc(slices.Clone(ranges), func(r Range) bool { return !isInsideRecords(r) })
 	return func(e Event) bool {
-		return records.Contains(e.OID) && !slices.ContainsFunc(inside, func(r Range) bool { return r.Contains(e.OID) })
+		contains := func(r Range) bool { return r.Contains(e.OID) }
+		return strings.HasPrefix(e.OID, callopt.RecordPrefix) && !slices.ContainsFunc(inside, contains)
 	}
 }
