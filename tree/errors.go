@@ -32,6 +32,8 @@ var (
 	ErrName = sentinel.New("tree: bad tree name")
 	// ErrSessionExpired means that a session has expired, was closed or never existed.
 	ErrSessionExpired = sentinel.New("tree: session expired")
+	// ErrNotPurged means that RemoveAll has removed its subtree, but not yet deleted all keys of removed nodes.
+	ErrNotPurged = sentinel.New("tree: the subtree is removed, but some of its keys are still stored")
 	// ErrCorrupt means that a key of the tree has a value that this package did not write.
 	ErrCorrupt = sentinel.New("tree: corrupt record")
 )

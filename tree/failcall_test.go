@@ -2,6 +2,7 @@ package tree
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -35,7 +36,11 @@ func TestRemoveAllWithFailedCalls(t *testing.T) {
 		f.create("/a", "/a/b")
 		err := in.Do(t, func(ctx context.Context) error { return f.RemoveAll(ctx, "/a") })
 		if err != nil {
-			require.Contains(t, [][]string{paths, {"/other"}}, f.all(), "the subtree disappears atomically")
+			left := f.all()
+			require.Contains(t, [][]string{paths, {"/other"}}, left, "the subtree disappears atomically")
+			if !errors.Is(err, clerk.ErrOutcomeUnknown) {
+				require.Equal(t, len(left) == 1, errors.Is(err, ErrNotPurged), "%v", err)
+			}
 			require.NoError(t, f.RemoveAll(f.ctx, "/a"))
 		}
 		require.Equal(t, []string{"/other"}, f.all())

@@ -3,6 +3,8 @@ package tree
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/viewline/viewline/clerk"
 )
@@ -15,8 +17,8 @@ const (
 
 // RemoveAll removes a node and all its descendants. A node that does not exist is not an error.
 //
-// The subtree disappears atomically, in the first transaction. More transactions then delete its keys. If they are
-// interrupted, the next RemoveAll of any path in the tree deletes the rest.
+// The subtree disappears atomically, in the first transaction. More transactions then delete its keys. If they fail,
+// the error is an ErrNotPurged, and the next RemoveAll of any path in the tree deletes the rest.
 func (t *Tree) RemoveAll(ctx context.Context, path string) error {
 	parsed, err := parseMutable(path)
 	if err != nil {
@@ -32,7 +34,24 @@ func (t *Tree) RemoveAll(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	return t.purge(ctx)
+	if err := t.purge(ctx); err != nil {
+		return purgeError{err}
+	}
+	return nil
+}
+
+// purgeError is the ErrNotPurged of a failed purge.
+type purgeError struct{ cause error }
+
+// Error implements error.
+func (e purgeError) Error() string { return fmt.Sprintf("%v: %v", ErrNotPurged, e.cause) }
+
+// Is matches the cause, except for the errors that would deny or doubt the removal.
+func (e purgeError) Is(target error) bool {
+	outcomes := []error{
+		clerk.ErrAborted, clerk.ErrUnavailable, clerk.ErrOverloaded, clerk.ErrOutcomeUnknown, clerk.ErrOutcomeForgotten,
+	}
+	return target == ErrNotPurged || (!slices.Contains(outcomes, target) && errors.Is(e.cause, target))
 }
 
 // moveToTrash deletes a node, and records that its children are still to be deleted.

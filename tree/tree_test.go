@@ -339,7 +339,11 @@ func TestInterruptedRemoveAll(t *testing.T) {
 					cancel()
 				}
 			}}
-			require.ErrorIs(t, open(t, clustertest.ClerkWith(t, f.cluster, clerk.Options{Hooks: hooks})).RemoveAll(ctx, "/a"), context.Canceled)
+			err := open(t, clustertest.ClerkWith(t, f.cluster, clerk.Options{Hooks: hooks})).RemoveAll(ctx, "/a")
+			require.ErrorIs(t, err, context.Canceled)
+			require.ErrorIs(t, err, ErrNotPurged)
+			require.NotErrorIs(t, err, clerk.ErrUnavailable)
+			require.False(t, clerk.CanRetry(f.ctx, err), "a retry could remove a new subtree")
 			cancel()
 			require.Equal(t, []string{"/keep"}, f.all())
 			require.Greater(t, f.storedKeys(), 2)

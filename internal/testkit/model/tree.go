@@ -255,7 +255,9 @@ func (d *subtreeRemover) removeAll(ctx context.Context, w *Workload, c *client) 
 	})
 	d.first.Store(0)
 	err := c.tree.RemoveAll(ctx, root)
-	w.Tolerate("RemoveAll", err)
+	if !errors.Is(err, tree.ErrNotPurged) || errors.Is(err, tree.ErrCorrupt) {
+		w.Tolerate("RemoveAll", err)
+	}
 	if r.ts = txn.Timestamp(d.first.Load()); r.ts != 0 {
 		err = nil
 	} else if err == nil {

@@ -51,7 +51,7 @@ func errorValues() []error {
 		table.ErrDuplicate, table.ErrIndexNotReady, table.ErrInvalid, table.ErrMismatch,
 		tree.ErrCorrupt, tree.ErrEphemeral, tree.ErrExists, tree.ErrHasChildren, tree.ErrIntoItself,
 		tree.ErrMalformed, tree.ErrName, tree.ErrNoParent, tree.ErrNotFound, tree.ErrRevision,
-		tree.ErrSessionExpired,
+		tree.ErrNotPurged, tree.ErrSessionExpired,
 		manage.ErrNotManaged, manage.ErrOutcomeUnknown, manage.ErrRefused, manage.ErrUnavailable,
 		cluster.ErrBackend, cluster.ErrConfig, cluster.ErrDataMissing, cluster.ErrForce, cluster.ErrForceBackend,
 		cluster.ErrInUse, cluster.ErrJoin, cluster.ErrLayoutChanged, cluster.ErrOptions,
@@ -101,7 +101,7 @@ func cancellationErrors() []string {
 	return namesOf(
 		clerk.ErrUnavailable, clerk.ErrAborted, clerk.ErrOutcomeUnknown, clerk.ErrWatchStalled, &clerk.AbortedError{},
 		&clerk.UnknownError{}, &clerk.WatchStalledError{}, &tree.PathError{}, manage.ErrUnavailable,
-		replication.ErrOutcomeUnknown, &register.UnknownOutcomeError{},
+		replication.ErrOutcomeUnknown, &register.UnknownOutcomeError{}, tree.ErrNotPurged,
 	)
 }
 
