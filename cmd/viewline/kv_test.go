@@ -214,10 +214,9 @@ func testWriteWithoutCoordinatorQuorumIsUnavailable(t *testing.T) {
 }
 
 func testTxn(t *testing.T) {
-	got := execute(t, "put a 1\nput \"b c\" 'x'\nget a\nget none # a comment\ndelete a\nget a", "txn")
+	got := execute(t, "put a 1\nput \"b c\" `'x'`\nget a\nget none # a comment\ndelete a\nget a", "txn")
 	require.Equal(t, result{
 		out: "OID   VALUE\na     \"1\"\nnone  (not found)\na     (not found)\n",
-		err: "line 2: the quotes in 'x' are part of the word; use double quotes, as in Go\n",
 	}, got)
 	file := filepath.Join(t.TempDir(), "script")
 	require.NoError(t, os.WriteFile(file, []byte("get \"b c\""), 0o600))

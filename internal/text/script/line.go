@@ -2,7 +2,6 @@ package script
 
 import (
 	"fmt"
-	"slices"
 	"unicode/utf8"
 
 	"github.com/viewline/viewline/txn"
@@ -42,9 +41,6 @@ func (l Line) Hint() string { return encodingHint(l.text) + quotingHint(l.words)
 func (l Line) Warnings(number int) (warnings []string) {
 	if !utf8.ValidString(l.text) {
 		warnings = append(warnings, fmt.Sprintf("line %d is not valid UTF-8: its bytes are used unchanged", number))
-	}
-	if at := slices.IndexFunc(l.words, word.wronglyQuoted); at >= 0 {
-		warnings = append(warnings, fmt.Sprintf("line %d: the quotes in %.40s are part of the word; use double quotes, as in Go", number, l.words[at].text))
 	}
 	return warnings
 }

@@ -74,12 +74,10 @@ func TestParseAcceptsCommonEncodings(t *testing.T) {
 }
 
 func TestParseWarns(t *testing.T) {
-	s, err := Parse(strings.NewReader("put a 'x'\nput b “y”\nput c it's\nput d \"'z'\"\nput e M\xfcller\n"))
+	s, err := Parse(strings.NewReader("put a \"'x'\"\nput b `“y”`\nput c it's\nput d \"'z'\"\nput e M\xfcller\n"))
 	require.NoError(t, err)
 	require.Equal(t, []string{"'x'", "“y”", "it's", "'z'", "M\xfcller"}, []string{s.Steps[0].Value, s.Steps[1].Value, s.Steps[2].Value, s.Steps[3].Value, s.Steps[4].Value})
 	require.Equal(t, []string{
-		"line 1: the quotes in 'x' are part of the word; use double quotes, as in Go",
-		"line 2: the quotes in “y” are part of the word; use double quotes, as in Go",
 		"line 5 is not valid UTF-8: its bytes are used unchanged",
 	}, s.Warnings)
 }
@@ -99,6 +97,8 @@ func TestParseRejectsInvalidScripts(t *testing.T) {
 		{"reversed bounds", "add a 1 5 4", 1, "the lower bound 5 is above the upper bound 4"},
 		{"too few arguments", "put a", 1, "put takes 2 arguments, not 1"},
 		{"too many arguments", "get a b", 1, "get takes 1 argument, not 2"},
+		{"single quotes", "put a 'x'", 1, "ambiguous quotes in 'x'"},
+		{"typographic quotes", "get a\ndelete “y”", 2, "ambiguous quotes in “y”"},
 		{"single quotes around two words", "put a 'b c'", 1, "use double quotes to group words"},
 		{"UTF-16 without its mark", "g\x00e\x00t\x00 \x00a\x00", 1, "save the script as UTF-8"},
 		{"an open quote", `put a "b`, 1, "invalid quoted string"},

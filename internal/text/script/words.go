@@ -21,7 +21,7 @@ type word struct {
 // otherQuotes are quotation marks of shells and word processors, which this language does not use.
 const otherQuotes = "'\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb"
 
-// wronglyQuoted reports whether a word begins and ends with such quotation marks, which count as part of the word.
+// wronglyQuoted reports whether a word begins and ends with such quotation marks.
 func (w word) wronglyQuoted() bool {
 	first, size := utf8.DecodeRuneInString(w.text)
 	last, _ := utf8.DecodeLastRuneInString(w.text)
@@ -51,6 +51,10 @@ func split(line string, textKeys bool) (words []word, err error) {
 		}
 		if next, _ := utf8.DecodeRuneInString(line); line != "" && !unicode.IsSpace(next) {
 			return nil, fmt.Errorf("no space after a quoted string or a tuple, at %.40q", line)
+		}
+		if w.wronglyQuoted() {
+			return nil, fmt.Errorf("ambiguous quotes in %.40s: use double quotes instead, or around them to keep them",
+				w.text)
 		}
 		words = append(words, w)
 	}

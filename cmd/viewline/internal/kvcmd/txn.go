@@ -30,9 +30,9 @@ If the sum of an add is below LOWER or above UPPER, the script has no effect, an
 A bound of - is none, as in add seats 1 - 100.
 
 Quote a word that contains spaces as in Go: "two words", "a \"quote\"", "\x00". Back quotes work too,
-and have no escapes. Other quotes are part of the word. # starts a comment. The script is UTF-8, or
-UTF-16 as written by Windows. With --key-format text, a KEY or PREFIX may also be a tuple, as in
-get ("order", 12).
+and have no escapes. Other quotes around a word are an error. # starts a comment. The script is
+UTF-8, or UTF-16 as written by Windows. With --key-format text, a KEY or PREFIX may also be a tuple,
+as in get ("order", 12).
 
 Reads see the script's earlier writes. On a conflict the whole script is retried. The results of the
 reads are printed only after the commit, as a table or, with -o json, with the fields of viewline
