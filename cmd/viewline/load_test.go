@@ -78,17 +78,20 @@ func testVerifyAsJSON(t *testing.T) {
 	require.Equal(t, verified{&same, &different, []string{`"new" is not stored`}}, result)
 }
 
-// testLoadWarnsBeforeReplacing checks that load warns before it replaces another directory's listing, unless --name was
+// testLoadRefusesToReplace checks that load does not replace another directory's listing, unless --name was
 // given.
-func testLoadWarnsBeforeReplacing(t *testing.T) {
+func testLoadRefusesToReplace(t *testing.T) {
 	first, second := filepath.Join(t.TempDir(), "docs"), filepath.Join(t.TempDir(), "docs")
 	require.NoError(t, os.Mkdir(first, 0o755))
 	require.NoError(t, os.Mkdir(second, 0o755))
 	require.Equal(t, "", execute(t, "", "load", first).err)
 	require.Equal(t, "", execute(t, "", "load", second, "--name", "others").err)
 	got := execute(t, "", "load", second)
-	require.Equal(t, cli.ExitOK, got.code)
-	require.Equal(t, `warning: the listing "docs" of `+first+" is replaced by that of "+second+"; use --name NAME to keep both\n", got.err)
+	require.Equal(t, cli.ExitRefused, got.code)
+	require.Contains(t, got.err, `"docs" lists `+first)
+	require.Contains(t, got.err, "--name docs")
+	succeed(t, "", "verify", first)
+	require.Equal(t, "", execute(t, "", "load", second, "--name", "docs").err)
 	require.Equal(t, "", execute(t, "", "load", second).err)
 	require.Equal(t, "", execute(t, "", "load", first, "--name", "docs").err, "the name was chosen")
 }

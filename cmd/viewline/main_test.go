@@ -126,7 +126,7 @@ func testCommandsOnACluster(t *testing.T) {
 	testutil.Step(t, "tree", testTree)
 	testutil.Step(t, "load into a tree", testLoadIntoTree)
 	testutil.Step(t, "verify as JSON", testVerifyAsJSON)
-	testutil.Step(t, "load warns before replacing", testLoadWarnsBeforeReplacing)
+	testutil.Step(t, "load refuses to replace", testLoadRefusesToReplace)
 	testutil.Step(t, "wrong address", func(t *testing.T) { testWrongAddress(t, c) })
 	testutil.Step(t, "status", func(t *testing.T) { testStatus(t, c) })
 }

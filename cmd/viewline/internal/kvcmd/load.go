@@ -13,6 +13,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/backup/listing"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 // hintResumeLoad is the hint after an interrupted load or verify.
@@ -29,9 +30,9 @@ listing is for viewline verify.
 Each directory is stored in one transaction. The command can be interrupted and rerun: unchanged
 entries are not rewritten, and entries that no longer exist are removed.
 
-The listing is stored under the directory's base name. Loading another directory with the same base
-name replaces it, with a warning; use --name to keep both. DIR defaults to the source tree of the Go
-installation.
+The listing is stored under the directory's base name. Another directory with the same base name
+needs --name, which either keeps both listings or replaces the first. DIR defaults to the source
+tree of the Go installation.
 
 With --tree, the listing is stored in that metadata tree instead, with a node for each entry below
 the node /NAME. Programs can read it with package tree. The tree's other nodes are not changed.`,
@@ -41,11 +42,14 @@ the node /NAME. Programs can read it with package tree. The tree's other nodes a
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			return a.withTree(cmd, arguments, place, func(ctx context.Context, job *treeJob) error {
-				if err := a.warnIfReplacing(ctx, job); err != nil {
+				if err := job.checkOrigin(ctx); err != nil {
 					return err
 				}
 				report, err := job.stored.Load(ctx, job.source, listing.LoadOptions{Progress: job.progress, Origin: job.directory})
 				job.line.Clear()
+				if err != nil && report.Transactions > 0 {
+					return cli.AfterPartialEffect(err, hintResumeLoad)
+				}
 				if err != nil {
 					return err
 				}
@@ -65,14 +69,17 @@ func (f *listingFlags) register(command *cobra.Command) {
 	command.Flags().StringVar(&f.tree, "tree", "", "metadata tree that holds the listing, as a node for each entry (VIEWLINE_TREE)")
 }
 
-// warnIfReplacing warns before a listing replaces that of a different directory with the same base name.
-func (a *app) warnIfReplacing(ctx context.Context, job *treeJob) error {
-	origin, err := job.stored.Origin(ctx)
-	if err != nil || job.explicitName || origin == "" || origin == job.directory {
+// errNameTaken means that a load would replace the listing of a different directory with the same base name.
+var errNameTaken = cli.NewError(cli.ExitRefused, "the listing belongs to another directory", "")
+
+// checkOrigin returns an errNameTaken, unless the user has chosen the name.
+func (j *treeJob) checkOrigin(ctx context.Context) error {
+	origin, err := j.stored.Origin(ctx)
+	if err != nil || j.explicitName || origin == "" || origin == j.directory {
 		return err
 	}
-	fmt.Fprintf(a.Err, "warning: the listing %q of %s is replaced by that of %s; use --name NAME to keep both\n", job.name, origin, job.directory)
-	return nil
+	return cli.WithHint(fmt.Errorf("%w: %q lists %s", errNameTaken, j.name, origin),
+		"pass another --name to keep both, or to replace it: --name "+keytext.ShellQuote(j.name))
 }
 
 // treeJob is a load or a verification in progress.
