@@ -134,6 +134,9 @@ func (a *app) printIdentity(authority *certs.Authority, names certs.Names) error
 	if cli.IsTerminal(a.Out) {
 		return cli.Usagef("--out - prints a private key: pipe it into tar -x, and run exec without a terminal")
 	}
+	if err := a.ProtectOutput(); err != nil {
+		return err
+	}
 	files, err := authority.IssueFiles(names)
 	if err != nil {
 		return err

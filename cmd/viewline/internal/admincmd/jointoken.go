@@ -22,7 +22,6 @@ func (a *app) joinTokenCommand() *cobra.Command {
 		Long: `Create, list or revoke join tokens. Save a token in a file, and pass that to viewline start --token-file.
 Whoever has a valid token can gain full access to the cluster. A token is printed only once.
 
-  umask 077
   viewline nodes token --new >token       # for founding a cluster; lasts until it is revoked
   viewline nodes token --for 1h >token    # from a running cluster, for later nodes
 
@@ -40,7 +39,12 @@ Nodes that have joined are not affected when their token expires or is revoked.`
 		switch given := slices.DeleteFunc(slices.Clone(actions), func(name string) bool { return !flags.Changed(name) }); {
 		case len(given) != 1 || len(arguments) > 0:
 			return cli.Usagef("need exactly one of --new, --for DURATION, --list and --revoke ID")
-		case founding:
+		case founding || flags.Changed("for"):
+			if err := a.ProtectOutput(); err != nil {
+				return err
+			}
+		}
+		if founding {
 			return a.writeJoinToken(manage.NewToken())
 		}
 		return a.withManager(cmd, func(ctx context.Context, c *manage.Client) error {

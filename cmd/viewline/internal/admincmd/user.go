@@ -306,6 +306,9 @@ func withoutToken(user *grants.User, id string) (*grants.User, error) {
 }
 
 func (a *app) newToken(ctx context.Context, users *userClient, name string, ttl time.Duration) error {
+	if err := a.ProtectOutput(); err != nil {
+		return err
+	}
 	random := make([]byte, secretBytes)
 	_, _ = rand.Read(random) // it never fails
 	secret := hex.EncodeToString(random)

@@ -225,10 +225,7 @@ func (o *outputWriter) Write(text []byte) (int, error) {
 
 // IsTerminal reports whether a stream is connected to a terminal.
 func IsTerminal(stream any) bool {
-	if wrapped, ok := stream.(*outputWriter); ok {
-		stream = wrapped.Writer
-	}
-	file, ok := stream.(*os.File)
+	file, ok := fileOf(stream)
 	if !ok {
 		return false
 	}
