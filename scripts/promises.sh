@@ -506,11 +506,15 @@ backup() { # backup RELEASE NODE-BINARY CLIENT-BINARY
   if [ "$2" = "$work/today" ]; then
     case $1 in
     9fa2822 | aac153e8 | 3b84b0c5) ;;
-    c8f2caf8) mixed_chain "$3" "$destination" false ;; # its backups do not identify the shards' history
+    c8f2caf8 | 38d56346 | ea3f11d2) mixed_chain "$3" "$destination" false ;; # its backups are suspect
     *) mixed_chain "$3" "$destination" true ;;
     esac
   fi
-  "$2" backup verify "$destination"
+  if [ "$2" = "$work/today" ] && ! is_at_least c57c087b "$1"; then
+    refused 'backup: suspect' "$2" backup verify "$destination"
+  else
+    "$2" backup verify "$destination"
+  fi
   stop
   directory+=/restored
   set_up "$1" "$2" vr wal --for-restore

@@ -21,7 +21,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/server"
@@ -94,7 +93,7 @@ func TestBackupUsage(t *testing.T) {
 		{"restore x --at yesterday", `invalid --at "yesterday": must be a time`},
 		{"restore x --backend raft", "--backend needs a directory"},
 		{"restore x --into=", "--into needs a directory"},
-		{"restore x --into y --shards 0", "--shards must be from 1"},
+		{"restore x --into y --shards=-1", "--shards must be from 1"},
 		{"backup list s3:///x", "need s3://BUCKET/PREFIX"},
 		{"init --for-restore --join 1 --address 127.0.0.1:7101", "--for-restore cannot be used with --join"},
 	})
@@ -223,19 +222,29 @@ func testRestoreIntoADirectory(t *testing.T, backend string) {
 		"restore", location, "--into", directory, "--backend", backend, "--shards=2", "--identity=old", "--token=old",
 	}
 	want(cli.ExitNotFound, "there is no backup", restore...)
-	other := map[string]string{"vr": "raft", "raft": "vr"}[backend]
-	for _, flag := range []string{"--shards=3", "--backend=" + other, "--placement=hashtag", "--log=bbolt"} {
-		want(cli.ExitRefused, "with other flags", append(restore, flag)...)
-	}
 	founder := forRestore(directory, "127.0.0.1:9001")
 	founder.ForRestore, founder.Join, founder.Expect = false, []string{founder.Listen, "127.0.0.1:9002"}, 2
 	_, err := server.OpenStore(t.Context(), founder)
+	require.ErrorContains(t, err, "is being restored")
+	_, err = cluster.Open(t.Context(), directory, cluster.OpenOptions{Network: network})
 	require.ErrorContains(t, err, "is being restored")
 
 	source := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(source.Endpoints(), ","))
 	want(cli.ExitOK, "", "put", "a", "1")
 	want(cli.ExitOK, "", "backup", location)
+	parts, err := filepath.Glob(filepath.Join(location, "*.part"))
+	require.NoError(t, err)
+	require.NoError(t, os.Rename(parts[0], parts[0]+".away"))
+	want(cli.ExitVerification, "damaged", restore...)
+	require.NoError(t, os.Rename(parts[0]+".away", parts[0]))
+	other := map[string]string{"vr": "raft", "raft": "vr"}[backend]
+	for _, flag := range []string{"--shards=3", "--backend=" + other, "--placement=hashtag", "--log=bbolt"} {
+		want(cli.ExitRefused, "with other flags", append(restore, flag)...)
+	}
+	_, err = server.OpenStore(t.Context(), founder)
+	require.ErrorContains(t, err, "is being restored")
+
 	want(cli.ExitOK, "^restored .* 1 keys; a node can now start with --dir .*\nthe store has backend "+backend+
 		", 2 shards .*\nwarning: .*\n.* --backend vr --shards 1 --placement hash\n$", restore...)
 	want(cli.ExitRefused, "already contains a store\n.*new or empty directory", restore...)
@@ -246,48 +255,6 @@ func testRestoreIntoADirectory(t *testing.T, backend string) {
 	want(cli.ExitOK, "^1\n$", "get", "a")
 	want(cli.ExitOK, `(?s)("backend": "`+backend+`".*){3}`, "status", "-o", "json")
 	require.NoError(t, restored.Close())
-}
-
-// Backups by releases before 1.1.0 can lack writes, so each command that relies on one warns.
-func TestSuspectBackupWarnings(t *testing.T) { synctest.Test(t, testSuspectBackupWarnings) }
-
-func testSuspectBackupWarnings(t *testing.T) {
-	small, location := cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, tempdir.New(t)
-	source := startCluster(t, small)
-	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(source.Endpoints(), ","))
-	want := func(warning string, arguments ...string) {
-		t.Helper()
-		got := execute(t, "", arguments...)
-		require.Equal(t, cli.ExitOK, got.code, got.err)
-		require.Regexp(t, warning, got.err)
-		require.NotContains(t, got.out, "warning")
-	}
-	restore := func(warning string) {
-		t.Helper()
-		small.ForRestore = true
-		want(warning, "restore", location, "--coordinators", strings.Join(startCluster(t, small).Endpoints(), ","))
-	}
-	const none, suspect = "^$", ` a backup from \S+, made by a release before 1.1.0; such backups can lack writes`
-	want(none, "put", "a", "1")
-	old := backup.Options{Program: "1.0.0+3b84b0c5a1b2"}
-	_, err := backup.Run(t.Context(), clustertest.Clerk(t, source), backup.NewDirectory(location), old)
-	require.NoError(t, err)
-	manifest := filepath.Join(location, backup.ManifestFile)
-	data, err := os.ReadFile(manifest)
-	require.NoError(t, err)
-	data = bytes.ReplaceAll(data, []byte(`"terms"`), []byte(`"ignored"`)) // those releases recorded none
-	require.NoError(t, os.WriteFile(manifest, data, 0o600))
-	want("^warning: the location has"+suspect, "backup", "verify", location)
-	restore("^warning: this restore uses" + suspect)
-	want("^warning: a restore would use"+suspect, "backup", "list", location, "--max-age", "1h")
-	want("^warning: the location keeps"+suspect, "backup", "prune", location, "--keep-full", "1")
-
-	want("^warning: making a full backup", "backup", location, "--incremental")
-	want(none, "backup", location, "--incremental")
-	restore(none)
-	want(none, "backup", "list", location)
-	want(none, "backup", "prune", location, "--keep-full", "1")
-	want(none, "backup", "verify", location)
 }
 
 // A watch does not report the writes that force has undone, so an increment would keep them. Force is only for VR.

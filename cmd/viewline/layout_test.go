@@ -44,14 +44,13 @@ func TestRestoreAndStartReportAnotherLayout(t *testing.T) {
 			stop()
 
 			plain := tempdir.New(t)
-			got := execute(t, "", "restore", location, "--into", plain)
+			got := execute(t, "", "restore", location, "--into", plain, "--backend=vr", "--shards=1", "--placement=hash")
 			require.Contains(t, got.out, "the store has backend vr, 1 shard and hash placement\n")
 			require.Contains(t, got.err, "with: "+flags+"\n")
 			require.Equal(t, ignored, ignoredByStart(t, plain, flags))
 
 			same := tempdir.New(t)
-			restore := []string{"restore", location, "--into", same, "-o", "json"}
-			got = execute(t, "", append(restore, strings.Fields(flags)...)...)
+			got = execute(t, "", "restore", location, "--into", same, "-o", "json", "--backend=", "--shards=0")
 			require.Empty(t, got.err)
 			var result map[string]any
 			require.NoError(t, json.Unmarshal([]byte(got.out), &result))
@@ -59,6 +58,9 @@ func TestRestoreAndStartReportAnotherLayout(t *testing.T) {
 			require.Equal(t, result["original_layout"], result["layout"])
 			require.Empty(t, ignoredByStart(t, same, flags))
 			require.Equal(t, []string{"log"}, ignoredByStart(t, same, "--log bbolt"), "defaults are not compared")
+
+			explicit := []string{"restore", location, "--into", tempdir.New(t)}
+			require.Empty(t, execute(t, "", append(explicit, strings.Fields(flags)...)...).err)
 		})
 	}
 }
@@ -76,8 +78,14 @@ func TestLayoutFollowsTheRunningCluster(t *testing.T) {
 		succeed(t, "", "shard", "add")
 		succeed(t, "", "backup", location, "--incremental")
 		got := execute(t, "", "restore", location, "--into", tempdir.New(t))
+		require.Contains(t, got.out, "1 shard and range placement in 3 ranges")
+		got = execute(t, "", "restore", location, "--into", tempdir.New(t), "--placement", "hash")
+		require.Contains(t, got.out, "2 shards and hash placement")
 		require.Contains(t, got.err, `--shards 1 --placement range --key-format text --split m --split '"\xff"'`)
 		require.Contains(t, got.err, "afterwards, add 1 shard")
+		got = execute(t, "", "restore", location, "--into", tempdir.New(t), "--shards", "2")
+		require.Equal(t, cli.ExitUsage, got.code)
+		require.Contains(t, got.err, "the other flags default to the original's layout")
 
 		joiner := "--listen 127.0.0.1:9002 --join 127.0.0.1:9001 --shards 2 --backend raft --durability memory"
 		require.Equal(t, []string{"backend", "durability"}, ignoredByStart(t, tempdir.New(t), joiner))

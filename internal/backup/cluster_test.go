@@ -180,7 +180,7 @@ func testBackupAndRestore(t *testing.T, source *cluster.Cluster) {
 	stop, store := busy(t, connected), NewDirectory(tempdir.New(t))
 	var states []map[string]string
 	for i := range 3 {
-		done, err := Run(within(t), connected, store, Options{Incremental: i > 0, Program: "test"})
+		done, err := Run(within(t), connected, store, Options{Incremental: i > 0})
 		require.NoError(t, err)
 		objects, sum := stateAt(t, connected, done.Timestamp)
 		require.Equal(t, accounts*balance, sum)

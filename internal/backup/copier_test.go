@@ -15,6 +15,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/backup/order"
 	"github.com/viewline/viewline/internal/testutil"
@@ -308,7 +309,9 @@ func TestPendingValuesOfMixedSizes(t *testing.T) {
 func TestSuspectBackups(t *testing.T) {
 	for program, suspect := range map[string]bool{
 		"": true, "(devel)": true, "v0.0.0-20261218103000-80e8a3a1b2c3": true, "1.0.0-dev": true, "1.0.0+3b84b0c5a1b2": true,
-		"1.0.1": false, "1.0.1+80e8a3a1b2c3.dirty": false, "1.0.10": false, "1.1.0-dev": false, "2.0.0": false,
+		"1.0.1": true, "1.3.0+ea3f11d2a1b2": true, "1.4.0-dev": true, "1.4.0-dev+786af984a1b2.dirty": true,
+		"1.4.0": false, "1.4.0+c57c087ba1b2.dirty": false, "1.5.0-dev": false, "1.10.0": false, "2.0.0": false,
+		buildinfo.Current().String(): false,
 	} {
 		require.Equal(t, suspect, (&Backup{Program: program}).IsSuspect(), program)
 	}

@@ -20,5 +20,5 @@ func TestChecksumOmitsTheLayout(t *testing.T) {
 	decoded, err := decodeManifest(data, nil)
 	require.NoError(t, err)
 	require.Equal(t, without, decoded.Sum)
-	require.Equal(t, layout, layoutOf(decoded.Backups))
+	require.Equal(t, layout, LayoutOf(decoded.Backups))
 }

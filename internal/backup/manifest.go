@@ -70,22 +70,6 @@ type Backup struct {
 	IdempotencyKey string `json:"idempotency_key,omitempty"`
 }
 
-// IsSuspect reports whether the backup was written by a release before 1.1.0. Such a backup can lack writes although
-// its checksums match. Releases before 1.0.0 recorded no version number, and builds numbered 1.0.1 had the fix.
-func (b *Backup) IsSuspect() bool {
-	version := make([]int, 3)
-	_, err := fmt.Sscanf(b.Program, "%d.%d.%d", &version[0], &version[1], &version[2])
-	return err != nil || slices.Compare(version, []int{1, 0, 1}) < 0
-}
-
-// ReportSuspect calls report, unless that is nil, if any of the backups are suspect. It passes only those.
-func ReportSuspect(backups []Backup, report func([]Backup)) {
-	suspect := slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool { return !b.IsSuspect() })
-	if len(suspect) > 0 && report != nil {
-		report(suspect)
-	}
-}
-
 // File is a part of a Backup.
 type File struct {
 	Name  string `json:"name"`
@@ -197,6 +181,15 @@ func (m *Manifest) Until(at txn.Timestamp) ([]Backup, error) {
 	default:
 		return m.Backups[first:end], nil
 	}
+}
+
+// ReadChain reads the manifest, and returns the result of its Until.
+func ReadChain(ctx context.Context, store Store, at txn.Timestamp) ([]Backup, error) {
+	m, err := ReadManifest(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	return m.Until(at)
 }
 
 func filesOf(backups []Backup) (files []File) {

@@ -32,9 +32,9 @@ func history(t *testing.T, kinds string) memoryStore {
 	setProgram := func(_ context.Context, m Manifest) ([]Backup, error) {
 		backups := slices.Clone(m.Backups)
 		for i, kind := range kinds {
-			backups[i].Program = "1.1.0"
+			backups[i].Program = "1.4.0"
 			if kind == 'S' {
-				backups[i].Program = "1.0.0"
+				backups[i].Program = "1.3.0"
 			}
 		}
 		return backups, nil

@@ -11,7 +11,6 @@ import (
 	"github.com/viewline/viewline/internal/backup/bulk"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/operator/storelayout"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -33,10 +32,8 @@ type RestoreOptions struct {
 	ResetHistory func(ctx context.Context, floor txn.Timestamp) error
 	// Progress is called after each file, if it is not nil. It must not block.
 	Progress func(RestoreProgress)
-	// Suspect, if set, is called if the restore uses a backup for which Backup.IsSuspect is true.
-	Suspect func([]Backup)
-	// Original, if set, is called before the first write with the layout that the backup records, or with nil.
-	Original func(*storelayout.Layout)
+	// Admit, if set, is called with the chain of backups before the first write. Its error ends the restore.
+	Admit func([]Backup) error
 	// indexBytes replaces indexBytesMax in tests.
 	indexBytes int
 }
@@ -67,17 +64,12 @@ type restore struct {
 // Restore replaces the contents of a cluster by the newest backup at or before a timestamp, and compares the two. It changes nothing
 // unless all files of that backup are intact. No other client may write meanwhile.
 func Restore(ctx context.Context, c *clerk.Clerk, store Store, at txn.Timestamp, options RestoreOptions) (*Restored, error) {
-	manifest, err := ReadManifest(ctx, store)
+	chain, err := ReadChain(ctx, store, at)
+	if err == nil && options.Admit != nil {
+		err = options.Admit(chain)
+	}
 	if err != nil {
 		return nil, err
-	}
-	chain, err := manifest.Until(at)
-	if err != nil {
-		return nil, err
-	}
-	ReportSuspect(chain, options.Suspect)
-	if options.Original != nil {
-		options.Original(layoutOf(chain))
 	}
 	newest := chain[len(chain)-1]
 	r := &restore{

@@ -41,6 +41,7 @@ func addBackup(ctx context.Context, store Store, at txn.Timestamp, incremental b
 			}
 		}
 		b := Backup{Timestamp: at, Time: time.UnixMilli(int64(at.Millis())), Incremental: incremental, Files: w.files}
+		b.Program = firstReliable
 		return append(m.Backups, b), nil
 	}
 	return editManifest(ctx, store, edit{admit: admit, change: add})

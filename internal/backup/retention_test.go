@@ -139,7 +139,7 @@ func TestRetentionWithUnevenTimes(t *testing.T) {
 		now := time.Now()
 		var backups []Backup
 		for _, hours := range c.hoursAgo {
-			backups = append(backups, Backup{Time: now.Add(-time.Duration(hours) * time.Hour), Program: "1.2.0"})
+			backups = append(backups, Backup{Time: now.Add(-time.Duration(hours) * time.Hour), Program: "1.4.0"})
 		}
 		options := PruneOptions{KeepFull: 2, KeepSince: now.Add(-60 * time.Hour)}
 		first, _, err := firstKept(t.Context(), newMemoryStore(), backups, options)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
+	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/operator/storelayout"
 	"github.com/viewline/viewline/txn"
 )
@@ -23,8 +24,8 @@ const RateMin = 100_000
 // Options configure Run.
 type Options struct {
 	// Incremental reads only what has changed since the last backup in the store. If a file that this backup needs is
-	// missing or truncated, or the cluster may have lost writes that it contains, Run makes a full backup instead. It
-	// then calls BrokenChain, if set, with an ErrDamaged or an ErrRolledBack.
+	// missing, truncated or suspect, or the cluster may have lost writes that it contains, Run makes a full backup
+	// instead. It then calls BrokenChain, if set, with an ErrDamaged, an ErrSuspect or an ErrRolledBack.
 	Incremental bool
 	BrokenChain func(error)
 	// IdempotencyKey, if set, is the same for all attempts at one backup. If the store has an intact backup with this
@@ -36,7 +37,7 @@ type Options struct {
 	// Rate limits the bytes of keys and values read per second, with an extra 1,000 per key. It is 0 for no limit, or
 	// at least RateMin.
 	Rate int64
-	// Program is the version of the program, for the manifest.
+	// Program is the version of the program, for the manifest. The default is that of this build.
 	Program string
 	// Layout is that of the cluster, for the manifest. It may be nil.
 	Layout *storelayout.Layout
@@ -95,15 +96,15 @@ func Run(ctx context.Context, c *clerk.Clerk, store Store, options Options) (don
 	return done, nil
 }
 
-// earlierAttempt returns the last backup with the idempotency key, or nil if there is none or it is damaged. An
-// incremental backup does not stand in for a full one.
+// earlierAttempt returns the last backup with the idempotency key, or nil if there is none, or it is damaged or suspect.
+// An incremental backup does not stand in for a full one.
 func (o *Options) earlierAttempt(ctx context.Context, store Store, backups []Backup) (*Backup, error) {
 	for i, b := range slices.Backward(backups) {
 		if o.IdempotencyKey == "" || b.IdempotencyKey != o.IdempotencyKey || (b.Incremental && !o.Incremental) {
 			continue
 		}
 		err := verifyLast(ctx, store, backups[:i+1])
-		if errors.Is(err, ErrDamaged) {
+		if errors.Is(err, ErrDamaged) || errors.Is(err, ErrSuspect) {
 			break
 		}
 		if err != nil {
@@ -117,10 +118,13 @@ func (o *Options) earlierAttempt(ctx context.Context, store Store, backups []Bac
 	return nil, nil
 }
 
-// verifyLast reads the last of the backups, and checks that the other files of its chain exist.
+// verifyLast reads the last of the backups, and checks that its chain is reliable and has all its files.
 func verifyLast(ctx context.Context, store Store, backups []Backup) error {
 	chain, err := (&Manifest{Backups: backups}).Until(math.MaxUint64)
 	if err != nil {
+		return err
+	}
+	if err := CheckReliable(chain); err != nil {
 		return err
 	}
 	for _, file := range chain[len(chain)-1].Files {
@@ -152,12 +156,15 @@ func (o *Options) baseOf(ctx context.Context, c *clerk.Clerk, store Store, m *Ma
 	}
 	chain, err := m.Until(math.MaxUint64)
 	if err == nil {
+		err = CheckReliable(chain)
+	}
+	if err == nil {
 		err = CheckListed(ctx, store, chain)
 	}
 	if err == nil { // rule: VerifyBase
 		err = verifyBase(ctx, c, &chain[len(chain)-1], start)
 	}
-	if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrRolledBack) {
+	if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrSuspect) && !errors.Is(err, ErrRolledBack) {
 		return chain, err
 	}
 	if o.BrokenChain != nil {
@@ -198,7 +205,8 @@ func save(
 		return nil, err
 	}
 	done = &Backup{
-		Timestamp: at, Time: timeOf(at), Incremental: len(base) > 0, Program: options.Program, Terms: r.anchor.terms,
+		Timestamp: at, Time: timeOf(at), Incremental: len(base) > 0, Terms: r.anchor.terms,
+		Program: cmp.Or(options.Program, buildinfo.Current().String()),
 		Objects: out.objects, Bytes: out.bytes, Files: append([]File{}, out.files...), // never null in JSON
 	}
 	done.Layout = layoutToRecord(options.Layout, base)

@@ -57,8 +57,8 @@ func count(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// initialShards returns the shards of a new store with these ranges: one for each, or else one for all.
-func (l *Layout) initialShards() int {
+// InitialShards returns the shards of a new store with these ranges: one for each, or else one for all.
+func (l *Layout) InitialShards() int {
 	if len(l.Splits) > 0 && l.Shards != len(l.Splits)+1 {
 		return 1
 	}
@@ -68,7 +68,7 @@ func (l *Layout) initialShards() int {
 // Flags returns the flags of start and restore that reproduce the layout, apart from Remainder, quoted for a shell.
 func (l *Layout) Flags() string {
 	flags := []string{fmt.Sprintf("--backend %s --shards %d --placement %s",
-		keytext.ShellQuote(l.Backend), l.initialShards(), keytext.ShellQuote(l.Placement))}
+		keytext.ShellQuote(l.Backend), l.InitialShards(), keytext.ShellQuote(l.Placement))}
 	if len(l.Splits) > 0 {
 		flags = append(flags, "--key-format text")
 	}
@@ -80,7 +80,7 @@ func (l *Layout) Flags() string {
 
 // Remainder returns advice for each part of the layout that no flag reproduces.
 func (l *Layout) Remainder() (advice []string) {
-	if missing := l.Shards - l.initialShards(); missing > 0 {
+	if missing := l.Shards - l.InitialShards(); missing > 0 {
 		advice = append(advice, "afterwards, add "+count(missing, "shard")+" and move ranges with viewline shard")
 	}
 	if l.Pins > 0 {

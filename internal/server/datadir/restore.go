@@ -30,6 +30,14 @@ func MarkRestoring(data string) error {
 	return WriteFile(filepath.Join(data, restoringFile), []byte("viewline restore renames this file when everything is here\n"))
 }
 
+// UnmarkRestoring removes the mark of MarkRestoring, if there is one.
+func UnmarkRestoring(data string) error {
+	if !Exists(data, restoringFile) {
+		return nil
+	}
+	return os.Remove(filepath.Join(data, restoringFile))
+}
+
 // MarkRestored durably records that the restore has finished. It may be repeated.
 func MarkRestored(data string) error {
 	err := os.Rename(filepath.Join(data, restoringFile), filepath.Join(data, restoredFile))

@@ -148,6 +148,15 @@ func checkStore(directory string, adopt bool) error {
 	if len(processes) > 0 || datadir.Exists(directory, idFile) {
 		return &InitDirectoryError{Directory: directory, Processes: processes}
 	}
+	if datadir.IsRestoring(directory) {
+		return fmt.Errorf("%w: %s is being restored; finish that with viewline restore --into, or delete the directory",
+			datadir.ErrNotEmpty, directory)
+	}
+	return checkEmpty(directory)
+}
+
+// checkEmpty returns a datadir.ErrNotEmpty unless a new store may be created in the directory.
+func checkEmpty(directory string) error {
 	entries, err := os.ReadDir(directory)
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)

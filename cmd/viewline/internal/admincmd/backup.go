@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,6 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
-	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 )
@@ -198,12 +198,13 @@ func (a *app) save(
 		progress.Clear()
 		fmt.Fprintf(a.Err, "warning: %v\n", err)
 	}
-	options.Program = buildinfo.Current().String()
 	options.Layout = a.layoutForBackup(ctx)
 	options.BrokenChain = func(err error) {
 		why := "the last one cannot be restored"
 		if errors.Is(err, backup.ErrRolledBack) {
 			why = "the cluster may lack writes that the last one has"
+		} else if errors.Is(err, backup.ErrSuspect) {
+			why = "the last one is not reliable"
 		}
 		fmt.Fprintf(a.Err, "warning: making a full backup, because %s: %v\n", why, err)
 	}
@@ -244,20 +245,6 @@ func (a *app) reportBackup(ctx context.Context) error {
 	return operator.ReportBackup(ctx, groups[0], a.DialOptions...)
 }
 
-const reliableAdvice = "rely only on a full backup by 1.1.0 or later"
-
-// suspectWarning returns a function that warns of backups from releases that could omit writes.
-func (a *app) suspectWarning(subject, advice string) func([]backup.Backup) {
-	return func(suspect []backup.Backup) {
-		which := "a backup from " + formatTime(suspect[0].Time)
-		if last := len(suspect) - 1; last > 0 {
-			which = fmt.Sprintf("%d backups from %s to %s", len(suspect), formatTime(suspect[0].Time), formatTime(suspect[last].Time))
-		}
-		fmt.Fprintf(a.Err, "warning: %s %s, made by a release before 1.1.0; such backups can lack writes although their "+
-			"checksums match; %s\n", subject, which, advice)
-	}
-}
-
 func formatTime(t time.Time) string { return t.UTC().Format(backup.TimeLayout) }
 
 // errBackupAge means that the newest backup is older than --max-age.
@@ -269,7 +256,7 @@ func (a *app) backupListCommand() *cobra.Command {
 		Use: "list LOCATION", Short: "List the backups in a location",
 		Long: `List the backups in LOCATION, oldest first. An incremental backup depends on all earlier backups
 back to the last full one. With --max-age, the command fails if the newest backup is older than
-that, or if a file that it depends on is missing or truncated.
+that, or if a backup that it depends on is missing, truncated or by a release before 1.4.0.
 
 ` + locationHelp,
 		Args: cobra.ExactArgs(1),
@@ -303,16 +290,17 @@ func (a *app) listBackups(ctx context.Context, store backup.Store, maxAge time.D
 	}
 	chain, err := manifest.Until(math.MaxUint64)
 	if err == nil {
-		backup.ReportSuspect(chain, a.suspectWarning("a restore would use", reliableAdvice))
-		err = backup.CheckListed(ctx, store, chain)
+		err = cmp.Or(backup.CheckListed(ctx, store, chain), backup.CheckReliable(chain))
 	}
 	age := time.Since(manifest.Backups[len(manifest.Backups)-1].Time)
 	switch {
 	case maxAge == 0 && errors.Is(err, backup.ErrDamaged):
 		fmt.Fprintf(a.Err, "warning: the newest backup cannot be restored: %v\n", err)
-	case maxAge > 0 && err != nil:
+	case maxAge == 0:
+		a.warnOfSuspect(chain)
+	case err != nil:
 		return err
-	case maxAge > 0 && age > maxAge:
+	case age > maxAge:
 		return fmt.Errorf("%w: its age is %v, and --max-age is %v", errBackupAge, age.Round(time.Second), maxAge)
 	}
 	return nil
@@ -337,7 +325,8 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "verify LOCATION", Short: "Verify the checksums of all backups in a location",
 		Long: `Read all backups in LOCATION, and report each file that is missing, truncated, corrupt or written by
-a newer release. No cluster is needed.
+a newer release. No cluster is needed. Backups by releases before 1.4.0 can lack keys: the command
+fails if the newest backup depends on one, and warns of older ones.
 
 ` +
 			locationHelp,
@@ -354,7 +343,7 @@ a newer release. No cluster is needed.
 			})
 			progress.Clear()
 			if manifest != nil {
-				backup.ReportSuspect(manifest.Backups, a.suspectWarning("the location has", reliableAdvice))
+				damage = append(damage, a.verifyReliable(manifest))
 			}
 			if err = errors.Join(append(damage, err)...); err != nil {
 				return cli.Interrupted(cmd.Context(), err, cli.NoHint)

@@ -1,10 +1,18 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
+	"github.com/spf13/pflag"
+
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/operator/storelayout"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/text/keytext"
 )
 
 // layoutForBackup returns the cluster's layout, or nil after a warning: a backup without it is better than none.
@@ -14,6 +22,46 @@ func (a *app) layoutForBackup(ctx context.Context) *storelayout.Layout {
 		fmt.Fprintf(a.Err, "warning: the backup will not record the backend, shards and placement: %v\n", err)
 	}
 	return layout
+}
+
+// addInheritedLayoutFlags is cli.AddLayoutFlags, but each zero value stands for that of the backup.
+func addInheritedLayoutFlags(flags *pflag.FlagSet, layout *provision.StoreLayout) []string {
+	names := cli.AddLayoutFlags(flags, layout)
+	*layout = provision.StoreLayout{}
+	for _, name := range []string{"shards", "backend", "placement"} {
+		flags.Lookup(name).DefValue = "as recorded"
+	}
+	return names
+}
+
+// layoutOfNewStore returns the layout for restore --into: that of the flags, completed by the one that the backups
+// record.
+func (a *app) layoutOfNewStore(flags provision.StoreLayout, chain []backup.Backup) (provision.StoreLayout, error) {
+	original := cmp.Or(backup.LayoutOf(chain), &storelayout.Layout{Shards: 1})
+	layout := flags
+	layout.Shards = cmp.Or(flags.Shards, 1)
+	layout.Backend = cmp.Or(flags.Backend, original.Backend, config.BackendVR)
+	layout.Placement = cmp.Or(flags.Placement, original.Placement, config.PlacementHash)
+	layout, err := a.ParseLayout(layout)
+	if err != nil || len(layout.Splits) > 0 { // the original's shards need not fit other ranges
+		return layout, err
+	}
+	if layout.Placement != config.PlacementRange || len(original.Splits) == 0 {
+		layout.Shards = cmp.Or(flags.Shards, original.Shards)
+		return layout, nil
+	}
+	layout.Shards = cmp.Or(flags.Shards, original.InitialShards())
+	for _, text := range original.Splits {
+		split, err := keytext.Parse(text)
+		if err != nil {
+			return layout, fmt.Errorf("%w: the recorded layout: %w", backup.ErrDamaged, err)
+		}
+		layout.Splits = append(layout.Splits, split)
+	}
+	if err := layout.Validate(); err != nil {
+		return layout, cli.WithHint(err, "the other flags default to the original's layout: "+original.Flags())
+	}
+	return layout, nil
 }
 
 // warnOfOtherLayout warns unless the target of a restore is known to have the original's layout, which may be nil.

@@ -61,7 +61,7 @@ release is always kept too.
 			}
 			pruned, err := a.prune(cmd.Context(), store, keep)
 			if err == nil {
-				backup.ReportSuspect(pruned.Kept, a.suspectWarning("the location keeps", reliableAdvice))
+				a.warnOfSuspect(pruned.Kept)
 				err = errors.Join(a.writePruned(pruned, keep.dryRun), problemsOf(pruned))
 			}
 			return cli.Interrupted(cmd.Context(), err, "the backups to keep are unchanged; rerun the command")

@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/operator/storelayout"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
@@ -43,12 +45,13 @@ func (a *app) withRestoreClerk(ctx context.Context, use func(*clerk.Clerk) error
 }
 
 const restoreHelp = `Restore the newest backup, or the newest at or before --at, and verify the result. The target may
-have any number of shards, any backend and any placement. The flags do not default to the layout of
-the original: if that differs, the command warns, and prints the flags that reproduce it.
+have any number of shards, any backend and any placement. If it differs from the original, the
+command warns, and prints the flags that reproduce that.
 
 With --into, the command creates a single-node store in that directory, which viewline start or
-cluster.Open can then run. Otherwise it writes to a cluster that was created for a restore, all of
-whose nodes must be running:
+cluster.Open can then run. The store gets the layout that the backup records, unless flags change
+it. Otherwise the command writes to a cluster that was created for a restore, all of whose nodes
+must be running:
 
   viewline start --for-restore --dir NEW      # one node
   viewline init --for-restore CLUSTER.toml    # manual placement
@@ -65,10 +68,11 @@ watch positions are rejected.
 func (a *app) restoreCommand() *cobra.Command {
 	var at, directory string
 	var layout provision.StoreLayout
+	var allowsSuspect bool
 	command := &cobra.Command{
 		Use: "restore LOCATION", Short: "Restore a backup into a new store or cluster",
 		Long: restoreHelp,
-		Example: `  viewline restore /mnt/backups --into restored --shards 4
+		Example: `  viewline restore /mnt/backups --into restored
   viewline restore /mnt/backups --at 2027-01-31T12:00:00Z`,
 		Args: cobra.ExactArgs(1),
 	}
@@ -76,7 +80,8 @@ func (a *app) restoreCommand() *cobra.Command {
 	flags.StringVar(&at, "at", "", "restore the newest backup at or before this time or timestamp (default: the newest) (VIEWLINE_AT)")
 	flags.StringVar(&directory, "into", "", "create a single-node store in this directory, and restore into that")
 	cli.CommandLineOnly(flags, "into")
-	creating := append(cli.AddLayoutFlags(flags, &layout), "into")
+	addAllowSuspect(flags, &allowsSuspect)
+	creating := append(addInheritedLayoutFlags(flags, &layout), "into")
 	command.RunE = func(cmd *cobra.Command, arguments []string) error {
 		if i := slices.IndexFunc(creating, flags.Changed); i >= 0 && directory == "" {
 			return cli.Usagef("--%s needs a directory: pass --into DIRECTORY", creating[i])
@@ -91,17 +96,22 @@ func (a *app) restoreCommand() *cobra.Command {
 		}
 		var result *restored
 		ctx, state := cmd.Context(), "the cluster is serving"
+		a.warnOfBackupsAhead(ctx, store, until)
 		restore := func(ctx context.Context) (err error) {
-			a.warnOfBackupsAhead(ctx, store, until)
-			result, err = a.restore(ctx, store, until.Timestamp)
-			return until.ExplainUnixTime(suggestEarlierBackup(ctx, store, until.Timestamp, err))
+			result, err = a.restore(ctx, store, until.Timestamp, allowsSuspect)
+			return suggestEarlierBackup(ctx, store, until.Timestamp, err)
 		}
 		if directory == "" {
 			err = restore(ctx)
 		} else {
 			state = "a node can now start with --dir " + keytext.ShellQuote(directory)
-			err = a.withStoreForRestore(ctx, directory, layout, restore)
+			readChain := func() ([]backup.Backup, error) {
+				chain, err := backup.ReadChain(ctx, store, until.Timestamp)
+				return chain, cmp.Or(err, refuseSuspect(chain, allowsSuspect))
+			}
+			err = a.withStoreForRestore(ctx, directory, layout, readChain, restore)
 		}
+		err = until.ExplainUnixTime(err)
 		if errors.Is(err, backup.ErrNone) {
 			return cli.WithHint(err, "check the location")
 		} else if err != nil {
@@ -118,15 +128,26 @@ func (a *app) restoreCommand() *cobra.Command {
 // withStoreForRestore runs a store without a port while it calls restore. If that fails, the directory stays marked, so
 // that no node takes it for an empty one and founds a cluster.
 func (a *app) withStoreForRestore(
-	ctx context.Context, directory string, layout provision.StoreLayout, restore func(context.Context) error,
+	ctx context.Context, directory string, flags provision.StoreLayout, readChain func() ([]backup.Backup, error),
+	restore func(context.Context) error,
 ) error {
-	layout, err := a.ParseLayout(layout)
-	if err != nil {
+	if _, err := a.layoutOfNewStore(flags, nil); err != nil {
 		return err
+	}
+	chain, err := readChain()
+	if err != nil {
+		return errors.Join(err, provision.ReserveForRestore(directory))
+	}
+	layout, err := a.layoutOfNewStore(flags, chain)
+	if err != nil {
+		return errors.Join(err, provision.ReserveForRestore(directory))
 	}
 	const useAnother = "nothing was changed; restore into a new or empty directory"
 	if err := layout.CheckRestoreTarget(directory); err != nil {
 		return cli.WithHint(err, useAnother)
+	}
+	if err := datadir.UnmarkRestoring(directory); err != nil { // the new store has marks of its own
+		return err
 	}
 	logger := slog.New(slog.NewTextHandler(a.Err, &slog.HandlerOptions{Level: slog.LevelError}))
 	store, err := server.OpenStore(ctx, server.StoreOptions{
@@ -162,7 +183,9 @@ type restored struct {
 }
 
 // restore returns no result if the data was already restored, and some nodes only had to be notified.
-func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp) (*restored, error) {
+func (a *app) restore(
+	ctx context.Context, store backup.Store, at txn.Timestamp, allowsSuspect bool,
+) (*restored, error) {
 	bounded, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	groups, err := a.Groups(bounded)
@@ -189,11 +212,13 @@ func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp)
 			}
 			progress.Show("%d of %d files %s", p.Files, p.Of, verb)
 		}}
-		options.Suspect = a.suspectWarning("this restore uses",
-			"if the original cluster still exists, restore a new full backup of it instead")
-		options.Original = func(layout *storelayout.Layout) {
-			result.Original = layout
-			a.warnOfOtherLayout(result.Layout, layout)
+		options.Admit = func(chain []backup.Backup) error {
+			if err := a.admitChain(chain, allowsSuspect); err != nil {
+				return err
+			}
+			result.Original = backup.LayoutOf(chain)
+			a.warnOfOtherLayout(result.Layout, result.Original)
+			return nil
 		}
 		err = a.withRestoreClerk(ctx, func(c *clerk.Clerk) (err error) {
 			result.Restored, err = backup.Restore(ctx, c, store, at, options)

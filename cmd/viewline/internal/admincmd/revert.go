@@ -69,7 +69,7 @@ type revertFlags struct {
 	prefix, at, location, saveTo, resume, undo string
 	skip                                       []string
 	age                                        time.Duration
-	all, otherCluster, apply                   bool
+	all, otherCluster, allowsSuspect, apply    bool
 	exact, replan                              bool
 	mode                                       revert.Mode
 	batchKiB                                   uint32
@@ -121,6 +121,7 @@ func (a *app) revertCommand() *cobra.Command {
 	flags.DurationVar(&j.age, "age", 0, "return to the state of this long ago")
 	flags.StringVar(&j.location, "backup", "", "read the old state from a backup in this `LOCATION`")
 	flags.BoolVar(&j.otherCluster, "other-cluster", false, "accept a backup of another cluster")
+	addAllowSuspect(flags, &j.allowsSuspect)
 	flags.BoolVar(&j.apply, "apply", false, "write the keys")
 	flags.StringVar(&j.saveTo, "save", "",
 		"save the revert in this `directory` (default with --apply: ./revert-TIME-ID)")
@@ -138,7 +139,7 @@ func (a *app) revertCommand() *cobra.Command {
 
 // planningFlags are the flags whose values a saved revert has fixed.
 func planningFlags() []string {
-	return []string{"prefix", "all", "skip", "at", "age", "backup", "other-cluster"}
+	return []string{"prefix", "all", "skip", "at", "age", "backup", "other-cluster", allowSuspectFlag}
 }
 
 func (j *revertJob) parse(arguments []string) error {
@@ -382,6 +383,5 @@ func (j *revertJob) source(ctx context.Context, c *clerk.Clerk) (none revert.Sou
 		fmt.Fprintf(j.Err, "note: the keys return to %s, the time of the last backup before %s\n",
 			cli.FormatTimestamp(used), cli.FormatTimestamp(j.until))
 	}
-	backup.ReportSuspect(chain, j.suspectWarning("this revert uses", "a key that the backup lacks is deleted"))
-	return revert.FromBackup(j.store, chain), nil
+	return revert.FromBackup(j.store, chain), j.admitChain(chain, j.allowsSuspect)
 }

@@ -72,6 +72,9 @@ func (j *revertJob) planningArguments() string {
 	if j.store != nil {
 		words = append(words, "--backup", keytext.ShellQuote(j.location))
 	}
+	if j.allowsSuspect {
+		words = append(words, "--"+allowSuspectFlag)
+	}
 	if j.otherCluster {
 		words = append(words, "--other-cluster")
 	}

@@ -188,6 +188,7 @@ func resultErrors() []errorClass {
 		{[]error{clerk.ErrNotFound, tree.ErrNotFound, tree.ErrNoParent}, ExitNotFound, ""},
 		{[]error{clerk.ErrUnauthenticated}, ExitRefused, "pass a valid --identity or --token; a new token takes effect within 10 seconds"},
 		{[]error{clerk.ErrDenied, operator.ErrDenied}, ExitRefused, "ask a cluster administrator for access; a new grant takes effect within 10 seconds"},
+		{[]error{backup.ErrSuspect}, ExitVerification, "make a full backup with this release: viewline backup LOCATION"},
 		{[]error{backup.ErrNone}, ExitNotFound, "check the location, or create a full backup: viewline backup LOCATION"},
 		{[]error{backup.ErrEarlier}, ExitNotFound, "list the backups with: viewline backup list LOCATION"},
 		{[]error{operator.ErrRestoreBlocked}, ExitUnavailable, "start the unreachable nodes, and retry"},
