@@ -47,7 +47,7 @@ CHART_CASES = [
 # Whether the gateway serves plaintext with these values, or None if the chart refuses them.
 PLAINTEXT_CASES = {
     "": None,
-    RESTORE: None,
+    RESTORE: False,
     "gateway.plaintext=false": None,
     "gateway.plaintext=true": True,
     "gateway.replicas=0": False,

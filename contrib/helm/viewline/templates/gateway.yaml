@@ -2,10 +2,10 @@
 {{- $name := print (include "viewline.name" .) "-gateway" -}}
 {{- $host := print $name "." .Release.Namespace -}}
 {{- $tls := .Values.gateway.tlsSecret -}}
+{{- if not (.Values.restore).location }}
 {{- if and .Values.gateway.replicas (not $tls) (not .Values.gateway.plaintext) -}}
 {{- fail "set gateway.tlsSecret to a TLS Secret, or gateway.plaintext=true to send tokens and data unencrypted" -}}
-{{- end -}}
-{{- if not (.Values.restore).location }}
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata:
