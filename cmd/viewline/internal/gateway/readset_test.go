@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -63,5 +64,23 @@ func TestRangesSkipOnlyTheDefaultRecords(t *testing.T) {
 		custom := serve(t, f.cluster, Options{Clerk: f.cluster.ClerkOptions(), IdempotencyPrefix: "viewline/other/"})
 		custom.commit(200, increment, "Idempotency-Key: 1")
 		require.Len(t, custom.read(all).Ranges[0].Items, 1)
+	})
+}
+
+func TestACommitValidatesTheLifeOfAKey(t *testing.T) {
+	onBackends(t, 1, func(t *testing.T, f *fixture) {
+		read := func() string { return dependent(f.read(`{"keys": ["k"]}`).Seen) }
+		f.put("k?ttl=1m", "same")
+		alive := read()
+		time.Sleep(59 * time.Second)
+		f.commit(200, alive)
+		time.Sleep(2 * time.Second)
+		f.commit(409, alive)
+
+		expired := read()
+		f.put("k", "same")
+		f.commit(409, alive)
+		f.do(200, "DELETE", "/v1/keys/k", "")
+		f.commit(200, expired)
 	})
 }
