@@ -164,8 +164,10 @@ func TestCommandsReportTheSafetyThatExists(t *testing.T) {
 			require.Contains(t, succeed(t, "", "status"), "would not survive the loss of zone a.")
 			require.Regexp(t, `"critical":\s*\[\s*"a"\s*\]`, succeed(t, "", "status", "-o", "json"))
 
-			require.Equal(t, cli.ExitOK, execute(t, "", "plan", "--replicas", "5", "--wait").code)
-			got := execute(t, "", "plan", "--wait", "--strict")
+			require.Equal(t, cli.ExitOK, execute(t, "", "plan", "--replicas", "5", "--wait", "--strict=false").code)
+			require.Equal(t, cli.ExitOK, execute(t, "", "plan").code)
+			require.Equal(t, cli.ExitOK, execute(t, "", "plan", "--wait", "--dry-run").code)
+			got := execute(t, "", "plan", "--wait")
 			require.Equal(t, cli.ExitVerification, got.code, got.err)
 			require.Contains(t, got.err, "5 replicas need 5 nodes")
 			require.Equal(t, cli.ExitUsage, execute(t, "", "plan", "--strict").code)

@@ -14,8 +14,9 @@ import (
 	"github.com/viewline/viewline/manage"
 )
 
-// errPolicyNotMet is the failure of plan --wait --strict.
-var errPolicyNotMet = cli.NewError(cli.ExitVerification, "the policy is not met", "")
+// errPolicyNotMet is the failure of plan --wait.
+var errPolicyNotMet = cli.NewError(cli.ExitVerification, "the policy is not met",
+	"add nodes and wait again, or pass --strict=false to accept that")
 
 type planFlags struct {
 	policy  manage.Policy
@@ -38,8 +39,8 @@ a setting, change that first.
 With --shards auto, the mode on also adds shards as nodes join, and keeps their bytes even. That
 enables moves as viewline shard add does. Any change by viewline shard pauses it for an hour.
 
---wait succeeds when nothing more can be done, even if every key has only one copy. With --strict, it
-then exits with code 8 if a group has too few replicas, or a step is blocked for lack of nodes.`,
+--wait returns when nothing more can be done. It then exits with code 8 if a group has too few
+replicas, or a step is blocked for lack of nodes.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if len(arguments) > 0 {
@@ -57,9 +58,11 @@ then exits with code 8 if a group has too few replicas, or a step is blocked for
 			if cmd.Flags().Changed("shards") && mode != manage.AutoShards && mode != manage.ManualShards {
 				return cli.Usagef("invalid --shards %.40q: must be auto or manual", mode)
 			}
-			if f.strict && (!f.wait || f.options.DryRun) {
+			waits := f.wait && !f.options.DryRun
+			if f.strict && cmd.Flags().Changed("strict") && !waits {
 				return cli.Usagef("--strict needs --wait, and no --dry-run")
 			}
+			f.strict = f.strict && waits
 			return a.withManager(cmd, func(ctx context.Context, c *manage.Client) error { return a.plan(ctx, cmd.Context(), c, &f) })
 		},
 	}
@@ -70,7 +73,7 @@ then exits with code 8 if a group has too few replicas, or a step is blocked for
 		"set who adds shards and evens out their bytes: auto or manual")
 	flags.BoolVar(&f.options.DryRun, "dry-run", false, "show the plan that would follow, but change nothing (VIEWLINE_DRY_RUN)")
 	flags.BoolVar(&f.wait, "wait", false, "wait, regardless of --timeout, until no step is left that the nodes allow, and each group has its healthy replicas")
-	flags.BoolVar(&f.strict, "strict", false, "with --wait, fail unless the policy is met")
+	flags.BoolVar(&f.strict, "strict", true, "with --wait, fail unless the policy is met")
 	cli.CommandLineOnly(flags, "replicas", "dead-after", "shards", "wait", "strict")
 	return command
 }

@@ -81,7 +81,7 @@ func (r *run) startJoined(ctx context.Context, directory string) error {
 		return err
 	}
 	j.findSickFaults(ctx)
-	if err := j.operate(ctx, "plan", "--dead-after", deadAfter.String(), "--wait"); err != nil {
+	if err := j.operate(ctx, "plan", "--dead-after", deadAfter.String(), "--wait", "--strict=false"); err != nil {
 		return err
 	}
 	if err := r.dialClerks(ctx); err != nil {

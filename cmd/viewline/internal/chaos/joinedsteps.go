@@ -206,7 +206,7 @@ func (j *joinedRun) joinDuring(ctx context.Context, task func() error) error {
 }
 
 func (j *joinedRun) joinStep(ctx context.Context) error {
-	return j.joinDuring(ctx, func() error { return j.operate(ctx, "plan", "--wait") })
+	return j.joinDuring(ctx, func() error { return j.operate(ctx, "plan", "--wait", "--strict=false") })
 }
 
 func (j *joinedRun) upgrade(ctx context.Context) error {
