@@ -120,7 +120,7 @@ func TestConsoleRefuses(t *testing.T) {
 		{"console empty", "it has no events"},
 		{"console damaged --out page.html", "not a valid recording: line 2: it is not a JSON object"},
 		{"console long", "line 2 has more than"},
-		{"console good --out ./good", "would overwrite the recording"},
+		{"console good --out ./good", "would overwrite good"},
 	})
 	require.NoFileExists(t, "page.html")
 

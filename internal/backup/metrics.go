@@ -2,10 +2,24 @@ package backup
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/viewline/viewline/internal/sys/fsutil"
 )
+
+// PathsIn returns the paths of the manifest and of all files of backups in a directory, which may not exist.
+func PathsIn(directory string) []string {
+	paths := []string{filepath.Join(directory, ManifestFile)}
+	entries, _ := os.ReadDir(directory)
+	for _, entry := range entries {
+		if isPart(entry.Name()) {
+			paths = append(paths, filepath.Join(directory, entry.Name()))
+		}
+	}
+	return paths
+}
 
 // WriteMetrics atomically replaces a file by metrics about a backup that has just succeeded, for node_exporter's textfile collector.
 func WriteMetrics(path string, cluster [16]byte, done *Backup) error {

@@ -46,6 +46,7 @@ type backupFlags struct {
 	incremental    bool
 	rate           float64
 	metricsFile    string
+	location       string
 	idempotencyKey string
 	pruneWhenFull  bool
 	keep           retention
@@ -96,6 +97,10 @@ Otherwise each attempt adds a backup, and prune --keep-full removes an older one
 			}
 			store, err := a.openLocation(arguments[0])
 			if err != nil {
+				return err
+			}
+			f.location = arguments[0]
+			if err := a.checkMetricsFile(f); err != nil {
 				return err
 			}
 			return a.backup(cmd.Context(), store, f)
@@ -158,7 +163,7 @@ func (a *app) backup(ctx context.Context, store backup.Store, f backupFlags) (er
 		fmt.Fprintf(a.Err, "warning: making no new backup, because one has the idempotency key %q\n", f.idempotencyKey)
 	}
 	if !repeated || time.Since(result.Time) < repeatReportAge {
-		if err := a.publishMetrics(ctx, c, result, f.metricsFile); err != nil {
+		if err := a.publishMetrics(ctx, c, result, f); err != nil {
 			return err
 		}
 	}
@@ -219,16 +224,30 @@ func (a *app) save(
 	return result, repeated, err
 }
 
-func (a *app) publishMetrics(ctx context.Context, c *clerk.Clerk, result *backup.Backup, metricsFile string) error {
+func (a *app) publishMetrics(ctx context.Context, c *clerk.Clerk, result *backup.Backup, f backupFlags) error {
 	if err := a.reportBackup(ctx); err != nil {
 		fmt.Fprintf(a.Err, "warning: the backup succeeded, but the cluster's metrics may not show it: %v\n", err)
 	}
-	if metricsFile != "" {
-		if err := backup.WriteMetrics(metricsFile, c.Cluster(), result); err != nil {
-			return fmt.Errorf("the backup succeeded, but --metrics-file could not be written: %w", err)
-		}
+	if f.metricsFile == "" {
+		return nil
+	}
+	err := a.checkMetricsFile(f) // the backup may have created the file
+	if err == nil {
+		err = backup.WriteMetrics(f.metricsFile, c.Cluster(), result)
+	}
+	if err != nil {
+		return fmt.Errorf("the backup succeeded, but --metrics-file could not be written: %w", err)
 	}
 	return nil
+}
+
+// checkMetricsFile refuses a --metrics-file that belongs to the backups.
+func (a *app) checkMetricsFile(f backupFlags) error {
+	if f.metricsFile == "" {
+		return nil
+	}
+	inputs := append(backup.PathsIn(f.location), a.IdentityFiles()...)
+	return a.RefuseOverwrite("--metrics-file", f.metricsFile, inputs...)
 }
 
 // reportTimeout is the longest time by which a hung node delays the end of a backup.

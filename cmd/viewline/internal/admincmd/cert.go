@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -196,6 +197,9 @@ func (a *app) fetchCA(ctx context.Context, f *fetchFlags) (err error) {
 			return cli.Usagef("--ca-fingerprint: %w", err)
 		}
 	default:
+		if err := a.RefuseOverwrite("--out", filepath.Join(f.out, certs.AuthoritiesFile), f.tokenFile); err != nil {
+			return err
+		}
 		hint = "--ca-fingerprint needs no token; " + hint
 		if fetcher.Token, err = enroll.ReadToken(f.tokenFile); err != nil {
 			return cli.Usagef("--token-file: %w", err)

@@ -190,8 +190,8 @@ verdict. This needs no cluster. Real-time order is checked only within each clie
 The run is void (exit code 8) if a file is missing, repeated, truncated, damaged or from another run.`,
 		Example: clientsExample, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, paths []string) error {
-			if slices.ContainsFunc(paths, func(path string) bool { return isSameFile(path, page) }) {
-				return cli.Usagef("--report would overwrite the history %s", page)
+			if err := a.RefuseOverwrite("--report", page, paths...); err != nil {
+				return err
 			}
 			result, err := bench.Merge(cmd.Context(), paths...)
 			if result == nil {
@@ -210,12 +210,6 @@ The run is void (exit code 8) if a file is missing, repeated, truncated, damaged
 	command.Flags().StringVar(&page, "report", "", "also write an HTML report to this file")
 	command.Flags().BoolVar(&f.wide, "wide", false, "print all figures, including the costs per commit")
 	return command
-}
-
-func isSameFile(a, b string) bool {
-	first, errFirst := os.Stat(a)
-	second, errSecond := os.Stat(b)
-	return errFirst == nil && errSecond == nil && os.SameFile(first, second)
 }
 
 // writeMergedReport presents a result as a sweep of one run.

@@ -120,6 +120,9 @@ func (a *app) benchReplication(cmd *cobra.Command, f *replicationFlags) error {
 	if err != nil {
 		return err
 	}
+	if err := a.RefuseOverwrite("--results", f.Results, f.regions); err != nil {
+		return err
+	}
 	if f.regions != "" {
 		if f.Regions, err = parseFile(f.regions, parseReplicaRegions); err != nil {
 			return cli.Usage(fmt.Errorf("--regions: %w", err))
@@ -154,7 +157,11 @@ func (a *app) reportReplication(f *replicationFlags) error {
 		if f.plots == "" {
 			break
 		}
-		if err := os.WriteFile(filepath.Join(f.plots, name), []byte(plot), 0o644); err != nil {
+		path := filepath.Join(f.plots, name)
+		if err := a.RefuseOverwrite("--plots", path, f.Results); err != nil {
+			return err
+		}
+		if err := os.WriteFile(path, []byte(plot), 0o644); err != nil {
 			return cli.Usage(err)
 		}
 	}

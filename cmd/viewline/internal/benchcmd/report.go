@@ -83,8 +83,19 @@ func readSweeps(directories []string) ([]report.Sweep, error) {
 	return sweeps, nil
 }
 
+// sweepFiles returns the files that readSweeps reads.
+func sweepFiles(directories []string) (files []string) {
+	for _, directory := range directories {
+		files = append(files, filepath.Join(directory, sweep.FileName))
+	}
+	return files
+}
+
 // insertSweeps writes the tables of sweeps into a Markdown document.
 func (a *app) insertSweeps(directories []string, into string) error {
+	if err := a.RefuseOverwrite("--into", into, sweepFiles(directories)...); err != nil {
+		return err
+	}
 	sweeps, err := readSweeps(directories)
 	if err != nil {
 		return err
@@ -110,6 +121,14 @@ func (a *app) insertSweeps(directories []string, into string) error {
 }
 
 func (a *app) benchReport(directories []string, to string) error {
+	name := report.FileName
+	if len(directories) == 2 {
+		name = report.ComparisonName
+	}
+	to = cmp.Or(to, filepath.Join(directories[len(directories)-1], name))
+	if err := a.RefuseOverwrite("the report", to, sweepFiles(directories)...); err != nil {
+		return err
+	}
 	sweeps, err := readSweeps(directories)
 	if err != nil {
 		return err
@@ -120,13 +139,13 @@ func (a *app) benchReport(directories []string, to string) error {
 		if err != nil {
 			return err
 		}
-		return a.writePage(page, cmp.Or(to, filepath.Join(last.Name, report.ComparisonName)))
+		return a.writePage(page, to)
 	}
 	page, err := report.Of(last.Header, last.Runs)
 	if err != nil {
 		return fmt.Errorf("%s: %w", last.Name, err)
 	}
-	return a.writePage(page, cmp.Or(to, filepath.Join(last.Name, report.FileName)))
+	return a.writePage(page, to)
 }
 
 // writePage writes a report to a file, and prints the file's name.

@@ -84,11 +84,14 @@ func newSession(source, title string) console.Session {
 
 // replay serves or exports a seed, or the recording in the only file.
 func (f *flags) replay(ctx context.Context, a *cli.App, files []string) (err error) {
+	if err := a.RefuseOverwrite("--out", f.out, files...); err != nil {
+		return err
+	}
 	var session console.Session
 	var events []trace.Event
 	if len(files) > 0 {
 		session = newSession(console.SourceReplay, "Recording "+filepath.Base(files[0]))
-		events, err = readRecording(ctx, a, files[0], f.out)
+		events, err = readRecording(ctx, a, files[0])
 	} else {
 		session, events, err = f.runSeed(a)
 	}
@@ -148,8 +151,8 @@ func (r *boundedRecording) Write(line []byte) (int, error) {
 	return r.lines.Write(line)
 }
 
-// readRecording reads a file, or standard input for "-". It refuses a file that out would overwrite.
-func readRecording(ctx context.Context, a *cli.App, name, out string) ([]trace.Event, error) {
+// readRecording reads a file, or standard input for "-".
+func readRecording(ctx context.Context, a *cli.App, name string) ([]trace.Event, error) {
 	input := a.In
 	if name == "-" {
 		a.PromptStdin("the recording")
@@ -159,10 +162,6 @@ func readRecording(ctx context.Context, a *cli.App, name, out string) ([]trace.E
 			return nil, cli.Usage(err)
 		}
 		defer file.Close() //nolint:errcheck // it is only read
-		source, _ := file.Stat()
-		if target, err := os.Stat(out); err == nil && os.SameFile(source, target) {
-			return nil, cli.Usagef("--out would overwrite the recording %s", name)
-		}
 		input = file
 	}
 	var events []trace.Event

@@ -117,6 +117,9 @@ func (j *exportJob) run(ctx context.Context, path string) error {
 		}
 		return j.toStream(ctx, j.Out)
 	}
+	if err := j.RefuseOverwrite("the export", path, j.IdentityFiles()...); err != nil {
+		return err
+	}
 	if isStream(path) {
 		file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 		if err != nil {

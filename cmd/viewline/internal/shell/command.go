@@ -51,6 +51,9 @@ differs from the file.`,
   viewline shell --tree config
   viewline shell setup.tst check.tst --expect check.out`,
 		RunE: func(cmd *cobra.Command, files []string) error {
+			if err := a.RefuseOverwrite("--history-file", o.historyFile, a.IdentityFiles()...); err != nil {
+				return err
+			}
 			if keyboard, is := terminalInput(a); is && len(files) == 0 && o.expect == "" {
 				return withSession(cmd.Context(), a, o, func(s *session) error { return s.interact(cmd.Context(), keyboard, o) })
 			}
