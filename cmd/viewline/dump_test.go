@@ -123,7 +123,7 @@ func testExportOfDeletedKeys(t *testing.T) {
 		require.Equal(t, "2\n", succeed(t, "", "scan", "h/", "--count", flag))
 	}
 	t.Setenv("VIEWLINE_AT", timestamp)
-	require.Equal(t, "2\n", succeed(t, "", "get", "h/2"))
+	require.Equal(t, cli.ExitNotFound, execute(t, "", "get", "h/2").code)
 	require.Empty(t, succeed(t, "", "export", "-", "--prefix", "h/"))
 	require.NoError(t, os.Unsetenv("VIEWLINE_AT"))
 

@@ -208,6 +208,7 @@ The run is void (exit code 8) if a file is missing, repeated, truncated, damaged
 		},
 	}
 	command.Flags().StringVar(&page, "report", "", "also write an HTML report to this file")
+	cli.CommandLineOnly(command.Flags(), "report")
 	command.Flags().BoolVar(&f.wide, "wide", false, "print all figures, including the costs per commit")
 	return command
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/testkit/benchmode"
 )
 
@@ -104,6 +105,7 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 		"where the doubling of --backoff ends, at most 10s (0: at 100 times it)")
 	flags.IntVar(&f.Clerks, "clerks", 1, "number of clients (clerks) that the callers share")
 	flags.Float64Var(&f.Rate, "rate", 0, "start this many operations per second, evenly spaced (0: closed loop)")
+	cli.CommandLineOnly(flags, "rate")
 	flags.Float64Var(&f.Offered, "offered", 0,
 		"instead of --callers, start this many operations per second at random times, "+
 			"without waiting for earlier ones (open loop)")

@@ -103,6 +103,7 @@ func (f *replicationFlags) addTo(command *cobra.Command) {
 	flags.BoolVar(&f.csv, "csv", false, "with --report: print CSV instead of Markdown")
 	flags.StringVar(&f.Profiles, "profile", "", "write a CPU profile of every process to this directory")
 	flags.StringVar(&f.Directory, "dir", "", "parent of the replicas' data directories (default: the temporary directory)")
+	cli.CommandLineOnly(flags, "dir", "report")
 	cli.Alias(flags, "runs", "repeats")
 	cli.Alias(flags, "warmup", "warm-up")
 }

@@ -23,13 +23,12 @@ func EnvName(flag string) string {
 // commandLineOnly is the annotation of a flag without an environment variable.
 const commandLineOnly = "command-line-only"
 
-// CommandLineOnly makes flags ignore their environment variables. It is for flags that change which keys a command affects, and
-// whose names a user may have set for another purpose.
+// CommandLineOnly makes flags ignore their environment variables. It is for flags that change which keys a command
+// affects, and for those whose variable means something else to another command.
 func CommandLineOnly(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
-		flag := flags.Lookup(name)
-		flag.Annotations = map[string][]string{commandLineOnly: {"true"}}
-		flag.Usage += " (command line only)"
+		_ = flags.SetAnnotation(name, commandLineOnly, []string{"true"}) // the flag exists
+		flags.Lookup(name).Usage += " (command line only)"
 	}
 }
 

@@ -41,6 +41,7 @@ of oid. A key that expires has expires (a timestamp) and expires_at (RFC 3339), 
   viewline get picture -o json | jq -r '.[0].value_base64' | base64 -d >picture.png`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
+			a.WarnOfIgnoredVariables(cmd.Flags())
 			oids, err := a.KeyFormat.ParseKeys(arguments...)
 			if err != nil {
 				return err

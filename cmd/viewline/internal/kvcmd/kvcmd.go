@@ -174,6 +174,7 @@ func (a *app) addSnapshotFlags(command *cobra.Command) *snapshotFlags {
 	p := &snapshotFlags{app: a, command: command}
 	command.Flags().StringVar(&p.atText, "at", "", "read at this time or timestamp")
 	command.Flags().DurationVar(&p.age, "age", 0, "read the state as of this long ago, from any replica (stale read)")
+	cli.CommandLineOnly(command.Flags(), "at", "age")
 	return p
 }
 

@@ -41,6 +41,7 @@ the node /NAME. Programs can read it with package tree. The tree's other nodes a
   viewline load ./docs --tree files`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
+			a.WarnOfIgnoredVariables(cmd.Flags())
 			return a.withTree(cmd, arguments, place, func(ctx context.Context, job *treeJob) error {
 				if err := job.checkOrigin(ctx); err != nil {
 					return err
@@ -65,7 +66,8 @@ the node /NAME. Programs can read it with package tree. The tree's other nodes a
 type listingFlags struct{ name, tree string }
 
 func (f *listingFlags) register(command *cobra.Command) {
-	command.Flags().StringVar(&f.name, "name", "", "name of the listing (default: the directory's base name) (VIEWLINE_NAME)")
+	command.Flags().StringVar(&f.name, "name", "", "name of the listing (default: the directory's base name)")
+	cli.CommandLineOnly(command.Flags(), "name")
 	command.Flags().StringVar(&f.tree, "tree", "", "metadata tree that holds the listing, as a node for each entry (VIEWLINE_TREE)")
 }
 

@@ -30,6 +30,7 @@ The timestamp can be passed to --at and --from of other commands.`,
   viewline get picture --raw >picture.png     # read it back`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
+			a.WarnOfIgnoredVariables(cmd.Flags())
 			oids, err := a.KeyFormat.ParseKeys(arguments[0])
 			if err != nil {
 				return err
@@ -50,7 +51,8 @@ The timestamp can be passed to --at and --from of other commands.`,
 			}, oids...)
 		},
 	}
-	command.Flags().DurationVar(&ttl, "for", 0, "time to live (TTL) of the key (default: no expiry) (VIEWLINE_FOR)")
+	command.Flags().DurationVar(&ttl, "for", 0, "time to live (TTL) of the key (default: no expiry)")
+	cli.CommandLineOnly(command.Flags(), "for")
 	cli.Alias(command.Flags(), "for", "ttl")
 	return command
 }

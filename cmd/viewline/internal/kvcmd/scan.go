@@ -36,6 +36,7 @@ With --count, the result is {"count": N}.
   viewline scan --keys-only --key-format text -o json | jq -r '.[].oid'`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
+			a.WarnOfIgnoredVariables(cmd.Flags())
 			if err := from.validate(); err != nil {
 				return err
 			}
@@ -63,12 +64,12 @@ With --count, the result is {"count": N}.
 		},
 	}
 	from = a.addSnapshotFlags(command)
-	command.Flags().IntVar(&options.Limit, "limit", 0, "maximum number of keys to list (0: no limit) (VIEWLINE_LIMIT)")
+	command.Flags().IntVar(&options.Limit, "limit", 0, "maximum number of keys to list (0: no limit)")
 	command.Flags().BoolVar(&options.Reverse, "reverse", false, "list in descending key order")
 	command.Flags().BoolVar(&options.KeysOnly, "keys-only", false, "list keys without their values")
 	command.Flags().BoolVar(&count, "count", false, "print only the number of keys, up to --limit")
 	command.Flags().StringVar(&prefix, "prefix", "", "the same as the argument PREFIX")
-	cli.CommandLineOnly(command.Flags(), "count", "prefix")
+	cli.CommandLineOnly(command.Flags(), "limit", "reverse", "keys-only", "count", "prefix")
 	return command
 }
 

@@ -45,6 +45,7 @@ the commit timestamp, and mark, the resolved timestamp to pass to --from.`,
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, arguments []string) error {
+			a.WarnOfIgnoredVariables(cmd.Flags())
 			defer a.CancelOnClosedOutput(cmd)()
 			var ranges []clerk.Range
 			for _, argument := range arguments {
@@ -73,6 +74,7 @@ the commit timestamp, and mark, the resolved timestamp to pass to --from.`,
 	}
 	command.Flags().StringArrayVar(&keys, "key", nil, "watch this key (repeatable)")
 	command.Flags().StringVar(&fromText, "from", "0", "start with the changes after this time or timestamp (0: now)")
+	cli.CommandLineOnly(command.Flags(), "key", "from")
 	return command
 }
 

@@ -35,9 +35,13 @@ changes nothing. With it, the f+1 most up-to-date replicas are marked to start f
 Then start all nodes; the others recover from the marked replicas. The mark is permanent, and
 appears in the file FORCED, in the node's log and in viewline status. The command is idempotent.`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(_ *cobra.Command, arguments []string) error { return a.force(arguments, accept) },
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			a.WarnOfIgnoredVariables(cmd.Flags())
+			return a.force(arguments, accept)
+		},
 	}
-	command.Flags().BoolVar(&accept, "accept-loss", false, "proceed, and accept the possible data loss (VIEWLINE_ACCEPT_LOSS)")
+	command.Flags().BoolVar(&accept, "accept-loss", false, "proceed, and accept the possible data loss")
+	cli.CommandLineOnly(command.Flags(), "accept-loss")
 	return command
 }
 

@@ -62,6 +62,7 @@ sync and memory durability; it does not support witnesses or viewline force.
 ` + initTLSHelp + initJoinHelp,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
+			a.WarnOfIgnoredVariables(cmd.Flags())
 			if joining.requested() {
 				if backend != "" {
 					return cli.Usagef("--backend cannot be used with --join: a new replica uses the backend of its group")
@@ -228,7 +229,8 @@ type joinFlags struct {
 
 func (f *joinFlags) add(command *cobra.Command) {
 	flags := command.Flags()
-	flags.StringVar(&f.group, "join", "", "create a new replica of this group: a shard number or \"coordinator\" (VIEWLINE_JOIN)")
+	flags.StringVar(&f.group, "join", "", "create a new replica of this group: a shard number or \"coordinator\"")
+	cli.CommandLineOnly(flags, "join")
 	flags.StringVar(&f.address, "address", "", "HOST:PORT of the new replica (VIEWLINE_ADDRESS)")
 	flags.StringVar(&f.authority, "authority", "", "directory of the CA that issues the new node's certificate (VIEWLINE_AUTHORITY)")
 	flags.Uint32Var(&f.replica, "replica", 0, "number of the new replica: an unused one, or that of a member that has lost its data; 0 picks the next (VIEWLINE_REPLICA)")

@@ -66,6 +66,7 @@ differs from the file.`,
 	}
 	command.Flags().StringVar(&o.tree, "tree", "", `use this metadata tree instead of keys; *.tst scripts use "`+defaultTree+`" without it (VIEWLINE_TREE)`)
 	command.Flags().StringVar(&o.expect, "expect", "", "compare the output of the scripts with this file")
+	cli.CommandLineOnly(command.Flags(), "expect")
 	command.Flags().StringVar(&o.historyFile, "history-file", defaultHistoryFile,
 		`where to keep typed lines; "" keeps none (VIEWLINE_HISTORY_FILE)`)
 	return command

@@ -77,7 +77,7 @@ Ctrl-C, and the command prints the URL of a web console that can kill, pause and
 	flags.BoolVar(&useTLS, "tls", false, "use TLS for all connections (VIEWLINE_TLS)")
 	flags.Uint64Var(&seed, "seed", 1, "random seed of the workload")
 	flags.BoolVar(&interactive, "console", false, "serve a web console, and run until Ctrl-C without the scripted faults and checks")
-	cli.CommandLineOnly(flags, "console")
+	cli.CommandLineOnly(flags, "console", "dir")
 	return command
 }
 

@@ -67,6 +67,7 @@ invariant is violated.`,
 	flags.Uint64Var(&f.seeds, "seeds", 10_000, "number of seeds to run")
 	flags.Uint64Var(&f.start, "start", 1, "first seed")
 	flags.Uint64Var(&f.seed, "seed", 0, "run only this seed")
+	cli.CommandLineOnly(flags, "seed")
 	flags.StringVar(&f.durability, "durability", "drawn", "durability mode: drawn (chosen by the seed), sync, async or memory")
 	flags.StringVar(&f.calm, "calm", "", "fault kinds to disable, such as loss,clog,partition")
 	flags.IntVar(&f.troubleTicks, "trouble-ticks", 0, "maximum number of ticks during which faults are injected (0: chosen by the seed)")
@@ -283,7 +284,7 @@ object1:run7 is the value that run 7 wrote. The exit code is 8 if a guarantee is
 	flags.Uint64Var(&f.seed, "seed", 0, "run only this seed")
 	flags.BoolVar(&f.trace, "trace", false, "with --seed: print the events (to standard error with -o json)")
 	flags.StringVar(&f.profile, "profile", "", "use this fault profile, such as failovers or oldFormats (default: chosen by the seed)")
-	cli.CommandLineOnly(flags, "profile")
+	cli.CommandLineOnly(flags, "profile", "seed")
 	return command
 }
 
