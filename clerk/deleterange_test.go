@@ -3,6 +3,8 @@ package clerk
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -57,39 +59,60 @@ func TestDeleteRangeHasTheLimitOfATransaction(t *testing.T) {
 	})
 }
 
-// TestDeleteRangeInSeveralTransactions: the clerk's DeleteRange has no limit, and reports its progress after an error.
-func TestDeleteRangeInSeveralTransactions(t *testing.T) {
-	for _, test := range []struct{ objects, transactions int }{{0, 1}, {999, 1}, {1000, 1}, {1001, 2}, {2500, 3}} {
+// fillBeyondATransaction stores keys under job/ whose size exceeds that of a transaction, and returns their number.
+func fillBeyondATransaction(put func(oid, value string)) int {
+	const count = txn.TxnBytesMax/txn.OIDBytesMax + 1
+	for i := range count {
+		put(fmt.Sprintf("job/%05d%s", i, strings.Repeat("x", txn.OIDBytesMax-len("job/00000"))), "")
+	}
+	return count
+}
+
+func TestDeleteRangeOfAClerkIsAtomicIfItFits(t *testing.T) {
+	for _, count := range []int{0, deleteBatchMax, 2*deleteBatchMax + 500} {
 		synctest.Test(t, func(t *testing.T) {
 			s, c := startStore(t)
-			for i := range test.objects {
+			for i := range count {
 				s.put(fmt.Sprintf("job/%05d", i), "")
 			}
 			s.put("other", "")
-			within := Range{From: "job/", To: txn.Successor(fmt.Sprintf("job/%05d", max(test.objects, 1)-1))}
-			deleted, err := c.DeleteRange(t.Context(), within)
+			deleted, err := c.DeleteRange(t.Context(), Prefix("job/"))
 			require.NoError(t, err)
-			require.Equal(t, test.objects, deleted)
-			require.Len(t, s.commits, test.transactions)
+			require.Equal(t, count, deleted)
+			require.Len(t, s.commits, 1)
 			require.Len(t, s.objects, 1)
+			_, err = c.DeleteRange(t.Context(), Range{From: "b", To: "a"})
+			require.ErrorIs(t, err, ErrScan)
 		})
 	}
+}
+
+func TestDeleteRangeReportsItsProgressAfterAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
-		for i := range 2500 {
-			s.put(fmt.Sprintf("job/%05d", i), "")
-		}
+		count := fillBeyondATransaction(s.put)
 		s.shard = func(request *pb.Request) *pb.Response {
-			if len(s.commits) == 2 {
+			if len(s.objects) == count-2*deleteBatchMax {
 				return refuse(pb.Code_CODE_INVALID_ARGUMENT)(request)
 			}
 			return s.serve(request)
 		}
 		deleted, err := c.DeleteRange(t.Context(), Prefix("job/"))
 		require.ErrorIs(t, err, ErrUpgrade)
-		require.Equal(t, 2000, deleted)
-		_, err = c.DeleteRange(t.Context(), Range{From: "b", To: "a"})
-		require.ErrorIs(t, err, ErrScan)
+		require.ErrorContains(t, err, "partly deleted; after 2000 keys")
+		require.Equal(t, 2*deleteBatchMax, deleted)
+	})
+}
+
+func TestDeleteRangeGivesUpAfterConflicts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c := startStore(t)
+		s.put("job/old", "")
+		s.refuse = slices.Repeat([]pb.Reason{pb.Reason_REASON_STALE_READ}, deleteRunsMax)
+		deleted, err := c.DeleteRange(t.Context(), Prefix("job/"))
+		require.ErrorIs(t, err, ErrRangeBusy)
+		require.Zero(t, deleted)
+		require.Contains(t, s.objects, "job/old")
 	})
 }
 

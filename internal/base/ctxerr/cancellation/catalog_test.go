@@ -45,6 +45,7 @@ func errorValues() []error {
 		clerk.ErrOptions, clerk.ErrOutcomeForgotten, clerk.ErrOutcomeUnknown, clerk.ErrOverloaded, clerk.ErrRefused,
 		clerk.ErrScan, clerk.ErrSnapshotTooOld, clerk.ErrTxnDone, clerk.ErrUnauthenticated, clerk.ErrUnavailable,
 		clerk.ErrUnfit, clerk.ErrUpgrade, clerk.ErrWatch, clerk.ErrWatchStalled, clerk.ErrWrongCluster,
+		clerk.ErrRangeBusy,
 		clerk.ErrCommitInUpdate,
 		txn.ErrDiskFull, txn.ErrLimit, txn.ErrMalformedID, txn.ErrMemory, txn.ErrRange, txn.ErrWrite,
 		keys.ErrDepth, keys.ErrOverlong, keys.ErrText, keys.ErrTruncated, keys.ErrType,
