@@ -71,7 +71,7 @@ func TestPrintedRevertsWriteAllKeysOrNone(t *testing.T) {
 func TestUndoOfANewPlanForAFinishedRevert(t *testing.T) {
 	withRevertFixtures(t, func(f *revertFixture) {
 		got := f.run("put k1 old", "delete --prefix k --save saved", "put k2 new",
-			"revert --undo saved --replan --exact --apply")
+			"revert --undo saved --replan --apply")
 		f.requireKeys("k1=old")
 		f.follow(got, "to undo", cli.ExitOK)
 		f.requireKeys("k2=new")
@@ -93,14 +93,15 @@ func TestRevertReportsChangesOutsideItsPlan(t *testing.T) {
 		f.run("revert --all --save empty"+at, "put a 2", "revert --all --save fix"+at, "put b 2", "delete c", "put d 2")
 		f.loseHistory()
 		for _, line := range []string{"revert --resume fix", "revert --resume fix --apply"} {
-			require.Regexp(f, "3 selected keys .*\n  b\n  c\n  d\n.*transactions may be split", f.run(line).err)
+			got := f.run(line + " --exact=false")
+			require.Regexp(f, "3 selected keys .*\n  b\n  c\n  d\n.*transactions may be split", got.err)
 		}
 		require.Regexp(f, `"drift": ?3`, f.run("revert --resume fix -o json").out)
 		listed, err := os.ReadFile("fix/drift.jsonl")
 		require.NoError(f, err)
 		require.Equal(f, "{\"key\":\"b\"}\n{\"key\":\"c\"}\n{\"key\":\"d\"}\n", string(listed))
-		require.NotContains(f, f.run("revert --resume empty --apply").out, "no key differs")
-		f.fails("revert --resume empty --apply --exact", cli.ExitRefused, "nothing was written")
+		require.NotContains(f, f.run("revert --resume empty --apply --exact=false").out, "no key differs")
+		f.fails("revert --resume empty --apply", cli.ExitRefused, "nothing was written")
 		f.fails("revert --resume fix --apply --exact", cli.ExitRefused, "already finished")
 		f.requireKeys("a=1 b=2 d=2")
 	})

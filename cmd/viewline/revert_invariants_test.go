@@ -193,7 +193,7 @@ func (r *exactRun) finish(preview result) result {
 func (r *exactRun) check() {
 	r.setUp()
 	r.work(r.random, 60)
-	line := "revert --all --exact --save fix" + r.at()
+	line := "revert --all --save fix" + r.at()
 	if !r.isAtomic {
 		line += " --batch-kib 1"
 	}

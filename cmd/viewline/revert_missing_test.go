@@ -36,7 +36,8 @@ func (f *revertFixture) putUsers(rows ...exactRunUser) {
 func (f *revertFixture) restoreExactly(undo result) {
 	f.Helper()
 	line := printedWords(undo, "exact old state")
-	require.Contains(f, line, "--exact", undo.err)
+	require.NotEmpty(f, line, undo.err)
+	require.NotRegexp(f, "--exact|--only-missing", line)
 	preview := f.run(line)
 	if resume := printedCommand(preview, "to write"); resume != "" {
 		f.run(resume)
@@ -120,7 +121,7 @@ func TestLargeUndoReportsARowThatWasWrittenBesideIt(t *testing.T) {
 		errs := &wordsWriter{words: "not atomic", call: func() { f.putUsers(exactRunUser{2, "u2@x"}) }}
 		code := run(f.Context(), strings.Fields(undo), cli.Streams{Out: io.Discard, Err: errs, Network: network})
 		require.Equal(f, cli.ExitRefused, code, errs.String())
-		require.Regexp(f, "(?s)warning: 2 selected keys .*may be inconsistent.*--exact", errs.String())
+		require.Regexp(f, "(?s)warning: 2 selected keys .*may be inconsistent.*exact old state", errs.String())
 	})
 }
 
@@ -166,7 +167,7 @@ func TestExactUndoOfOnlyMissingHasAnExactUndo(t *testing.T) {
 		undo := printedWords(f.run("put k1 old", "delete --prefix k"), "to undo")
 		got := f.follow(f.run("put k2 new", undo+" --apply"), "to undo", cli.ExitOK)
 		f.requireKeys("k2=new")
-		require.Regexp(f, "--apply --exact$", printedCommand(got, "to undo"))
+		require.Regexp(f, "--apply$", printedCommand(got, "to undo"))
 		f.follow(got, "to undo", cli.ExitOK)
 		f.requireKeys("k1=old k2=new")
 	})

@@ -147,6 +147,7 @@ func TestRevertUsage(t *testing.T) {
 		{"revert --resume d --undo d", "cannot be used with"},
 		{"revert --resume d --only-missing", "except with --replan"},
 		{"revert --resume d --replan --save d/", "a new directory"},
+		{"revert --undo d --save ./d", "a new directory"},
 		{"revert a --age 1s --replan", "requires --resume or --undo"},
 		{"revert a --age 1s --exact --only-missing", "keeps newer writes"},
 		{"revert a --age 1s --batch-kib 0", "must be 1 to 16384"},
@@ -221,7 +222,7 @@ func TestRevertOfATableAsInTheManual(t *testing.T) {
 		before := time.Now().Format(time.RFC3339Nano)
 		time.Sleep(time.Second)
 		require.NoError(f, errors.Join(put(user{1, "c"}), put(user{3, "b"}), users.DropIndex(ctx, "email")))
-		require.Contains(f, f.run(`revert --key-format text ("table","users","row") --age 1s`).err, "part of a table")
+		f.fails(`revert --key-format text ("table","users","row") --age 1s`, cli.ExitRefused, `part of table "users"`)
 
 		require.NotContains(f, f.run(strings.Replace(lines[3], manualTime, before, 1)).err, "warning")
 		require.Regexp(f, "^reverted ", f.run(lines[1]).out)
@@ -287,7 +288,8 @@ func TestRevertRefusesDamagedFiles(t *testing.T) {
 		}
 		f.fails("revert --resume .", cli.ExitNotFound, "has no revert.json")
 		f.fails("revert --all --save fix"+at, cli.ExitRefused, "already has a file")
-		require.Equal(t, "that revert has written no key\n", f.run("revert --undo fix --apply").out)
+		f.fails("revert --undo fix --apply", cli.ExitRefused, "fix has written no key")
+		require.Equal(t, "that revert has written no key\n", f.run("revert --undo fix --apply --exact=false").out)
 
 		r, err := revert.Open(t.Context(), f.clerk, "fix", revert.Options{})
 		require.NoError(t, err)
@@ -395,10 +397,10 @@ func TestRevertWarnsOfLikelyMistakes(t *testing.T) {
 		require.Contains(f, f.run("revert --all --skip a"+at).err, "deletes all 2")
 		require.Contains(f, f.run("revert b --save fix"+at).err, "deletes all 2")
 		f.run("put b2 2")
-		got := f.run("revert --resume fix --apply")
+		got := f.run("revert --resume fix --apply --exact=false")
 		require.Contains(f, got.err, "deletes all 2")
 		require.Contains(f, got.out, "reverted 1 of 2 keys (created 0, replaced 0, deleted 1)")
-		require.Contains(f, f.run("revert --resume fix --apply -o json").out, "already_finished")
+		require.Contains(f, f.run("revert --resume fix --apply --exact=false -o json").out, "already_finished")
 
 		f.Setenv("VIEWLINE_IDEMPOTENCY_PREFIX", "b")
 		require.Contains(f, f.run("revert --all"+at).err, `VIEWLINE_IDEMPOTENCY_PREFIX is "b"`)

@@ -23,9 +23,10 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// prepare begins a revert of all keys, in the directory fix.
+// prepare begins an inexact revert of all keys, in the directory fix.
 func (f *revertFixture) prepare(c *clerk.Clerk, source revert.Source, options revert.Options) *revert.Revert {
 	f.Helper()
+	options.Inexact = true
 	r, err := revert.Prepare(f.Context(), c, "fix", revert.Selection{}, source, options)
 	require.NoError(f, err)
 	return r
@@ -52,14 +53,14 @@ func TestRevertLeavesKeysThatChangeBack(t *testing.T) {
 		f.run("revert --all --save fix" + at)
 		f.run("put a new", "put a bad", "put b new", "delete b", "delete c d")
 		time.Sleep(time.Second)
-		got := f.run("revert --resume fix --apply")
+		got := f.run("revert --resume fix --apply --exact=false")
 		require.Contains(f, got.err, "4 keys were not reverted")
 		require.Contains(f, got.err, "fix/changed.jsonl\n  a\n  b\n  c\n  d\n")
 		f.requireKeys("a=bad e=old f=old g=old")
 
 		f.run("put g new")
 		want := revert.Report{Replace: 2, Delete: 1, Atomic: true, Reverted: 2, Changed: 1}
-		require.Equal(f, want, f.report("--undo fix --apply"))
+		require.Equal(f, want, f.report("--undo fix --apply --exact=false"))
 		f.requireKeys("a=bad f=bad g=new")
 	})
 }
@@ -105,7 +106,7 @@ func TestRevertRemembersDeletionsBeyondTheHistory(t *testing.T) {
 		f.loseHistory()
 		require.Contains(f, f.run("revert --resume fix").err, "no longer shows all deletions")
 		want := revert.Report{Create: 5, Reverted: 2, Changed: 3, Gap: true, Unverified: 1}
-		require.Equal(f, want, f.report("--resume fix --apply"))
+		require.Equal(f, want, f.report("--resume fix --apply --exact=false"))
 		f.requireKeys("e=old")
 	})
 }
@@ -157,7 +158,7 @@ func TestRevertAfterAnUnknownOutcome(t *testing.T) {
 					f.run("delete b")
 				}
 				f.loseHistory()
-				require.Equal(f, c.changed, f.report(c.flag+" fix --apply").Changed)
+				require.Equal(f, c.changed, f.report(c.flag+" fix --apply --exact=false").Changed)
 				f.requireKeys(c.want)
 			})
 		})
@@ -310,7 +311,7 @@ func (r *revertRun) resume() bool {
 			time.AfterFunc(time.Duration(r.random.IntN(3))*time.Millisecond, cancel)
 		}
 	}
-	options := revert.Options{KeysMax: 2 + r.random.IntN(6), Progress: beforeCommit}
+	options := revert.Options{Inexact: true, KeysMax: 2 + r.random.IntN(6), Progress: beforeCommit}
 	saved, err := revert.Open(ctx, r.clerk, "fix", options)
 	require.NoError(r, err)
 	defer saved.Close()

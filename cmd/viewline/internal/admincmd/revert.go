@@ -22,7 +22,6 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/text/keytext"
-	"github.com/viewline/viewline/keys"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -39,15 +38,15 @@ The old state comes from the shards' history or, with --backup, from the newest 
 that time. Do not revert leases, queues or sequence numbers; see docs/operate/FAILURES.md. The keys
 under ` + gateway.DefaultIdempotencyPrefix + ` are always skipped.
 
-With --exact, it succeeds only if every selected key ends in its old state. If another writer changes
-one, it exits with 3, and prints the command that plans again. A revert of one transaction then writes
-nothing, and a larger one stops. It is one transaction if at most 50,000 keys and 16 MiB differ.
-Above 250,000 selected keys or 256 MiB, or if keys expire constantly, a change during that
-transaction is found only afterwards. A plan that was saved with --exact keeps it, also for its
-undo, unless you pass --exact=false.
+It succeeds only if every selected key ends in its old state. If another writer changes one, it exits
+with 3, and prints the command that plans again. A revert of one transaction then writes nothing. A
+larger one stops, and also prints the way back. It is one transaction if at most 50,000 keys and 16 MiB
+differ. Above 250,000 selected keys or 256 MiB, or if keys expire constantly, a change during that
+transaction is found only afterwards. It refuses to revert a part of a table or a tree.
 
-Without --exact, a key that changes after the revert has begun is left as it is, and reported; the
+With --exact=false, a key that changes after the revert has begun is left as it is, and reported; the
 exit code is still 0. That can split another writer's transaction, so it suits only independent keys.
+A change of a table or a tree that the revert writes still stops it.
 
 Before it writes, it saves the selected keys in a directory; those that differ are in the export files
 old.jsonl and current.jsonl. --resume and --undo need only that directory, and not the history. With
@@ -97,11 +96,11 @@ func (a *app) revertCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "revert [PREFIX]", Short: "Return keys to an earlier time", Long: revertHelp,
 		SuggestFor: []string{"undo", "undelete", "rollback", "flashback"},
-		Example: `  viewline revert user/ --age 90s --exact --save fix   # preview, and keep the old values
-  viewline revert --resume fix --apply --exact         # write them, or finish after an interruption
-  viewline revert --undo fix --apply --exact
+		Example: `  viewline revert user/ --age 90s --save fix   # preview, and keep the old values
+  viewline revert --resume fix --apply         # write them, or finish after an interruption
+  viewline revert --undo fix --apply
   viewline revert user/ --at 2027-01-31T12:00:00Z --only-missing --apply
-  viewline revert --all --skip lease/ --backup /mnt/backups --exact`,
+  viewline revert --all --skip lease/ --backup /mnt/backups`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if err := j.parse(arguments); err != nil {
@@ -127,7 +126,7 @@ func (a *app) revertCommand() *cobra.Command {
 		"save the revert in this `directory` (default with --apply: ./revert-TIME-ID)")
 	flags.StringVar(&j.resume, "resume", "", "continue the revert that is saved in this `directory`")
 	flags.StringVar(&j.undo, "undo", "", "undo the revert that is saved in this `directory`")
-	flags.BoolVar(&j.exact, "exact", false, "fail if another writer has changed any selected key")
+	flags.BoolVar(&j.exact, "exact", true, "if false, leave the keys that others have changed, instead of failing")
 	flags.BoolVar(&j.replan, "replan", false, "with --resume or --undo, make a new plan from the current keys")
 	flags.BoolVar(&j.mode.OnlyMissing, "only-missing", false, "create the absent keys, and leave all others")
 	flags.BoolVar(&j.mode.KeepRenewed, "keep-renewed", false, "leave the keys whose old expiry has passed")
@@ -149,7 +148,7 @@ func (j *revertJob) parse(arguments []string) error {
 		}
 	}
 	switch {
-	case j.exact && j.mode.OnlyMissing:
+	case j.demandsExact() && j.mode.OnlyMissing:
 		return cli.Usagef("--exact cannot be used with --only-missing, which keeps newer writes")
 	case j.isSet("batch-kib") && (j.batchKiB == 0 || j.batchKiB > txn.TxnBytesMax>>10):
 		return cli.Usagef("invalid --batch-kib %d: must be 1 to %d", j.batchKiB, txn.TxnBytesMax>>10)
@@ -157,8 +156,8 @@ func (j *revertJob) parse(arguments []string) error {
 		return cli.Usagef("--replan requires --resume or --undo")
 	case j.resume == "" && j.undo == "":
 		return cmp.Or(j.parseKeys(arguments), j.parseSource())
-	case j.saveTo != "" && filepath.Clean(j.saveTo) == filepath.Clean(cmp.Or(j.resume, j.undo)) && j.replan:
-		return cli.Usagef("--replan needs a new directory for --save")
+	case j.saveTo != "" && !j.continues() && isSameDirectory(j.saveTo, cmp.Or(j.resume, j.undo)):
+		return cli.Usagef("--replan and --undo need a new directory for --save")
 	case j.resume != "" && j.undo != "":
 		return cli.Usagef("--resume cannot be used with --undo")
 	case j.continues() && (j.saveTo != "" || j.mode != revert.Mode{}):
@@ -169,6 +168,15 @@ func (j *revertJob) parse(arguments []string) error {
 	}
 	return nil
 }
+
+func isSameDirectory(a, b string) bool {
+	first, errFirst := os.Stat(a)
+	second, errSecond := os.Stat(b)
+	return filepath.Clean(a) == filepath.Clean(b) || (errFirst == nil && errSecond == nil && os.SameFile(first, second))
+}
+
+// demandsExact reports whether the command line has --exact, which is the default unless a plan only creates keys.
+func (j *revertJob) demandsExact() bool { return j.isSet("exact") && j.exact }
 
 // continues reports whether the command uses a saved plan, instead of making one.
 func (j *revertJob) continues() bool { return j.resume != "" && !j.replan }
@@ -202,9 +210,6 @@ func (j *revertJob) parseKeys(arguments []string) (err error) {
 			return cli.Usagef("nothing to revert: the keys with the prefix %s are skipped",
 				j.KeyFormat.Quote(skipped.From))
 		}
-	}
-	if tuple, err := keys.Unpack(j.keys.Within.From); err == nil && len(tuple) > 2 && tuple[0] == "table" {
-		fmt.Fprintln(j.Err, "warning: the prefix is only a part of a table, whose rows and indexes may then disagree")
 	}
 	j.warnOfIdempotencyRecords()
 	return nil
@@ -310,6 +315,8 @@ func (j *revertJob) explain(err error) error {
 		return cli.WithHint(err, "check the location; to use this backup, as after a restore, pass --other-cluster")
 	case errors.Is(err, backup.ErrNone):
 		return cli.WithHint(err, "check the location")
+	case errors.Is(err, revert.ErrInconsistent):
+		return cli.WithHint(err, "nothing was changed")
 	case errors.Is(err, revert.ErrUndone):
 		again := revertCommands{command: j.CommandOnCluster("revert"), directory: j.resume}.replan("--resume")
 		return cli.WithHint(err, "begin a new revert, or to plan this one again, run: "+again)
@@ -329,8 +336,7 @@ func (j *revertJob) open(ctx context.Context, c *clerk.Clerk) (*revert.Revert, e
 		fmt.Fprintln(j.Err, "warning:", notAtomic)
 	}}
 	options.Mode = j.mode
-	options.Exact = j.exact
-	options.ExactIfPlanned = !j.isSet("exact") && !j.mode.OnlyMissing
+	options.Inexact = !j.exact
 	options.BatchBytes = int64(j.batchKiB) << 10
 	if j.isSet("timeout") {
 		options.Timeout = cmp.Or(j.Timeout, math.MaxInt64/2)
@@ -340,6 +346,34 @@ func (j *revertJob) open(ctx context.Context, c *clerk.Clerk) (*revert.Revert, e
 		name = filepath.Join(os.TempDir(), "viewline-revert-"+rand.Text())
 	}
 	j.directory = cmp.Or(j.saveTo, name)
+	r, err := j.load(ctx, c, options)
+	if errors.Is(err, revert.ErrPartial) && !j.apply && !j.replan && !j.isSet("exact") {
+		options.Inexact = true // a preview writes nothing, and prints the flag that the plan needs
+		r, err = j.load(ctx, c, options)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := j.check(ctx, r); err != nil {
+		if j.continues() {
+			r.Close()
+		} else {
+			r.Discard()
+		}
+		return nil, err
+	}
+	return r, nil
+}
+
+// check refuses a plan that must not be applied, also in a preview.
+func (j *revertJob) check(ctx context.Context, r *revert.Revert) error {
+	if j.demandsExact() && r.Mode().OnlyMissing {
+		return fmt.Errorf("%w: %s only brings missing keys back", revert.ErrPartial, j.directory)
+	}
+	return r.CheckStructures(ctx)
+}
+
+func (j *revertJob) load(ctx context.Context, c *clerk.Clerk, options revert.Options) (*revert.Revert, error) {
 	switch {
 	case j.replan:
 		return revert.Replan(ctx, c, j.directory, cmp.Or(j.resume, j.undo), j.undo != "", options)

@@ -14,26 +14,30 @@ import (
 	"github.com/viewline/viewline/internal/text/keytext"
 )
 
-// revertCommands formats the command lines that continue a saved revert. They have --exact wherever that is possible.
+// revertCommands formats the command lines that continue a saved revert.
 type revertCommands struct {
-	command, directory   string
-	isExact, isUndoExact bool
+	command, directory string
+	// canBeExact and canUndoExactly are the results of Revert.AllowsExact.
+	canBeExact, canUndoExactly bool
+	// isInexact is set if this command runs with --exact=false, which the commands that continue it must repeat.
+	isInexact bool
 	// linkFlags repeats the flags that a slow link needs.
 	linkFlags string
 }
 
 func (j *revertJob) commands(r *revert.Revert) revertCommands {
 	c := revertCommands{command: j.CommandOnCluster("revert"), directory: j.directory}
-	c.isExact, c.isUndoExact = r.AllowsExact()
+	c.canBeExact, c.canUndoExactly = r.AllowsExact()
+	c.isInexact = !r.IsExact() && !r.Mode().OnlyMissing
 	if j.isSet("batch-kib") {
 		c.linkFlags = fmt.Sprintf(" --batch-kib %d", j.batchKiB)
 	}
 	return c
 }
 
-func applyFlags(isExact bool) string {
-	if isExact {
-		return "--apply --exact"
+func applyFlags(isInexact bool) string {
+	if isInexact {
+		return "--apply --exact=false"
 	}
 	return "--apply"
 }
@@ -42,14 +46,9 @@ func (c revertCommands) line(flag, others string) string {
 	return fmt.Sprintf("%s %s %s %s%s", c.command, flag, keytext.ShellQuote(c.directory), others, c.linkFlags)
 }
 
-func (c revertCommands) resume() string { return c.line("--resume", applyFlags(c.isExact)) }
+func (c revertCommands) resume() string { return c.line("--resume", applyFlags(c.isInexact)) }
 
-func (c revertCommands) undo() string {
-	if c.isExact && !c.isUndoExact { // the plan may imply the flag
-		return c.line("--undo", "--apply --exact=false")
-	}
-	return c.line("--undo", applyFlags(c.isUndoExact))
-}
+func (c revertCommands) undo() string { return c.line("--undo", applyFlags(!c.canUndoExactly)) }
 
 // replan returns the command that saves a new plan for --resume or --undo, in a directory that does not exist yet.
 func (c revertCommands) replan(flag string) string {
@@ -64,7 +63,7 @@ func (c revertCommands) replan(flag string) string {
 	for n := 2; ; n++ {
 		name := fmt.Sprintf("%s-%d", base, n)
 		if _, err := os.Lstat(name); err != nil {
-			return c.line(flag, "--replan --exact --save "+keytext.ShellQuote(name))
+			return c.line(flag, "--replan --save "+keytext.ShellQuote(name))
 		}
 	}
 }
@@ -86,12 +85,17 @@ func (c revertCommands) unfinishedHint(report revert.Report, err error) string {
 	return hint
 }
 
-// driftHint says how to go on after an exact revert has found drift.
+// driftHint says how to go on after a revert has found drift.
 func (c revertCommands) driftHint(r *revert.Revert) string {
 	const stop = "stop the writers of the prefix; a new plan also reverts what they have written"
 	report := r.Report()
 	var state string
 	switch {
+	case !c.canBeExact && !r.MayHaveWritten():
+		return "nothing was written; stop the writers of the prefix, and begin a new revert"
+	case !c.canBeExact:
+		return "the prefix is partly reverted; stop its writers, and begin a new revert\n" +
+			"  to undo the written keys, run: " + c.undo()
 	case !r.MayHaveWritten() && !r.IsPartlyDone():
 		return fmt.Sprintf("nothing was written; %s\n  to plan again, run: %s", stop, c.replan("--resume"))
 	case r.IsPartlyDone():
@@ -104,7 +108,7 @@ func (c revertCommands) driftHint(r *revert.Revert) string {
 		state = "nothing was written now, but an interrupted command may have written all keys"
 	}
 	hint := fmt.Sprintf("%s\n  %s\n  to plan the rest, run: %s", state, stop, c.replan("--resume"))
-	if c.isUndoExact {
+	if c.canUndoExactly {
 		return hint + "\n  to plan the way back, run: " + c.replan("--undo")
 	}
 	return hint + "\n  to undo the written keys, run: " + c.undo()
@@ -120,6 +124,9 @@ func (j *revertJob) explainUnfinished(ctx context.Context, r *revert.Revert, err
 	} else if errors.Is(err, revert.ErrDrift) {
 		j.listDrift(r.Drift())
 		hint = commands.driftHint(r)
+		if !r.IsExact() {
+			hint = "they belong to a table or a tree, whose keys must agree with each other\n  " + hint
+		}
 	}
 	return cli.Interrupted(ctx, cli.WithHint(err, hint), hint)
 }
@@ -127,7 +134,7 @@ func (j *revertJob) explainUnfinished(ctx context.Context, r *revert.Revert, err
 func (j *revertJob) offerToKeepRenewed(r *revert.Revert) {
 	switch commands := j.commands(r); {
 	case r.Expiries().Renewed == 0 || r.Mode().KeepRenewed:
-	case j.directory != "" && commands.isExact:
+	case j.directory != "" && commands.canBeExact:
 		fmt.Fprintf(j.Out, "to keep them, run: %s --keep-renewed\n", j.WithProgramName(commands.replan("--resume")))
 	default:
 		fmt.Fprintln(j.Out, "to keep them, plan again with --keep-renewed")
@@ -137,8 +144,8 @@ func (j *revertJob) offerToKeepRenewed(r *revert.Revert) {
 // writeNextStep ends a preview.
 func (j *revertJob) writeNextStep(r *revert.Revert) {
 	commands := j.commands(r)
-	if r.Drift().Keys+r.Report().Changed > 0 && commands.isExact {
-		next := "add --replan --exact"
+	if r.Drift().Keys+r.Report().Changed > 0 && commands.canBeExact {
+		next := "add --replan"
 		if j.directory != "" {
 			next = "run: " + j.WithProgramName(commands.replan("--resume"))
 		}
@@ -146,7 +153,7 @@ func (j *revertJob) writeNextStep(r *revert.Revert) {
 		return
 	}
 	at := r.Report().Timestamp
-	apply := applyFlags(commands.isExact && !j.exact)
+	apply := applyFlags(commands.isInexact && !j.isSet("exact"))
 	next := "add " + apply
 	switch {
 	case r.Report().Done() == r.Report().Keys():

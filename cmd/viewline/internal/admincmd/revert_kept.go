@@ -42,13 +42,13 @@ func (j *revertJob) exactAdvice(r *revert.Revert) string {
 	commands.directory = cmp.Or(j.resume, j.undo)
 	switch {
 	case !r.HasWholeSource():
-		return advice + "begin a new revert with --exact"
+		return advice + "begin a new revert without --only-missing"
 	case j.undo != "":
 		return advice + "run: " + commands.replan("--undo")
 	case j.resume != "":
 		return advice + "run: " + commands.replan("--resume")
 	}
-	return fmt.Sprintf("%srun: %s %s --at %d --exact%s",
+	return fmt.Sprintf("%srun: %s %s --at %d%s",
 		advice, commands.command, j.planningArguments(), r.Report().Timestamp, commands.linkFlags)
 }
 

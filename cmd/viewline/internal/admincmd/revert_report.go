@@ -107,7 +107,7 @@ func (j *revertJob) writeOutcome(ctx context.Context, r *revert.Revert, state st
 			cli.FormatTimestamp(origin))
 	}
 	commands := j.commands(r)
-	if commands.isExact && !commands.isUndoExact {
+	if commands.canBeExact && !commands.canUndoExactly {
 		fmt.Fprintln(j.Out, "an undo cannot be exact, because the keys were changing or were partly reverted")
 	}
 	fmt.Fprintf(j.Out, "to undo this, run: %s\n", j.WithProgramName(commands.undo()))
@@ -192,7 +192,7 @@ func (j *revertJob) warnOfDrift(r *revert.Revert) {
 		fmt.Fprintln(j.Err, "note: release 1.3.0 has saved only the plan, so deletions of other keys are not reported")
 	}
 	if drift.Keys+r.Report().Changed > 0 && !j.exact && !r.Mode().OnlyMissing {
-		fmt.Fprintln(j.Err, "warning: without --exact, changed keys stay as they are, so transactions may be split")
+		fmt.Fprintln(j.Err, "warning: with --exact=false, changed keys stay as they are, so transactions may be split")
 	}
 }
 

@@ -11,10 +11,10 @@ import (
 )
 
 func TestDeniedRevertSaysHowToFinishOrUndo(t *testing.T) {
-	commands := revertCommands{directory: "fix", isExact: true, isUndoExact: true}
+	commands := revertCommands{directory: "fix", canBeExact: true, canUndoExactly: true}
 	hint := commands.unfinishedHint(revert.Report{Create: 3, Reverted: 2}, clerk.ErrDenied)
 	require.Regexp(t,
-		"2 of 3 keys .* get the grant .* --resume fix --apply --exact\n.* --undo fix --apply --exact$", hint)
+		"2 of 3 keys .* get the grant .* --resume fix --apply\n.* --undo fix --apply$", hint)
 }
 
 func TestSlowRevertNamesTheRemedies(t *testing.T) {

@@ -6,21 +6,28 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"path/filepath"
-	"strconv"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
 )
 
-// deleteBatchKeys is the number of keys that delete --prefix deletes in one transaction.
-const deleteBatchKeys = 1000
+const (
+	// previewBatchKeys is the number of keys that --dry-run reads from one snapshot.
+	previewBatchKeys = 1000
+	// deleteTimeout replaces the default of --timeout for the transactions of --prefix, which can be large.
+	deleteTimeout = time.Minute
+	// savePlansMax is how often --save copies the keys, if they change before any is deleted.
+	savePlansMax = 3
+)
 
 const deleteHelp = `Delete keys in one transaction. Deleting a key that does not exist is not an error.
 
@@ -28,13 +35,16 @@ The command prints nothing, except with -o json:
   {"committed": true, "timestamp": "...", "objects": [{"oid": ...}, ...]}
 
 With --prefix, it deletes all keys that start with the argument, and prints their number; with
--o json, as {"deleted": N}. That is atomic only up to 1,000 keys: it runs one transaction for each
-1,000, in key order, and --timeout limits each one. It is safe to run again after an interruption.
-On standard error, it first prints the command that brings back the keys as they were at its start,
-and until when the history allows that at most. That undo omits the gateway's idempotency records.
+-o json, as {"deleted": N}. That is one transaction for up to 50,000 keys and 16 MiB. A larger prefix,
+or one whose keys expire constantly, is deleted in batches until one transaction leaves it empty. If
+writers keep filling it, the exit code is 3. Each transaction may take a minute, or an explicit
+--timeout. The command is safe to run again after an interruption. It skips the gateway's idempotency
+records, unless the prefix is theirs. On standard error, it first prints the command that brings back
+the keys as they were at its start, and until when the history allows that at most.
 
---save first copies the keys into a directory, so that the undo needs no history. It deletes only
-what it has saved: if a key changes in between, that key stays, and the exit code is 3.
+--save first copies the keys into a directory, so that the undo needs no history. Their values then
+count towards the 16 MiB. It deletes only what it has saved: if writers keep changing the prefix, it
+stops, and the exit code is 3.
 
 --dry-run only counts the keys, and shows the first and the last; with -o json, it prints
 {"deleted": N, "dry_run": true}. With VIEWLINE_DRY_RUN=true instead, the command refuses to run.`
@@ -60,7 +70,11 @@ func (a *app) deleteCommand() *cobra.Command {
 			}
 			if prefix {
 				a.WarnOfIgnoredVariables(cmd.Flags())
-				return a.deletePrefix(cmd.Context(), arguments, all, dryRun, saveTo)
+				job := prefixDelete{app: a, timeout: deleteTimeout}
+				if cmd.Flags().Changed("timeout") {
+					job.timeout = a.Timeout
+				}
+				return job.run(cmd.Context(), arguments, all, dryRun, saveTo)
 			}
 			if dryRun {
 				return cli.Usagef("--dry-run requires --prefix")
@@ -89,7 +103,13 @@ func (a *app) deleteCommand() *cobra.Command {
 	return command
 }
 
-func (a *app) deletePrefix(ctx context.Context, arguments []string, all, dryRun bool, saveTo string) (err error) {
+// prefixDelete is a call of viewline delete --prefix.
+type prefixDelete struct {
+	*app
+	timeout time.Duration // of each transaction; 0 means none
+}
+
+func (a prefixDelete) run(ctx context.Context, arguments []string, all, dryRun bool, saveTo string) (err error) {
 	if len(arguments) > 1 {
 		return cli.Usagef("--prefix accepts only one prefix")
 	}
@@ -133,49 +153,72 @@ func (a *app) deletePrefix(ctx context.Context, arguments []string, all, dryRun 
 }
 
 // deleteIntoHistory deletes a range, of which only the shards' history keeps a copy.
-func (a *app) deleteIntoHistory(ctx context.Context, c *clerk.Clerk, within clerk.Range) (int, error) {
+func (a prefixDelete) deleteIntoHistory(ctx context.Context, c *clerk.Clerk, within clerk.Range) (int, error) {
 	if err := a.writeReturnPoint(ctx, c, within); err != nil {
 		return 0, cli.Interrupted(ctx, err, "nothing was deleted")
 	}
 	deleted, err := a.deleteRange(ctx, c, within)
 	if err != nil {
-		hint := fmt.Sprintf("at least %d keys were deleted; run the command again to delete the rest", deleted)
+		again := "run the command again"
+		if errors.Is(err, clerk.ErrRangeBusy) {
+			again = "stop the writers of the prefix, and " + again
+		}
+		hint := fmt.Sprintf("at least %d keys were deleted; %s to delete the rest", deleted, again)
+		if deleted > 0 {
+			return 0, cli.Interrupted(ctx, cli.AfterPartialEffect(err, hint), hint)
+		}
 		return 0, cli.Interrupted(ctx, cli.WithHint(err, hint), hint)
 	}
 	return deleted, nil
 }
 
-// saveAndDelete deletes a range as a revert to a state without keys. That deletes no value which it has not saved.
-func (a *app) saveAndDelete(ctx context.Context, c *clerk.Clerk, within clerk.Range, directory string) (int, error) {
+// saveAndDelete deletes a range as an exact revert to a state without keys. That deletes no value which it has not saved,
+// and succeeds only if the range ends empty.
+func (a prefixDelete) saveAndDelete(
+	ctx context.Context, c *clerk.Clerk, within clerk.Range, directory string,
+) (int, error) {
 	progress := a.Progress()
 	defer progress.Clear()
 	options := revert.Options{
-		Timeout: cmp.Or(a.Timeout, math.MaxInt64/2), KeysMax: deleteBatchKeys, Progress: progress.Show, Verb: "deleted",
+		Timeout: cmp.Or(a.timeout, math.MaxInt64/2), Progress: progress.Show, Verb: "deleted", IsRaw: true,
 	}
-	r, err := revert.Prepare(ctx, c, directory, revert.Selection{Within: within}, revert.FromNothing(), options)
-	if errors.Is(err, revert.ErrDirectory) || errors.Is(err, syscall.ENOSPC) {
-		err = cli.WithHint(err, "nothing was deleted; pass another directory to --save")
+	for plans := 1; ; plans++ {
+		r, err := revert.Prepare(ctx, c, directory, revert.Selection{Within: within}, revert.FromNothing(), options)
+		if errors.Is(err, revert.ErrDirectory) || errors.Is(err, syscall.ENOSPC) {
+			err = cli.WithHint(err, "nothing was deleted; pass another directory to --save")
+		}
+		if err != nil {
+			return 0, cli.Interrupted(ctx, err, "nothing was deleted")
+		}
+		if plans == 1 {
+			progress.Clear()
+			quoted := keytext.ShellQuote(directory)
+			fmt.Fprintf(a.Err, "this delete can be undone for as long as you keep %s\n", quoted)
+			a.writeUndo("--undo " + quoted)
+		}
+		err = r.Apply(ctx)
+		if !errors.Is(err, revert.ErrDrift) || r.MayHaveWritten() {
+			r.Close()
+			return int(r.Report().Reverted), explainSavedDelete(ctx, r, err)
+		}
+		r.Discard()
+		if plans == savePlansMax {
+			return 0, cli.WithHint(err, "nothing was deleted or saved; stop the writers of the prefix, and retry")
+		}
 	}
-	if err != nil {
-		return 0, cli.Interrupted(ctx, err, "nothing was deleted")
+}
+
+// explainSavedDelete adds the next step to an error of Apply.
+func explainSavedDelete(ctx context.Context, r *revert.Revert, err error) error {
+	if err == nil {
+		return nil
 	}
-	defer r.Close()
-	progress.Clear()
-	quoted := keytext.ShellQuote(directory)
-	fmt.Fprintf(a.Err, "this delete can be undone for as long as you keep %s\n", quoted)
-	a.writeUndo("--undo " + quoted)
-	err = r.Apply(ctx)
-	report := r.Report()
-	if err == nil && report.Changed > 0 {
-		err = fmt.Errorf("%w: %d were not deleted, because their new values are not saved; see %s",
-			revert.ErrDrift, report.Changed, filepath.Join(directory, revert.ChangedFile))
+	again := "run the command again with another directory, and keep both"
+	if errors.Is(err, revert.ErrDrift) || errors.Is(err, revert.ErrTooSlow) {
+		again = "stop the writers of the prefix, " + again
 	}
-	if err != nil {
-		hint := fmt.Sprintf("at least %d keys were deleted; to delete the rest, run the command again with another "+
-			"directory, and keep both", report.Reverted)
-		return 0, cli.Interrupted(ctx, cli.WithHint(err, hint), hint)
-	}
-	return int(report.Reverted), nil
+	hint := fmt.Sprintf("at least %d keys were deleted; to delete the rest, %s", r.Report().Reverted, again)
+	return cli.Interrupted(ctx, cli.WithHint(err, hint), hint)
 }
 
 // writeReturnPoint prints a current timestamp. It does so before the deletion, which may be killed.
@@ -183,7 +226,17 @@ func (a *app) writeReturnPoint(ctx context.Context, c *clerk.Clerk, within clerk
 	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	return c.View(ctx, func(s *clerk.Snapshot) error {
-		a.writeUndo(fmt.Sprintf("%s --at %d", revertArguments(within), s.Timestamp()))
+		selected := within
+		for object, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: 1, KeysOnly: true}) {
+			if err != nil {
+				return err
+			}
+			// A revert accepts only a whole table or tree.
+			if structure, is := linked.Of(object.OID); is && structure.Range().From < within.From {
+				selected = structure.Range()
+			}
+		}
+		a.writeUndo(fmt.Sprintf("%s --at %d", revert.PrefixArguments(selected), s.Timestamp()))
 		return nil
 	})
 }
@@ -194,27 +247,13 @@ func (a *app) writeUndo(arguments string) {
 		a.WithProgramName(a.CommandOnCluster("revert")), arguments)
 }
 
-// revertArguments returns the shell words that select the range of a prefix in viewline revert.
-func revertArguments(within clerk.Range) string {
-	switch prefix := within.From; {
-	case prefix == "":
-		return "--all"
-	case within == keytext.TuplePrefix(prefix):
-		return "--key-format text " + keytext.ShellQuote(keytext.Format(prefix))
-	case keytext.IsLiteral(prefix) && prefix[0] != '-':
-		return keytext.ShellQuote(prefix)
-	default:
-		return "--key-format text " + keytext.ShellQuote(strconv.Quote(prefix))
-	}
-}
-
-// previewDelete counts the keys of a range. Like the deletion, it works in batches, so that neither --timeout nor the
-// history limits their number.
+// previewDelete counts the keys of a range. It works in batches, so that neither --timeout nor the history limits
+// their number.
 func (a *app) previewDelete(ctx context.Context, c *clerk.Clerk, within clerk.Range, prefix string) (err error) {
 	var count int
 	var first, last string
-	batch := clerk.ScanOptions{Limit: deleteBatchKeys, KeysOnly: true}
-	for limit := 0; count == limit; limit += deleteBatchKeys {
+	batch := clerk.ScanOptions{Limit: previewBatchKeys, KeysOnly: true}
+	for limit := 0; count == limit; limit += previewBatchKeys {
 		limited, cancel := a.WithTimeout(ctx)
 		err := c.View(limited, func(s *clerk.Snapshot) error {
 			for object, err := range s.Scan(limited, within, batch) {
@@ -247,29 +286,9 @@ func (a *app) previewDelete(ctx context.Context, c *clerk.Clerk, within clerk.Ra
 }
 
 // deleteRange is Clerk.DeleteRange with progress and a timeout for each transaction.
-func (a *app) deleteRange(ctx context.Context, c *clerk.Clerk, within clerk.Range) (deleted int, err error) {
+func (a prefixDelete) deleteRange(ctx context.Context, c *clerk.Clerk, within clerk.Range) (deleted int, err error) {
 	progress := a.Progress()
 	defer progress.Clear()
-	for {
-		limited, cancel := a.WithTimeout(ctx)
-		batch, err := clerk.Do(limited, c, func(t *clerk.Txn) (batch []string, err error) {
-			for object, err := range t.Scan(limited, within, clerk.ScanOptions{Limit: deleteBatchKeys, KeysOnly: true}) {
-				if err == nil {
-					err = t.Delete(object.OID)
-				}
-				if err != nil {
-					return nil, err
-				}
-				batch = append(batch, object.OID)
-			}
-			return batch, nil
-		})
-		cancel()
-		deleted += len(batch)
-		if len(batch) < deleteBatchKeys {
-			return deleted, err
-		}
-		within.From = txn.Successor(batch[len(batch)-1])
-		progress.Show("deleted %d keys", deleted)
-	}
+	show := func(deleted int) { progress.Show("deleted %d keys", deleted) }
+	return c.DeleteRange(callopt.WithDeletion(ctx, callopt.Deletion{Timeout: a.timeout, Progress: show}), within)
 }

@@ -107,7 +107,7 @@ func checkImport(t *testing.T, faulty *clerk.Clerk, in *failcall.Injector, parts
 func TestDeletePrefixWithFailedCalls(t *testing.T) {
 	options := failcall.Options{Runs: testutil.Size(2, failcall.EachCall)}
 	failcall.Run(t, options, func(t *testing.T, c *cluster.Cluster, in *failcall.Injector) {
-		const count = deleteBatchKeys + 10
+		const count = 1010
 		a, faulty, deleted := quietApp(io.Discard), in.Clerk(t, c), 0
 		file := "key,value\nother,1\n"
 		for n := range count {
@@ -115,13 +115,13 @@ func TestDeletePrefixWithFailedCalls(t *testing.T) {
 		}
 		require.NoError(t, a.importRecords(t.Context(), faulty, "file", strings.NewReader(file), dump.CellsAuto))
 		err := in.Do(t, func(ctx context.Context) (err error) {
-			deleted, err = a.deleteRange(ctx, faulty, clerk.Prefix("n/"))
+			deleted, err = prefixDelete{a, deleteTimeout}.deleteRange(ctx, faulty, clerk.Prefix("n/"))
 			return err
 		})
 		if err != nil {
 			left := len(contents(t, faulty)) - 1
 			require.LessOrEqual(t, deleted, count-left)
-			deleted, err = a.deleteRange(t.Context(), faulty, clerk.Prefix("n/"))
+			deleted, err = prefixDelete{a, deleteTimeout}.deleteRange(t.Context(), faulty, clerk.Prefix("n/"))
 			require.NoError(t, err)
 			deleted += count - left
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
-	"github.com/viewline/viewline/cmd/viewline/internal/revert"
+	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/internal/backup/bulk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/txn"
@@ -151,7 +151,7 @@ func (j *importJob) copy(reader *dump.Reader, began time.Time) error {
 		if err != nil {
 			return err
 		}
-		if revert.IsTableKey(record.Key) {
+		if structure, _ := linked.Of(record.Key); structure.Kind == linked.Table {
 			reader.Warn(tableWarning)
 		}
 		j.Records, j.Bytes = j.Records+1, j.Bytes+int64(len(record.Key)+len(record.Value))

@@ -78,7 +78,7 @@ func (f *reachFixture) survives(ages ...time.Duration) (last time.Duration) {
 	ctx, began := f.Context(), time.Now()
 	at, err := clerk.DoView(ctx, f.clerk, func(s *clerk.Snapshot) (txn.Timestamp, error) { return s.Timestamp(), nil })
 	require.NoError(f, err)
-	_, err = f.app.deleteRange(ctx, f.clerk, clerk.Prefix("d/"))
+	_, err = f.clerk.DeleteRange(ctx, clerk.Prefix("d/"))
 	require.NoError(f, err)
 	for _, age := range ages {
 		time.Sleep(age - time.Since(began))

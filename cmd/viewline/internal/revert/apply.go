@@ -50,13 +50,17 @@ func (r *Revert) Apply(ctx context.Context) (err error) {
 	if r.IsFinished() {
 		return nil
 	}
-	switch {
-	case r.options.Exact:
+	switch err = r.CheckStructures(ctx); {
+	case err != nil:
+	case r.IsExact():
 		err = r.applyExactly(ctx)
 	case r.state.OnlyMissing:
 		err = r.applyMissing(ctx)
 	default:
-		err = r.applyBatches(ctx)
+		err = r.applyInexactly(ctx)
+	}
+	if err != nil && r.state.Reverted > 0 && !errors.Is(err, ErrDrift) && r.IsPartlyDone() {
+		err = fmt.Errorf("%w: %w", ErrStopped, err)
 	}
 	r.state.Succeeded = r.state.Succeeded || err == nil
 	if err != nil && ctx.Err() == nil && !r.MayHaveWritten() { // rule: RefusedUndoIsNoUndo
@@ -100,7 +104,7 @@ func (r *Revert) applyBatch(ctx context.Context, batch []change) error {
 	s := &r.state
 	sent := s.Sent
 	wasSplit := s.Split
-	isScanning := r.options.Exact && !r.isWatched
+	isScanning := r.IsExact() && !r.isWatched
 	s.Sent = max(sent, s.Done()+int64(len(batch))) // rule: SentBeforeCommit
 	s.Split = wasSplit || !isScanning
 	if err := r.save(); err != nil {
@@ -119,10 +123,11 @@ func (r *Revert) applyBatch(ctx context.Context, batch []change) error {
 		s.Sent = sent
 		s.Split = wasSplit
 	}
-	if errors.Is(err, ErrDrift) {
+	if errors.Is(err, ErrDrift) || errors.Is(err, ErrInconsistent) {
 		return err
 	}
-	if !isTooLarge(err) || len(batch) == 1 || isScanning {
+	needsSplit := isTooLarge(err) || errors.Is(err, errExpiries)
+	if !needsSplit || len(batch) == 1 || isScanning {
 		return fmt.Errorf("reverting %.100s and %d more: %w", keytext.Quote(batch[0].key), len(batch)-1, err)
 	}
 	if s.Atomic {
@@ -158,11 +163,21 @@ func (r *Revert) commit(ctx context.Context, batch []change, inDoubt int) (decis
 	ctx, cancel := context.WithTimeout(ctx, r.options.Timeout)
 	defer cancel()
 	decide := r.decideEach
-	if r.options.Exact {
+	if r.IsExact() {
 		decide = r.decideAll
 	}
+	expires := func(c change) bool { return c.current.expires != 0 }
+	canSplit := r.isWatched && len(batch) > 1 && slices.ContainsFunc(batch, expires)
+	runs := 0
 	return clerk.Do(ctx, r.clerk, func(tx *clerk.Txn) (decision, error) {
+		runs++
+		if canSplit && runs > scanRunsMax { // rule: ExpiriesSplitBatches
+			return decision{}, errExpiries
+		}
 		d, err := decide(ctx, tx, batch, inDoubt)
+		if err == nil {
+			err = r.checkLapses(d, batch)
+		}
 		for i, v := range d.verdicts {
 			if (v == verdictWrite || v == verdictUnverified) && !d.keeps(batch[i]) {
 				err = cmp.Or(err, write(tx, batch[i].key, batch[i].old))
@@ -187,9 +202,12 @@ func (r *Revert) decideEach(ctx context.Context, tx *clerk.Txn, batch []change, 
 	j.inDoubt = inDoubt
 	d := decision{j, tx, j.verdicts(batch, found)}
 	if r.state.OnlyMissing {
-		if err := r.checkLinked(ctx, d, batch, found); err != nil {
-			return decision{}, err
-		}
+		err = r.checkLinked(ctx, d, batch, found)
+	} else {
+		err = r.checkStructuresIn(ctx, d, batch, found)
+	}
+	if err != nil {
+		return decision{}, err
 	}
 	return d, nil
 }

@@ -88,10 +88,10 @@ func PrepareUndo(ctx context.Context, c *clerk.Clerk, path, of string, options O
 		return nil, err
 	}
 	defer earlier.close()
-	options = options.continuing(earlier)
+	isExact := options.isExact(options.Mode)
 	to := earlier.origin()
 	switch {
-	case !options.Exact:
+	case !isExact:
 		to.at = earlier.state.Began
 		to.isWhole = to.isWhole && !earlier.hasInheritedOrigin()
 	case !to.isWhole:
@@ -107,7 +107,7 @@ func PrepareUndo(ctx context.Context, c *clerk.Clerk, path, of string, options O
 	if !options.Mode.OnlyMissing {
 		initial.Inverted = true
 		// An exact undo writes only if it finds the whole result of the earlier revert, so that has then existed.
-		initial.WholeOrigin = earlier.state.WholeTarget || (options.Exact && earlier.state.OnlyMissing)
+		initial.WholeOrigin = earlier.state.WholeTarget || (isExact && earlier.state.OnlyMissing)
 	}
 	return prepare(ctx, c, path, initial, options, func(r *Revert, add func(change) error) error {
 		if r.state.OnlyMissing {
@@ -122,7 +122,7 @@ func PrepareUndo(ctx context.Context, c *clerk.Clerk, path, of string, options O
 
 // invert is the planner of an undo.
 func (r *Revert) invert(earlier *directory, add func(change) error) error {
-	isInherited := r.options.Exact && earlier.hasInheritedOrigin()
+	isInherited := r.IsExact() && earlier.hasInheritedOrigin()
 	return earlier.entries(earlier.state.Sent, earlier.records(originFile), func(e entry, origin observation) error {
 		inverse := change{key: e.key, old: e.current, current: e.old}
 		if e.stage == stagePending || e.stage == stageLeft { // rule: UndoOnlyWritten
@@ -173,7 +173,6 @@ func Replan(ctx context.Context, c *clerk.Clerk, path, of string, isUndo bool, o
 		return nil, err
 	}
 	defer earlier.close()
-	options = options.continuing(earlier)
 	to := earlier.source()
 	from := earlier.origin()
 	if isUndo {

@@ -59,6 +59,7 @@ type state struct {
 	// The remaining fields but CRC are new in format 2. They are omitted if zero, to keep the checksum of format 1.
 	Mode
 	Expiries
+	// PlannedExact makes release 1.4.0 apply the plan exactly. Later releases do that by default.
 	PlannedExact bool `json:"planned_exact,omitempty"`
 	// LapsedCreates is the part of Lapsed that the plan counts in Create.
 	LapsedCreates int64 `json:"lapsed_creates,omitempty"`

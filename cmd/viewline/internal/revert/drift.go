@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/txn"
 )
 
 // driftExamples is the number of keys that a Drift lists.
@@ -33,15 +34,24 @@ func (r *Revert) Survey(ctx context.Context) (err error) {
 	if r.state.OnlyMissing {
 		return r.surveyKept(ctx)
 	}
-	now, err := r.now(ctx)
-	if err != nil {
+	return r.survey(ctx, r.state.Sent, r.state.selection().contains, r.scanAt(ctx, 0))
+}
+
+// scanAt returns the selected range as of a timestamp, or as of now if that is 0.
+func (r *Revert) scanAt(ctx context.Context, at txn.Timestamp) stream {
+	return func(emit func(clerk.Object) error) (err error) {
+		if at == 0 {
+			if at, err = r.now(ctx); err != nil {
+				return err
+			}
+		}
+		_, err = r.readCurrent(ctx, at, emit)
 		return err
 	}
-	return r.survey(ctx, r.state.Sent, func(emit func(clerk.Object) error) error {
-		_, err := r.readCurrent(ctx, now, emit)
-		return err
-	})
 }
+
+// scanResult is scanAt for this run's last transaction, if there is one. Later writers build on its result.
+func (r *Revert) scanResult(ctx context.Context) stream { return r.scanAt(ctx, r.committed) }
 
 // sighting is a key with what a read has found.
 type sighting struct {
@@ -49,12 +59,12 @@ type sighting struct {
 	found observation
 }
 
-// survey replaces the drift with that of a scan. The first sent keys of the plan may have been written.
-func (r *Revert) survey(ctx context.Context, sent int64, scan stream) error {
+// survey replaces the drift with that of a scan, which must be complete for the keys that covers accepts. The first sent
+// keys of the plan may have been written.
+func (r *Revert) survey(ctx context.Context, sent int64, covers func(key string) bool, scan stream) error {
 	if err := r.resetDrift(); err != nil {
 		return err
 	}
-	keys := r.state.selection()
 	// This judge is behind the scan, so it also suspects the keys that have only expired.
 	j := r.judgeAt(r.state.Began)
 	var suspects []sighting
@@ -66,8 +76,8 @@ func (r *Revert) survey(ctx context.Context, sent int64, scan stream) error {
 			shown = time.Now()
 			r.options.Progress("checked %d keys", checked)
 		}
-		isReported := e.stage == stageLeft && !r.options.Exact
-		if isReported || !keys.contains(e.key) || !j.hasDrifted(e, found) {
+		isReported := e.stage == stageLeft && !r.IsExact() && !r.writesStructureOf(e.key)
+		if isReported || !covers(e.key) || !j.hasDrifted(e, found) {
 			return ctxerr.Cause(ctx)
 		}
 		// A suspect must not keep its page of the scan alive.

@@ -15,7 +15,7 @@ import (
 // scannedBytesMax limits what a transaction scans, because it must commit within Options.Timeout.
 const scannedBytesMax = 256 << 20
 
-// scanRunsMax is how often a transaction scans keys that expire. Each expiry before its commit causes a retry.
+// scanRunsMax is how often a transaction reads keys that expire. Each expiry before its commit causes a retry.
 const scanRunsMax = 3
 
 // errExpiries means that a transaction has exceeded scanRunsMax.
@@ -87,7 +87,7 @@ func (r *Revert) decideAll(ctx context.Context, tx *clerk.Txn, batch []change, i
 			}
 			suspects = append(suspects, sighting{e, found[i]}) // rule: CheckBatch
 		}
-	} else if err := r.survey(ctx, int64(inDoubt), r.scanIn(ctx, tx)); err != nil {
+	} else if err := r.survey(ctx, int64(inDoubt), r.state.selection().contains, r.scanIn(ctx, tx)); err != nil {
 		return decision{}, err
 	}
 	j, err := r.confirmDrift(ctx, suspects)
@@ -136,7 +136,7 @@ func (r *Revert) checkAll(ctx context.Context) error {
 	}
 	first := r.deletions.logWrites(now)
 	last := first
-	err = r.survey(ctx, r.state.Sent, func(emit func(clerk.Object) error) (err error) {
+	err = r.survey(ctx, r.state.Sent, r.state.selection().contains, func(emit func(clerk.Object) error) (err error) {
 		last, err = r.readCurrent(ctx, first, emit)
 		return err
 	})

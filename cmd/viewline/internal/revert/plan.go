@@ -65,7 +65,7 @@ func prepare(
 	ctx context.Context, c *clerk.Clerk, path string, initial state, options Options, plan planner,
 ) (*Revert, error) {
 	initial.Mode = options.Mode
-	initial.PlannedExact = options.Exact
+	initial.PlannedExact = options.isExact(options.Mode)
 	initial.WholeSource = initial.WholeTarget && initial.OnlyMissing
 	initial.WholeTarget = initial.WholeTarget && !initial.OnlyMissing
 	d, err := createDirectory(path, initial)

@@ -1,10 +1,11 @@
 // Package revert returns a range of keys to an earlier state while the cluster serves.
 //
 // Prepare compares the old keys with the current ones, and saves the differences in a directory (plan.go,
-// directory.go). Apply writes them in key order (apply.go), and needs only that directory. It leaves every key that has
-// changed since the revert began (judge.go, deletions.go). An exact revert fails instead, if any selected key has
-// changed (exact.go, drift.go). One that only creates absent keys counts the newer ones (kept.go). Undos and new plans
-// derive from a saved revert (derive.go). docs/internals/REVERT.md explains the guarantees.
+// directory.go). Apply writes them in key order (apply.go), and needs only that directory. It fails if any selected key
+// has changed since the revert began (exact.go, drift.go). An inexact revert leaves those keys instead (judge.go,
+// deletions.go), and one that only creates absent keys counts the newer ones (kept.go). None may damage a table or a
+// tree (structures.go). Undos and new plans derive from a saved revert (derive.go). docs/internals/REVERT.md explains
+// the guarantees.
 package revert
 
 import (
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
@@ -34,6 +36,10 @@ var (
 	// ErrDrift means that a revert has stopped because of another writer. Revert.Drift has the keys or, with
 	// Mode.OnlyMissing, Revert.Kept.
 	ErrDrift = sentinel.New("revert: other writers have changed selected keys")
+	// ErrInconsistent means that a plan could damage a table or a tree, even without another writer.
+	ErrInconsistent = sentinel.New("revert: the result could be inconsistent")
+	// ErrStopped marks the error of a revert that has written some of its keys.
+	ErrStopped = sentinel.New("revert: stopped after some of its transactions")
 	// ErrPartial means that a directory lacks the state that an exact revert or a new plan needs.
 	ErrPartial = sentinel.New("revert: the saved keys are not a complete snapshot")
 	// ErrTooSlow means that a revert cannot tell which keys were changed while it scanned them.
@@ -52,16 +58,17 @@ type Mode struct {
 type Options struct {
 	// Mode is saved with a plan, so Open ignores it.
 	Mode Mode
-	// Exact makes Apply succeed only if every selected key ends in its old state.
-	Exact bool
-	// ExactIfPlanned sets Exact for a saved revert that was planned with it, and for those that derive from one.
-	ExactIfPlanned bool
+	// Inexact lets Apply leave the keys that others have changed. Without it or Mode.OnlyMissing, Apply succeeds only if
+	// every selected key ends in its old state.
+	Inexact bool
 	// BatchBytes, if set, ends each transaction at the key that reaches this size.
 	BatchBytes int64
 	// Timeout limits each transaction, and each other wait for the cluster. The default is one minute.
 	Timeout time.Duration
 	// Progress, if set, receives a line of status. It must not block.
 	Progress func(format string, arguments ...any)
+	// IsRaw omits the checks of CheckStructures, as a delete does.
+	IsRaw bool
 	// Verb replaces "reverted" in those lines.
 	Verb string
 	// NotAtomic, if set, is called before Apply begins to write in several transactions.
@@ -72,12 +79,9 @@ type Options struct {
 	ScannedKeysMax int
 }
 
-// continuing returns the options for the revert in a directory, or for one that derives from it.
-func (o Options) continuing(d *directory) Options {
-	if o.ExactIfPlanned && d.state.PlannedExact { // rule: PlanStaysExact
-		o.Exact = true
-	}
-	return o
+// isExact reports whether a revert with a plan of this mode is exact.
+func (o Options) isExact(mode Mode) bool {
+	return !o.Inexact && !mode.OnlyMissing // rule: ExactByDefault
 }
 
 // Selection is the set of keys to revert.
@@ -157,6 +161,8 @@ type Revert struct {
 	unusedSkips []clerk.Range
 	drift       Drift
 	kept        Kept
+	// written has the tables and trees of the plan, once CheckStructures has accepted it.
+	written map[linked.Structure]bool
 	// committed is the timestamp of the last transaction of this run.
 	committed txn.Timestamp
 	// isWatched is set while an exact revert relies on the watch, instead of a scan in its transaction.
@@ -188,12 +194,11 @@ func Open(ctx context.Context, c *clerk.Clerk, path string, options Options) (*R
 	if err != nil {
 		return nil, err
 	}
-	options = options.continuing(d)
 	r := newRevert(c, d, options)
 	switch {
 	case d.state.Undone:
 		err = fmt.Errorf("%w: %s %w", ErrDirectory, path, ErrUndone)
-	case options.Exact && !d.state.WholeTarget:
+	case r.IsExact() && !d.state.WholeTarget:
 		err = d.partial()
 	default:
 		err = r.limitBatch()
@@ -234,7 +239,7 @@ func (r *Revert) resumeWatch(ctx context.Context) error {
 func (r *Revert) Report() Report { return r.state.Report }
 
 // IsExact reports whether Apply is exact.
-func (r *Revert) IsExact() bool { return r.options.Exact }
+func (r *Revert) IsExact() bool { return r.options.isExact(r.state.Mode) }
 
 // Mode returns the mode of the plan.
 func (r *Revert) Mode() Mode { return r.state.Mode }
@@ -244,13 +249,13 @@ func (r *Revert) Expiries() Expiries { return r.state.Expiries }
 
 // IsFinished reports whether Apply has nothing to write or to check.
 func (r *Revert) IsFinished() bool {
-	return r.state.Done() == r.state.Keys() && !r.options.Exact
+	return r.state.Done() == r.state.Keys() && !r.IsExact()
 }
 
 // MayHaveWritten reports whether any run of the revert may have written a key.
 func (r *Revert) MayHaveWritten() bool { return r.state.Sent > 0 }
 
-// AllowsExact reports whether the revert and its undo accept Options.Exact, and can be planned again.
+// AllowsExact reports whether the revert and its undo can be exact, and can be planned again.
 func (r *Revert) AllowsExact() (revert, undo bool) { return r.state.WholeTarget, r.state.WholeOrigin }
 
 // UnusedSkips returns the ranges of Selection.Skip in which Prepare has found no key, old or current.

@@ -27,8 +27,29 @@ const (
 	// RuleKeepRenewed: with Mode.KeepRenewed, no key gets a value that has expired.
 	RuleKeepRenewed
 
-	// RulePlanStaysExact: a revert that was planned as exact is applied so.
-	RulePlanStaysExact
+	// RuleWholeStructure: a revert writes a table or a tree only if it selects all its keys.
+	RuleWholeStructure
+	// RuleRestIsUnchanged: the undo of a delete may select a part, unless the rest has been written since.
+	RuleRestIsUnchanged
+	// RuleRestHasNoDeletion: nor may the history show that the rest has lost a key.
+	RuleRestHasNoDeletion
+	// RuleStructureOfOneState: it does not return a table or a tree to a mixture of states.
+	RuleStructureOfOneState
+	// RuleRenewedInStructure: it does not keep a renewed key that may contradict the keys that it writes.
+	RuleRenewedInStructure
+	// RuleLapsedInStructure: that also holds for a key whose old expiry passes after this check.
+	RuleLapsedInStructure
+	// RuleStructureHasNoDrift: an inexact revert writes nothing if a table or a tree of its plan has drifted.
+	RuleStructureHasNoDrift
+	// RuleStructureInTransaction: if it is one transaction, that scans them.
+	RuleStructureInTransaction
+	// RuleStructureInBatch: a transaction fails rather than leave one of their keys to another writer.
+	RuleStructureInBatch
+	// RuleStructureAfterBatches: after several transactions, it fails if they have drifted in between.
+	RuleStructureAfterBatches
+
+	// RuleExactByDefault: a revert is exact unless the options of this run say otherwise.
+	RuleExactByDefault
 	// RuleUnplannedKeys: a change of a key outside the plan is drift.
 	RuleUnplannedKeys
 	// RulePendingKeys: a change of a key that is still to be written is drift.
@@ -43,6 +64,8 @@ const (
 	RuleScanInTransaction
 	// RuleExpiriesEndScans: it gives that up if expiries invalidate every scan.
 	RuleExpiriesEndScans
+	// RuleExpiriesSplitBatches: it also splits a transaction whose own keys expire during every attempt.
+	RuleExpiriesSplitBatches
 	// RuleWatchCoversScan: without that scan, it checks before its first write that nothing was written during its scan.
 	RuleWatchCoversScan
 	// RuleCheckBatch: each of its transactions then checks the keys that it writes.

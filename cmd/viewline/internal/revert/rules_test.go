@@ -34,7 +34,17 @@ func TestRules(t *testing.T) {
 		"node before commit":     {RuleLinkedInTransaction, false, nodeBeforeCommit},
 		"node deleted again":     {RuleLinkedInBatch, false, nodeDeletedAgain},
 		"renewed keys":           {RuleKeepRenewed, true, renewedKeys},
-		"forgotten flag":         {RulePlanStaysExact, true, forgottenFlag},
+		"part of a tree":         {RuleWholeStructure, true, partOfATree},
+		"rest was written":       {RuleRestIsUnchanged, true, undoOfAPartAfter(nodeB + "=2")},
+		"rest was deleted":       {RuleRestHasNoDeletion, true, undoOfAPartAfter(nodeB)},
+		"tree of two states":     {RuleStructureOfOneState, false, treeOfTwoStates},
+		"renewed node":           {RuleRenewedInStructure, true, renewedNode(time.Second)},
+		"lapsed node":            {RuleLapsedInStructure, true, renewedNode(history)},
+		"drift of a tree":        {RuleStructureHasNoDrift, false, driftOfATree},
+		"tree before commit":     {RuleStructureInTransaction, false, treeBeforeCommit},
+		"tree in batch":          {RuleStructureInBatch, false, treeInBatch},
+		"tree between batches":   {RuleStructureAfterBatches, false, treeBetweenBatches},
+		"forgotten flag":         {RuleExactByDefault, true, forgottenFlag},
 		"unplanned insert":       {RuleUnplannedKeys, true, driftAfterPlan("c=3", "a=2 b=1 c=3")},
 		"unplanned overwrite":    {RuleUnplannedKeys, true, driftAfterPlan("b=3", "a=2 b=3")},
 		"unplanned delete":       {RuleUnplannedKeys, true, driftAfterPlan("b", "a=2")},
@@ -44,7 +54,8 @@ func TestRules(t *testing.T) {
 		"drift of finished key":  {RuleFinishedKeys, true, driftOfFinishedKey},
 		"expiry":                 {RuleExpiryIsNoDrift, true, expiryAfterPlan},
 		"insert before commit":   {RuleScanInTransaction, true, insertBeforeCommit},
-		"constant expiries":      {RuleExpiriesEndScans, true, constantExpiries},
+		"constant expiries":      {RuleExpiriesEndScans, true, constantExpiries(false)},
+		"planned keys expire":    {RuleExpiriesSplitBatches, true, constantExpiries(true)},
 		"insert during scan":     {RuleWatchCoversScan, true, insertDuringScan},
 		"drift in batch":         {RuleCheckBatch, true, driftBeforeSecondBatch("b=3", "a=1 b=3 c=2")},
 		"drift beside batch":     {RuleWatchedWrites, true, driftBeforeSecondBatch("a=3", "a=3 b=1 c=2")},
@@ -59,7 +70,7 @@ func TestRules(t *testing.T) {
 		for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 			testutil.RunVirtual(t, name+"/"+backend, func(t *testing.T) {
 				f := newFixture(t, backend)
-				f.options.Exact = test.exact
+				f.options.Inexact = !test.exact
 				omit.Of(test.rule).Apply(&f.options)
 				require.Equal(t, !omit.Enabled, test.scenario(f))
 			})
@@ -161,10 +172,10 @@ func renewedKeys(f *fixture) bool {
 }
 
 func forgottenFlag(f *fixture) bool {
+	f.options.Inexact = true
 	f.plan("a=1 b=1", "a=2").Close()
 	f.write("b=3")
-	f.options.Exact = false
-	f.options.ExactIfPlanned = true
+	f.options.Inexact = false
 	return f.refuses(f.open("fix"), "a=2 b=3")
 }
 
@@ -214,19 +225,28 @@ func insertBeforeCommit(f *fixture) bool {
 	return f.refuses(f.openAfterViews(func(clerk.Viewed) { afterReads() }), "a=2 b=3")
 }
 
-func constantExpiries(f *fixture) bool {
-	f.options.Timeout = history
-	require.NoError(f, f.clerk.Update(f.Context(), func(tx *clerk.Txn) (err error) {
-		for n := range 1000 {
-			err = errors.Join(err, tx.PutFor(fmt.Sprint("session", n), nil, time.Duration(n+1)*20*time.Millisecond))
+func constantExpiries(arePlanned bool) func(*fixture) bool {
+	return func(f *fixture) bool {
+		f.options.Timeout = history
+		f.write("a=1")
+		source, _ := f.snapshot()
+		require.NoError(f, f.clerk.Update(f.Context(), func(tx *clerk.Txn) (err error) {
+			for n := range 1000 {
+				ttl := time.Duration(n+1) * 20 * time.Millisecond
+				err = errors.Join(err, tx.PutFor(fmt.Sprintf("session%03d", n), nil, ttl))
+			}
+			return err
+		}))
+		if !arePlanned {
+			source, _ = f.snapshot()
 		}
-		return err
-	}))
-	f.plan("a=1", "a=2").Close()
-	return f.apply(f.openAfterViews(func(clerk.Viewed) {
-		time.Sleep(100 * time.Millisecond)
-		f.snapshot() // the revert can then not precede the expiries
-	})) == nil
+		f.write("a=2")
+		f.must(Prepare(f.Context(), f.clerk, f.path("fix"), Selection{}, source, f.options)).Close()
+		return f.apply(f.openAfterViews(func(clerk.Viewed) {
+			time.Sleep(100 * time.Millisecond)
+			f.snapshot() // the revert can then not precede the expiries
+		})) == nil
+	}
 }
 
 func insertDuringScan(f *fixture) bool {

@@ -1,0 +1,84 @@
+package revert
+
+import (
+	"errors"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+)
+
+// This file has the scenarios of TestRules for tables and trees.
+
+// isInconsistent reports whether a revert is refused as inconsistent, with the keys in some state.
+func (f *fixture) isInconsistent(r *Revert, want string) bool {
+	return errors.Is(f.apply(r), ErrInconsistent) && f.has(want)
+}
+
+func partOfATree(f *fixture) bool {
+	f.write(nodeA + "=1 " + nodeB + "=1")
+	source, _ := f.snapshot()
+	f.write(nodeA)
+	keys := Selection{Skip: []clerk.Range{clerk.Prefix(nodeB)}}
+	return f.isInconsistent(f.must(Prepare(f.Context(), f.clerk, f.path("fix"), keys, source, f.options)), nodeB+"=1")
+}
+
+func undoOfAPartAfter(change string) func(*fixture) bool {
+	return func(f *fixture) bool {
+		f.write(nodeA + "=1 " + nodeB + "=1")
+		raw := f.options
+		raw.IsRaw = true
+		part := Selection{Within: clerk.Prefix(nodeA)}
+		require.NoError(f, f.apply(f.must(Prepare(f.Context(), f.clerk, f.path("fix"), part, FromNothing(), raw))))
+		f.write(change)
+		_, changed := f.snapshot()
+		return f.isInconsistent(f.undo("fix"), changed)
+	}
+}
+
+// The revert "rest" begins from a partly reverted tree, to which its inexact undo would return.
+func treeOfTwoStates(f *fixture) bool {
+	f.revertFirstKey(nodeA+"=1 "+nodeB+"=1", nodeA+"=2 "+nodeB+"=2")
+	require.NoError(f, f.apply(f.must(Replan(f.Context(), f.clerk, f.path("rest"), f.path("fix"), false, f.options))))
+	return f.isInconsistent(f.undo("rest"), nodeA+"=1 "+nodeB+"=1")
+}
+
+// A persistent node is renamed to the path of an ephemeral one. To keep it would give it two paths.
+func renewedNode(ttl time.Duration) func(*fixture) bool {
+	return func(f *fixture) bool {
+		f.options.Mode.KeepRenewed = true
+		f.write(nodeB + "=1")
+		f.putFor(nodeA, ttl)
+		source, _ := f.snapshot()
+		f.write(nodeA + "=1 " + nodeB)
+		time.Sleep(2 * time.Second)
+		r := f.must(Prepare(f.Context(), f.clerk, f.path("fix"), Selection{}, source, f.options))
+		loseHistory()
+		return f.isInconsistent(r, nodeA+"=1")
+	}
+}
+
+func driftOfATree(f *fixture) bool {
+	f.options.KeysMax = 1
+	r := f.plan(nodeA+"=1 "+nodeB+"=1", nodeA+" "+nodeB)
+	f.write(nodeC + "=2")
+	return f.refuses(r, nodeC+"=2")
+}
+
+func treeBeforeCommit(f *fixture) bool {
+	f.beforeCommits = []func(){f.writer(nodeC + "=2")}
+	return f.refuses(f.plan(nodeA+"=1", nodeA), nodeC+"=2")
+}
+
+func treeInBatch(f *fixture) bool {
+	r := f.plan(nodeA+"=1 "+nodeB+"=1", nodeA+" "+nodeB)
+	f.write(nodeA+"=2", nodeA)
+	return f.refuses(r, "")
+}
+
+func treeBetweenBatches(f *fixture) bool {
+	f.options.KeysMax = 1
+	f.beforeCommits = []func(){nil, f.writer(nodeC + "=2")}
+	return f.refuses(f.plan(nodeA+"=1 "+nodeB+"=1", nodeA+" "+nodeB), nodeA+"=1 "+nodeB+"=1 "+nodeC+"=2")
+}
