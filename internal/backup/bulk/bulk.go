@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
@@ -38,6 +39,7 @@ type Writer struct {
 
 	mu      sync.Mutex
 	pending map[string]pendingKey
+	wrote   atomic.Bool
 }
 
 // pendingKey counts the uncommitted writes of a key, which are all in one queue.
@@ -155,6 +157,9 @@ func (w *Writer) Flush() error {
 	return ctxerr.OwnCause(w.ctx, w.parent)
 }
 
+// Wrote reports whether a batch has committed, or may have. It is final after Close.
+func (w *Writer) Wrote() bool { return w.wrote.Load() }
+
 // Close calls Flush and stops the goroutines.
 func (w *Writer) Close() error {
 	err := w.Flush()
@@ -199,6 +204,9 @@ func (w *Writer) commit(batch []txn.WriteEntry) error {
 		}
 		return err
 	})
+	if err == nil || errors.Is(err, clerk.ErrOutcomeUnknown) {
+		w.wrote.Store(true)
+	}
 	if err != nil {
 		return fmt.Errorf("writing %.100q and %d more: %w", batch[0].OID, len(batch)-1, err)
 	}

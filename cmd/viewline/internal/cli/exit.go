@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
+	"github.com/viewline/viewline/cmd/viewline/internal/staged"
 	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
@@ -181,6 +182,7 @@ func resultErrors() []errorClass {
 		},
 		{[]error{revert.ErrDamaged}, ExitVerification, "put the original file back, or begin a new revert"},
 		{[]error{revert.ErrNone}, ExitNotFound, "check the directory; a revert writes no key before it has that file"},
+		{[]error{staged.ErrInconsistent, staged.ErrNotAtomic}, ExitRefused, ""},
 		{[]error{revert.ErrDirectory, revert.ErrDrift, revert.ErrInconsistent, revert.ErrStopped}, ExitRefused, ""},
 		{[]error{clerk.ErrRangeBusy}, ExitRefused, "stop the writers of the prefix, and retry"},
 		{[]error{revert.ErrPartial}, ExitRefused, "pass --exact=false and omit --replan, or begin a new revert"},

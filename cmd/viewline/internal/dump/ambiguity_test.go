@@ -15,15 +15,12 @@ func TestAmbiguousRows(t *testing.T) {
 		{"comment above JSON", comment + `{"key":"a","value":"1"}`, "a=1", "line 1: skipped"},
 		{"only a comment", comment + "0,a,1\n1,b,2\n", "a=1|b=2", "line 1: used a comment"},
 		{"number column", "#,key,value\n#1,a,1\n", "a=1", "ignored the columns"},
-		{"second header", "key,value\na,1\nvalue,key\n2,b\n", "a=1|value=key|2=b", "line 3: imported"},
-		{"header after an export", exportHeader + "Value, Key\n", "Value= Key", "line 2: imported"},
 		{"export", exportHeader + "value,key,\nkey,value,\n# x,1,\n", "value=key|key=value|# x=1", ""},
-		{"mark", "key,value\na,1\n\ufeffb,2\n", "a=1|b=2", "line 3: removed a byte-order mark"},
 		{"quoted mark", "key,value\n\"\ufeffb\",2\n", "\ufeffb=2", ""},
 		{"many marks", strings.Repeat("\ufeff", 21_000) + "\nkey,value\na,1\n", "a=1", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			records, warnings := summarize(t, c.file, CellsAuto)
+			records, warnings := summarize(t, c.file, Options{})
 			require.Equal(t, c.records, records)
 			require.Contains(t, warnings, c.warning)
 			require.Equal(t, c.warning == "", warnings == "", warnings)
@@ -32,7 +29,7 @@ func TestAmbiguousRows(t *testing.T) {
 }
 
 func TestPadding(t *testing.T) {
-	const removed, kept = "removed the spaces", "kept the spaces"
+	const removed = "removed the spaces"
 	for _, c := range []struct{ name, file, records, warning string }{
 		{"both sides", "key   , value\nalice , 1\nbob   , 2\n", "alice=1|bob=2", removed},
 		{"right", "key  ,value\nalice,1    \nbob  ,2\n", "alice=1|bob=2", removed},
@@ -45,16 +42,13 @@ func TestPadding(t *testing.T) {
 		{"no-break spaces", "key\u00a0;\u00a0value\na\u00a0;\u00a01\n", "a=1", removed},
 		{"inner spaces", "key , value\na b , 1  2 \n", "a b=1  2", removed},
 		{"quoted", "\"key\" , \"value\" \n\" a \" , \" 1 \" \n", " a = 1 ", removed},
-		{"base64", "key , value\n{\"base64\":\"YQ==\"} , 1\n", "a=1", removed},
 		{"only in the header", "key , value\na,1\n", "a=1", ""},
-		{"only in rows", "key,value\na ,1\nb, 2\n", "a =1|b= 2", "line 2 and 1 more: " + kept},
 		{"quoted in rows", "key,value\n\"a \",\" 1\"\n", "a = 1", ""},
-		{"quoted in the header too", "\"key \",\" value\"\n\"a \",\" 1\"\n", "a = 1", kept + " in a quoted cell"},
 		{"in another column", "key,value,\na,1, \n", "a=1", ""},
 		{"export", exportHeader + "a ,1 ,\n", "a =1 ", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			records, warnings := summarize(t, c.file, CellsAuto)
+			records, warnings := summarize(t, c.file, Options{})
 			require.Equal(t, c.records, records)
 			require.Contains(t, warnings, c.warning)
 			require.Equal(t, c.warning == "", warnings == "", warnings)

@@ -3,6 +3,7 @@ package dump
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"unicode"
@@ -16,8 +17,8 @@ import (
 type Cells int
 
 const (
-	// CellsAuto undoes the formula guard only in a file that begins exactly as an export does, and warns of every cell
-	// that could mean something else.
+	// CellsAuto undoes the escapes in a file that begins exactly as an export does. In any other file, a cell that could
+	// have one is an error.
 	CellsAuto Cells = iota
 	// CellsExport undoes all escapes.
 	CellsExport
@@ -96,15 +97,44 @@ func (d *csvDecoder) decodeCell(cell string) (data strictjson.Bytes, err error) 
 	if d.Cells == CellsLiteral {
 		return strictjson.Bytes(cell), nil
 	}
+	if d.Cells == CellsAuto {
+		if err := d.checkEscapes(cell); err != nil {
+			return nil, err
+		}
+	}
 	if isBase64Cell(cell) {
-		d.warnUnlessExport(`decoded a cell of the form {"base64":"..."}; to keep it as text, pass --cells literal`)
 		err = data.UnmarshalJSON([]byte(cell))
 		return data, err
 	}
-	if d.separator == '\t' && hasCopyEscape(cell) {
-		d.warnUnlessExport("kept a backslash; if it is an escape of PostgreSQL, use COPY ... (FORMAT csv, HEADER)")
+	if d.Cells == CellsExport && strings.Contains(cell, "\r") {
+		cell = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(cell)
 	}
-	return strictjson.Bytes(d.removeGuard(d.normalizeLineBreaks(cell))), nil
+	unguarded := removeGuard(cell)
+	if unguarded != cell && d.Cells == CellsAuto { // another program can write the same header
+		d.warn("removed the apostrophe that export puts before = + - or @; if this is no export, pass --cells literal")
+	}
+	return strictjson.Bytes(unguarded), nil
+}
+
+// checkEscapes fails if a cell could mean two things, and the header does not decide which.
+func (d *csvDecoder) checkEscapes(cell string) error {
+	var doubt string
+	switch {
+	case d.isExport:
+		return nil
+	case d.separator == '\t' && hasCopyEscape(cell):
+		return fmt.Errorf("the cell %.50q has a backslash; if that is an escape of PostgreSQL, use COPY ... "+
+			"(FORMAT csv, HEADER), and otherwise pass --cells literal", cell)
+	case isBase64Cell(cell):
+		doubt = "may be binary data in base64; pass --cells export to decode it"
+	case removeGuard(cell) != cell:
+		doubt = "has an apostrophe that export puts before = + - or @; pass --cells export to remove it"
+	case strings.Contains(cell, "\r") && !strings.ContainsAny(strings.ReplaceAll(cell, d.lineEnd, ""), "\r\n"):
+		doubt = "has a line break that may have been converted with the file; pass --cells export to store it as LF"
+	default:
+		return nil
+	}
+	return fmt.Errorf("the cell %.50q %s, or --cells literal to keep it as it is", cell, doubt)
 }
 
 // hasCopyEscape reports whether a cell has an escape of the text format of PostgreSQL's COPY.
@@ -113,42 +143,11 @@ func hasCopyEscape(cell string) bool {
 	return cell == `\N` || slices.ContainsFunc([]string{`\\`, `\n`, `\r`, `\t`}, contains)
 }
 
-// normalizeLineBreaks replaces the line breaks in a cell with LF if they may stem from a conversion of the whole file:
-// if all of them are like the one that ends the header.
-func (d *csvDecoder) normalizeLineBreaks(cell string) string {
-	switch {
-	case !strings.Contains(cell, "\r"):
-		return cell
-	case d.Cells == CellsExport:
-		return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(cell)
-	case strings.ContainsAny(strings.ReplaceAll(cell, d.lineEnd, ""), "\r\n"):
-		return cell
-	}
-	d.warn("changed a line break in a cell to LF; to keep it, pass --cells literal")
-	return strings.ReplaceAll(cell, d.lineEnd, "\n")
-}
-
-func (d *csvDecoder) removeGuard(cell string) string {
+func removeGuard(cell string) string {
 	if !strings.Contains(cell, "'") {
 		return cell
 	}
-	unguarded := mapFormulas(cell, func(part string) string { return strings.TrimPrefix(part, "'") })
-	switch {
-	case unguarded == cell, d.Cells == CellsExport:
-	case d.isExport: // another program can write the same header
-		d.warn("removed the apostrophe that export puts before = + - or @; if this is no export, pass --cells literal")
-	default:
-		d.warn("kept an apostrophe before = + - or @; if this is an edited export, pass --cells export to remove it")
-		return cell
-	}
-	return unguarded
-}
-
-// warnUnlessExport warns of an ambiguity that neither Cells nor the header has resolved.
-func (d *csvDecoder) warnUnlessExport(text string) {
-	if d.Cells == CellsAuto && !d.isExport {
-		d.warn(text)
-	}
+	return mapFormulas(cell, func(part string) string { return strings.TrimPrefix(part, "'") })
 }
 
 func isBlank(text string) bool { return strings.TrimSpace(text) == "" }

@@ -5,6 +5,7 @@ import (
 	"encoding/csv"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -25,6 +26,11 @@ type csvDecoder struct {
 	columns  []string // the names in the header, without empty ones at the end
 	lineEnd  string   // of the header
 	isExport bool     // the file begins with exportHeader
+	// hasExportColumns is set if the header is that of an export, with any line end.
+	hasExportColumns       bool
+	keyColumn, valueColumn int
+	expiryName             *regexp.Regexp
+	marks                  string // the byte-order marks before the current row
 	// quotedPadding is set if the header has padding within quotes, as after another program has saved the file again.
 	quotedPadding bool
 
@@ -70,6 +76,8 @@ func (r *Reader) parseHeader(line, end string, isExport bool) *csvDecoder {
 // begin selects the decoder and validates its columns.
 func (d *csvDecoder) begin() error {
 	d.decode = d.next
+	d.keyColumn, d.valueColumn = slices.Index(d.columns, "key"), slices.Index(d.columns, "value")
+	d.expiryName = regexp.MustCompile(expiryNamePattern)
 	var ignored []string
 	for i, name := range d.columns {
 		switch known := name == "key" || name == "value" || name == "expires"; {
@@ -107,24 +115,15 @@ func (d *csvDecoder) next() (Record, error) {
 			d.line = noteLine
 			return Record{}, d.incompleteRow()
 		default:
-			record, err := d.decodeRow(row)
-			isSparse := len(record.Value) == 0 || len(row) < len(d.columns)
-			isNote := afterEmptyRow && isSparse || strings.HasPrefix(record.Key, "# ")
-			isExported := d.isExport && len(row) == len(d.columns)
-			if !isExported && hasName(row, "key") && hasName(row, "value") {
-				d.warn("imported a row that looks like a header, and kept the column order of the first header; " +
-					"if it is one, import each table separately")
-			} else if isNote {
-				d.warnUnlessExport("imported a row that looks like a note; if it is one, delete its key")
+			isRecord, err := d.isRecord(row, afterEmptyRow)
+			if err != nil {
+				return Record{}, err
 			}
-			return record, err
+			if isRecord {
+				return d.decodeRow(row)
+			}
 		}
 	}
-}
-
-// hasName reports whether a row, read as a header, has a column.
-func hasName(row []string, name string) bool {
-	return slices.ContainsFunc(row, func(cell string) bool { return strings.EqualFold(strings.TrimSpace(cell), name) })
 }
 
 func (d *csvDecoder) nextLine() (line, end string, err error) {
@@ -141,10 +140,9 @@ func (d *csvDecoder) nextRow() ([]string, error) {
 	if err != nil || strings.Trim(line, string(d.separator)) == "" {
 		return nil, err
 	}
-	if strings.HasPrefix(line, byteOrderMark) { // concatenated files have a mark in the middle
-		d.warn("removed a byte-order mark (U+FEFF) at the start of a row; to keep it, quote the cell")
-	}
-	return d.parse(strings.TrimLeft(line, byteOrderMark), end)
+	unmarked := strings.TrimLeft(line, byteOrderMark) // concatenated files have a mark in the middle
+	d.marks = strings.TrimSuffix(line, unmarked)
+	return d.parse(unmarked, end)
 }
 
 func (d *csvDecoder) incompleteRow() error {
@@ -152,11 +150,16 @@ func (d *csvDecoder) incompleteRow() error {
 }
 
 func (d *csvDecoder) decodeRow(row []string) (record Record, err error) {
-	keyColumn, valueColumn := slices.Index(d.columns, "key"), slices.Index(d.columns, "value")
+	keyColumn, valueColumn := d.keyColumn, d.valueColumn
 	if max(keyColumn, valueColumn) >= len(row) {
 		return Record{}, d.incompleteRow()
 	}
-	d.warnOfSpaces(row, keyColumn, valueColumn)
+	if err := d.checkEdges(row); err != nil {
+		return Record{}, err
+	}
+	if d.Cells == CellsLiteral {
+		row[0] = d.marks + row[0]
+	}
 	for i, cell := range row {
 		switch {
 		case i == keyColumn:
@@ -167,7 +170,9 @@ func (d *csvDecoder) decodeRow(row []string) (record Record, err error) {
 			record.Value, err = d.decodeCell(cell)
 		case i < len(d.columns) && d.columns[i] == "expires":
 			record.Expires, err = d.parseExpiry(cell)
-		case isBlank(cell) || i < len(d.columns) && d.columns[i] != "":
+		case isBlank(cell):
+		case i < len(d.columns) && d.columns[i] != "":
+			err = d.checkIgnored(d.columns[i])
 		case i < min(keyColumn, valueColumn): // the index that pandas and R write
 			d.warn("ignored a column without a name")
 		default:
@@ -180,22 +185,6 @@ func (d *csvDecoder) decodeRow(row []string) (record Record, err error) {
 	}
 	return record, nil
 }
-
-// warnOfSpaces warns of white space around the key or value, which may or may not be padding.
-func (d *csvDecoder) warnOfSpaces(row []string, keyColumn, valueColumn int) {
-	spaced := slices.Contains(d.spaced, keyColumn) || slices.Contains(d.spaced, valueColumn)
-	switch {
-	case spaced && d.padded:
-		d.warn("removed the spaces around a cell, because the header has them too; to keep them, quote the cell")
-	case spaced:
-		d.warnUnlessExport("kept the spaces around a cell; to remove them, add a space after a separator in the header")
-	}
-	if d.quotedPadding && (hasOuterSpace(row[keyColumn]) || hasOuterSpace(row[valueColumn])) {
-		d.warn("kept the spaces in a quoted cell, although the header has them too; if they are padding, remove them")
-	}
-}
-
-func hasOuterSpace(text string) bool { return text != strings.TrimSpace(text) }
 
 type csvWriter struct{ rows *csv.Writer }
 

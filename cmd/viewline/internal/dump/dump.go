@@ -2,10 +2,12 @@
 // (csv.go, cell.go). Both preserve any key and value, and the expiry to the millisecond. docs/guide/EXPORT.md describes
 // them.
 //
-// A Reader also reads the files of other programs. Wherever it has to interpret one, it records a warning.
+// A Reader also reads the files of other programs. It records a warning where it skips a part of one, and fails where
+// a record could mean two things (doubt.go).
 package dump
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -49,8 +51,8 @@ const (
 
 // Reader reads records. It detects the compression, the text encoding and the format.
 type Reader struct {
-	// Cells says how CSV cells are decoded. Set it before the first Read.
-	Cells Cells
+	// Options must be set before the first Read.
+	Options
 	// Canceled, if set before the first Read, is called for each block of decompressed text. Its error ends the Read.
 	Canceled func() error
 
@@ -77,7 +79,7 @@ func NewReader(name string, input io.Reader) *Reader {
 // Line returns the line on which the last record or error begins.
 func (r *Reader) Line() int { return r.line }
 
-// Warnings describes what the Reader has skipped, changed or found ambiguous so far.
+// Warnings describes what the Reader has skipped so far.
 func (r *Reader) Warnings() (texts []string) {
 	for _, w := range r.warnings {
 		more := ""
@@ -98,9 +100,6 @@ func (r *Reader) warn(text string) {
 	r.warnings = append(r.warnings, warning{text, r.line, 1})
 }
 
-// Warn adds the caller's own warning about the last record to Warnings. The text must not vary with the record.
-func (r *Reader) Warn(text string) { r.warn(text) }
-
 // Read returns the next record, which is within the limits of the store, or io.EOF. It must not be called after an
 // error.
 func (r *Reader) Read() (record Record, err error) {
@@ -111,7 +110,7 @@ func (r *Reader) Read() (record Record, err error) {
 		record, err = r.decode()
 	}
 	if err == nil {
-		err = record.check()
+		err = cmp.Or(record.check(), r.checkReplacements(record))
 	}
 	if errors.Is(err, io.EOF) {
 		return Record{}, err
@@ -119,11 +118,15 @@ func (r *Reader) Read() (record Record, err error) {
 	if err != nil {
 		return Record{}, fmt.Errorf("%s, line %d: %w: %w", r.name, r.line, ErrInput, err)
 	}
-	if r.text.wasUTF16 && strings.ContainsRune(record.Key+string(record.Value), '\ufffd') {
-		r.warn("the text has U+FFFD, which also replaces invalid UTF-16")
-	}
 	r.text.gapBytes, r.text.gapLines = 0, 0
 	return record, nil
+}
+
+func (r *Reader) checkReplacements(record Record) error {
+	if r.text.wasUTF16 && r.Cells == CellsAuto && strings.Contains(record.Key+string(record.Value), "\ufffd") {
+		return errors.New("the text has U+FFFD, which also replaces invalid UTF-16; pass --cells literal to keep it")
+	}
+	return nil
 }
 
 func (r Record) check() error {
@@ -168,6 +171,7 @@ func (r *Reader) detectFormat() (err error) {
 		}
 		switch table, isComment := r.parseHeader(line, end, isExport), r.comment.MatchString(line); {
 		case table != nil && (!isComment || table.columns[0] == "#"): // "#" names a column of row numbers
+			table.hasExportColumns = row.text+"\n" == exportHeader
 			return table.begin()
 		case table != nil:
 			commented = table

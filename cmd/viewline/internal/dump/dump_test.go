@@ -100,8 +100,8 @@ func TestReadsFilesAsTheyAreSaved(t *testing.T) {
 	for name, file := range map[string]string{
 		"tabs":                       tabs,
 		"UTF-16":                     utf16,
-		"semicolons and empty rows":  "\ufeffsep=;\r\n;;\r\nKey;Value ;Expires;\r\n\r\né;\"1,5;\r\n'tis\";;\r\n;;;\r\n  \r\nb;-2;2031-01-01 01:00:00+01:00;",
-		"other order, padding, CR":   ", expires, \"value\", key\r, , \"1,5;\r'tis\", é\r, 504625102848000000, -2, b\r",
+		"semicolons and empty rows":  "\ufeffsep=;\r\n;;\r\nKey;Value ;Expires;\r\n\r\né;\"1,5;\n'tis\";;\r\n;;;\r\n  \r\nb;-2;2031-01-01 01:00:00+01:00;",
+		"other order, padding, CR":   ", expires, \"value\", key\r, , \"1,5;\n'tis\", é\r, 504625102848000000, -2, b\r",
 		"no trailing cell for empty": "key,value,expires\né,\"1,5;\n'tis\"\nb,-2,2031-01-01T00:00:00Z\n",
 		"JSON Lines": "\ufeff\r\n" + ` {"value": "1,5;\n'tis", "key": "\u00e9", "expires": null}` + "\r\n \r\n" +
 			`{"key": {"base64": "Yg=="}, "value": "-2", "expires": "2031-01-01T00:00:00Z"}`,
@@ -131,9 +131,9 @@ func TestErrorsNameTheLineAndTheCause(t *testing.T) {
 		{table + "b,\"1\nc,2\n", "line 5: .*quote"},
 		{table + "b,1,,5\n", "line 5: .*cell 4 has no column"},
 		{table + "b;1\n", "line 5: .*no value"},
-		{table + ",1\n", "line 5: .*key has 0 bytes"},
-		{table + strings.Repeat("k", 4097) + ",1\n", "line 5: .*key has 4097 bytes; it must have 1 to 4096"},
-		{table + "b," + strings.Repeat("v", 1<<20+1), "line 5: .*the limit is 1048576"},
+		{table + ",1,\n", "line 5: .*key has 0 bytes"},
+		{table + strings.Repeat("k", 4097) + ",1,\n", "line 5: .*key has 4097 bytes; it must have 1 to 4096"},
+		{table + "b," + strings.Repeat("v", 1<<20+1) + ",\n", "line 5: .*the limit is 1048576"},
 		{table + "b,\"" + strings.Repeat(strings.Repeat("v", 1<<10)+"\n", 8<<10), "line 5: .*quote is not closed"},
 		{table + strings.Repeat("v", recordBytesMax), "line 5: .*longer than 8 MiB"},
 		{table + "b,1,1924992000000\n", "line 5: .*expires is"},

@@ -52,6 +52,9 @@ func (r *Reader) parseExpiry(text string) (txn.Timestamp, error) {
 		"in the years %d to %d", text, expiryExample, expiryYearMin, expiryYearMax)
 }
 
+// isAmbiguous reports whether a timestamp is also a whole second of Unix time in nanoseconds.
+func isAmbiguous(expires txn.Timestamp) bool { return expires >= nanosecondsMin && expires%1e9 == 0 }
+
 // checkTimestamp rejects a number that is probably Unix time. A distant timestamp looks like one in nanoseconds, and is
 // accepted only with a zero counter, as export writes it.
 func (r *Reader) checkTimestamp(expires txn.Timestamp) (txn.Timestamp, error) {
@@ -60,12 +63,13 @@ func (r *Reader) checkTimestamp(expires txn.Timestamp) (txn.Timestamp, error) {
 	case time.UnixMilli(int64(expires.Millis())).UTC().Year() < expiryYearMin:
 	case expires < nanosecondsMin:
 		return expires, nil
-	case expires == txn.TimestampAt(expires.Millis()):
-		r.warn("read expires as a viewline timestamp after 2084; " +
-			"if it is Unix time in nanoseconds, write a time instead")
-		return expires, nil
-	default:
+	case expires != txn.TimestampAt(expires.Millis()):
 		unit = "nanoseconds"
+	case isAmbiguous(expires) && r.Cells != CellsExport:
+		return 0, fmt.Errorf("expires is %d, which may be Unix time in nanoseconds; write a time such as %s, or pass "+
+			"--cells export if it is a viewline timestamp", uint64(expires), expiryExample)
+	default:
+		return expires, nil
 	}
 	return 0, fmt.Errorf("expires is %d, which looks like Unix time in %s, not like a viewline timestamp; "+
 		"write a time such as %s", uint64(expires), unit, expiryExample)

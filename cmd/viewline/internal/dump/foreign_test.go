@@ -23,9 +23,9 @@ func compress(text string) string {
 }
 
 // summarize returns the records of a file as "key=value" with "@" for an expiry at newYear, and its warnings.
-func summarize(t *testing.T, file string, cells Cells) (records, warnings string) {
+func summarize(t *testing.T, file string, options Options) (records, warnings string) {
 	reader := NewReader("f", iotest.OneByteReader(strings.NewReader(file)))
-	reader.Cells = cells
+	reader.Options = options
 	var all []string
 	for {
 		record, err := reader.Read()
@@ -44,50 +44,33 @@ func summarize(t *testing.T, file string, cells Cells) (records, warnings string
 func TestFilesOfOtherPrograms(t *testing.T) {
 	const header, export, object = "key,value\n", "\ufeffkey,value,expires\n", `{"key":"a","value":"1"}`
 	for _, c := range []struct{ name, file, records, warning string }{
-		{
-			"apostrophes", header + "dep,'@scope/pkg'\nsep,'-'\n", "dep='@scope/pkg'|sep='-'",
-			"line 2 and 1 more: kept an apostrophe",
-		},
-		{"YAML", header + "y,\"a:\n'@b': 1\"\n", "y=a:\n'@b': 1", "--cells export"},
-		{"Excel's UTF-8", "\ufeffkey,value,expires\r\na,'=1,\r\n", "a='=1", "kept an apostrophe"},
 		{"export", export + "'-1,'-30,\nb,-30,\nc,''@,\n", "-1=-30|b=-30|c='@", "--cells literal"},
 		{"compressed export", compress(export + "a,'=1,\n"), "a==1", "removed the apostrophe"},
-		{"base64", header + `a,"{""base64"":""YQ==""}"`, "a=a", "decoded"},
 		{"CRLF in a cell", header + "a,\"1\r\n2\r3\"\n", "a=1\r\n2\r3", ""},
-		{"CRLF everywhere", "key,value\r\na,\"1\r\n2\"\r\n", "a=1\n2", "changed a line break"},
 		{"mark in a cell", header + "a,\"1\n\ufeff2\"\n", "a=1\n\ufeff2", ""},
-		{"comma in a column's name", "key,value,\"a, b\"\na, 1,\n", "a= 1", "ignored the columns"},
+		{"comma in a column's name", "key,value,\"a, b\"\na,1,x\n", "a=1", "ignored the columns"},
 		{"padding", "key, value\na, 1\n", "a=1", "removed the spaces"},
 		{"JSON in a cell", "key\tvalue\na\t{\"name\":\"Ann\"}\n", `a={"name":"Ann"}`, ""},
+		{"no last line break", "key,value,expires\r\na,1,\r\nb,2,", "a=1|b=2", ""},
 		{"inches", header + "tv,27\" screen\npc,24\" screen\n", `tv=27" screen|pc=24" screen`, ""},
 		{"title", "[Draft] \"Keys,\n# by me\n,\n" + header + "a,1\n", "a=1", "line 1 and 1 more: skipped"},
 		{"footer", header + "a,1\n\nExported today\nby me\n", "a=1", "line 4 and 1 more: skipped"},
-		{"padded footer", header + "a,1\n,\nExported today,\n", "a=1|Exported today=", "line 4: imported"},
 		{"comments", header + "# first\na,1\n(1 row)\n", "a=1", "line 2 and 1 more: skipped"},
 		{"pandas index", ",key,value\n0,a,1\n", "a=1", "without a name"},
 		{"R", "\"\",\"key\",\"value\",\"expires\"\n\"1\",\"a\",\"1\",NA\n", "a=1", "without a name"},
-		{"PostgreSQL text", "key\tvalue\texpires\na\t1\\n2\t\\N\n", `a=1\n2`, "FORMAT csv"},
 		{"jq", "{\n  \"key\": \"a\",\n  \"value\": \"}\\\"\"\n}\n" + object + object, `a=}"|a=1|a=1`, ""},
 		{"array", "[\n  " + object + ",\n  " + object + "\n]\n[]", "a=1|a=1", ""},
 		{"code fence", "```json\n// keys\n" + object + "\n```\n", "a=1", "line 1 and 2 more: skipped"},
 		{"gzip", compress(object+"\n") + compress(object), "a=1|a=1", ""},
-		{
-			"unpaired surrogate", "\xff\xfek\x00e\x00y\x00,\x00v\x00a\x00l\x00u\x00e\x00\n\x00a\x00,\x00\x00\xd8",
-			"a=\ufffd", "U+FFFD",
-		},
 		{
 			"zones",
 			"key,value,expires\na,,2031-01-01 01:00:00+01\nb,,2031-01-01T01:00:00.0+0100\n" +
 				"c,,2030-12-31 18:30 -05:30\nd,,2031-01-01 00:00:00 UTC\ne,,infinity\n",
 			"a=@|b=@|c=@|d=@|e=", "",
 		},
-		{
-			"distant timestamp", `{"key":"a","value":"","expires":"1800000000000000000"}`,
-			"a=@2187-08-03T20:37:58.125Z", "nanoseconds",
-		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			records, warnings := summarize(t, c.file, CellsAuto)
+			records, warnings := summarize(t, c.file, Options{})
 			require.Equal(t, c.records, records)
 			require.Contains(t, warnings, c.warning)
 			require.Equal(t, c.warning == "", warnings == "", warnings)
@@ -102,7 +85,7 @@ func TestCellsOverridesTheDetection(t *testing.T) {
 			CellsExport:  "a==1|b=a|c=1\n2",
 			CellsLiteral: `a='=1|b={"base64":"YQ=="}|c=1` + "\r\n2",
 		} {
-			records, warnings := summarize(t, header+rows, cells)
+			records, warnings := summarize(t, header+rows, Options{Cells: cells})
 			require.Equal(t, want, records)
 			require.Empty(t, warnings)
 		}

@@ -197,8 +197,11 @@ func NewJSONWriter(output io.Writer) Writer {
 
 func (w *jsonWriter) Write(record Record) error {
 	line := jsonRecord{Key: strictjson.Bytes(record.Key), Value: record.Value}
-	if record.Expires != 0 { // a write cannot set the counter bits, so exports of the same data would differ in them
-		line.Expires = fmt.Sprint(uint64(txn.TimestampAt(record.Expires.Millis())))
+	// A write cannot set the counter bits, so exports of the same data would differ in them.
+	if expires := txn.TimestampAt(record.Expires.Millis()); isAmbiguous(expires) {
+		line.Expires = FormatExpiry(expires)
+	} else if record.Expires != 0 {
+		line.Expires = fmt.Sprint(uint64(expires))
 	}
 	return w.encoder.Encode(line)
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/cmd/viewline/internal/dump"
 	"github.com/viewline/viewline/internal/testkit/failcall"
 	"github.com/viewline/viewline/internal/testutil"
 )
@@ -84,7 +83,7 @@ func checkImport(t *testing.T, faulty *clerk.Clerk, in *failcall.Injector, parts
 	var out bytes.Buffer
 	a := quietApp(&out)
 	err := in.Do(t, func(ctx context.Context) error {
-		return a.importRecords(ctx, faulty, "file", in.Reader(&slowReader{parts}), dump.CellsAuto)
+		return a.importRecords(ctx, faulty, "file", in.Reader(&slowReader{parts}), importOptions{})
 	})
 	time.Sleep(importFlushInterval) // an abandoned read ends
 	if err != nil {
@@ -96,7 +95,7 @@ func checkImport(t *testing.T, faulty *clerk.Clerk, in *failcall.Injector, parts
 			require.True(t, imported && n <= most || !imported && n > least, "record %d of %v", n, found)
 		}
 		require.Empty(t, out.String())
-		require.NoError(t, a.importRecords(t.Context(), faulty, "file", &slowReader{parts}, dump.CellsAuto))
+		require.NoError(t, a.importRecords(t.Context(), faulty, "file", &slowReader{parts}, importOptions{}))
 	}
 	require.Equal(t, want, contents(t, faulty))
 	var report importReport
@@ -113,7 +112,7 @@ func TestDeletePrefixWithFailedCalls(t *testing.T) {
 		for n := range count {
 			file += fmt.Sprintf("n/%04d,1\n", n)
 		}
-		require.NoError(t, a.importRecords(t.Context(), faulty, "file", strings.NewReader(file), dump.CellsAuto))
+		require.NoError(t, a.importRecords(t.Context(), faulty, "file", strings.NewReader(file), importOptions{}))
 		err := in.Do(t, func(ctx context.Context) (err error) {
 			deleted, err = prefixDelete{a, deleteTimeout}.deleteRange(ctx, faulty, clerk.Prefix("n/"))
 			return err

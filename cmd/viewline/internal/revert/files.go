@@ -186,7 +186,9 @@ func (d *directory) entries(sent int64, other stream, do func(entry, observation
 func (d *directory) records(name string) stream {
 	return func(emit func(clerk.Object) error) error {
 		return d.read(name, func(file io.Reader) error {
-			for reader := dump.NewReader(name, file); ; {
+			reader := dump.NewReader(name, file)
+			reader.Cells = dump.CellsExport
+			for {
 				record, err := reader.Read()
 				if err != nil {
 					return ignoreEOF(err)
