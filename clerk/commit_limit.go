@@ -41,7 +41,7 @@ func newAdmissionLimiter(limit int, router *route.Router) *admissionLimiter {
 }
 
 // acquire returns a permit for a machine that involves these shards; the caller must end it. The error is ErrClosed, or
-// an ErrOverloaded that names the full shards and wraps the context's cause if that has ended.
+// an ErrOverloaded that names the full shards and wraps the context's error if that has ended.
 func (l *admissionLimiter) acquire(ctx context.Context, shards []txn.ShardID) (*permit, error) {
 	for {
 		admitted, full, err := l.tryAcquire(shards)

@@ -124,7 +124,7 @@ type Router struct {
 
 // Open connects to a cluster and returns once it has the first map. ctx bounds only Open, not the lifetime of the
 // Router. Errors are ErrOptions; ErrWrongCluster and ErrNoCoordinator, once the addresses have responded; and the
-// context's cause, or ErrNotConnected after Options.RefusedTimeout, with the result for each address.
+// context's error, or ErrNotConnected after Options.RefusedTimeout, with the result for each address.
 func Open(ctx context.Context, options Options) (*Router, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
@@ -356,7 +356,7 @@ func (r *Router) sinceStart(at time.Time) int64 {
 	return int64(at.Sub(r.start))
 }
 
-// Do is a blocking Send. If ctx ends first, the error also wraps the context's cause.
+// Do is a blocking Send. If ctx ends first, the error also wraps the context's error.
 func (r *Router) Do(ctx context.Context, call Call) (*pb.Response, error) {
 	if until, ok := ctx.Deadline(); ok && (call.Deadline.IsZero() || until.Before(call.Deadline)) {
 		call.Deadline = until

@@ -18,7 +18,7 @@ import (
 )
 
 // Timestamp returns a unique timestamp that the coordinator issues after the call. Concurrent callers share one
-// request. It retries until ctx ends. Errors are ErrClosed, the context's cause, and non-retryable server errors.
+// request. It retries until ctx ends. Errors are ErrClosed, the context's error, and non-retryable server errors.
 func (r *Router) Timestamp(ctx context.Context) (txn.Timestamp, error) {
 	return r.Timestamps(ctx, 1)
 }

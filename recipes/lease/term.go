@@ -68,7 +68,7 @@ func (t *Term) Release(ctx context.Context) error {
 	select {
 	case <-t.done:
 	case <-ctx.Done():
-		if !errors.Is(context.Cause(ctx), context.Cause(t.ctx)) {
+		if !ctxerr.SameCause(ctx, t.ctx) {
 			return ctxerr.Cause(ctx)
 		}
 		<-t.done // ctx is the term's own context

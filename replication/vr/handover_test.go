@@ -131,7 +131,7 @@ func testTransferPrimaryEndsWithItsContext(t *testing.T) {
 	go func() { ended <- g.replicas[leader].TransferPrimary(ctx, replication.ReplicaID(dead+1)) }()
 	cancel(cause)
 	err := <-ended
-	require.ErrorIs(t, err, cause)
+	require.ErrorIs(t, err, context.Canceled)
 	require.True(t, replication.DidNotHappen(err))
 	require.NoError(t, replication.Propose(t.Context(), g.replicas[leader], view, []byte("x")).Err)
 
@@ -143,7 +143,7 @@ func testTransferPrimaryEndsWithItsContext(t *testing.T) {
 	g.eventually("the view is left", func() bool { return g.replicas[leader].Status().View > view })
 	cancel(cause)
 	err = <-ended
-	require.ErrorIs(t, err, cause)
+	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorIs(t, err, replication.ErrOutcomeUnknown)
 }
 

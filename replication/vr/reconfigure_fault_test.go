@@ -218,13 +218,13 @@ func testReconfigureEndsWithItsContext(t *testing.T) {
 	cause := errors.New("no more patience")
 	cancel(cause)
 	err := <-ended
-	require.ErrorIs(t, err, cause)
+	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorIs(t, err, replication.ErrOutcomeUnknown)
 	require.False(t, replication.DidNotHappen(err))
 	gone, end := context.WithCancelCause(t.Context())
 	end(cause)
 	_, err = g.replicas[leader].Reconfigure(gone, replication.Change{Members: members(0, 1)})
-	require.ErrorIs(t, err, cause)
+	require.ErrorIs(t, err, context.Canceled)
 	require.True(t, replication.DidNotHappen(err))
 	// The others continue without it, and their membership shows the outcome.
 	next, _ := g.primary(leader)

@@ -31,7 +31,7 @@ func failureModes(t *testing.T) []failureMode {
 		}},
 		{how: "it has called Commit", complain: func(ctx context.Context, _ func(), tx *clerk.Txn) error {
 			_, err := tx.Commit(ctx)
-			require.ErrorIs(t, err, clerk.ErrAborted)
+			require.ErrorIs(t, err, clerk.ErrCommitInUpdate)
 			return errLost
 		}},
 		{how: "it panics", complain: func(context.Context, func(), *clerk.Txn) error { panic(errLost) }},

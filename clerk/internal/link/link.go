@@ -24,7 +24,7 @@ type Link struct {
 	Closed                 atomic.Bool
 }
 
-// Backoff sleeps for a random time up to limit. It returns the context's cause if the context ends first.
+// Backoff sleeps for a random time up to limit. It returns the context's error if the context ends first.
 func (l *Link) Backoff(ctx context.Context, limit time.Duration) error {
 	return env.Sleep(ctx, l.Env, time.Duration(l.Env.Uint64()%uint64(limit))+1)
 }

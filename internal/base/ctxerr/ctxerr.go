@@ -26,11 +26,14 @@ func Cause(ctx context.Context) error {
 // OwnCause is Cause for a context that the caller has derived from parent, and that it cancels with its own failures.
 // It returns such a failure unchanged.
 func OwnCause(ctx, parent context.Context) error {
-	if cause := context.Cause(ctx); !same(cause, context.Cause(parent)) {
-		return cause
+	if !SameCause(ctx, parent) {
+		return context.Cause(ctx)
 	}
 	return Cause(ctx)
 }
+
+// SameCause reports whether two contexts have the very same cause, as when one has ended because the other has.
+func SameCause(a, b context.Context) bool { return same(context.Cause(a), context.Cause(b)) }
 
 // Filter is for the error of a program's function, which may wrap context.Cause(ctx), as the errors of net/http do.
 // Filter hides such an error as Cause does. It returns any other error unchanged.

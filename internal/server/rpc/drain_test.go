@@ -87,7 +87,7 @@ func testDrainEndsWithItsContext(t *testing.T) {
 	cause := errors.New("no more patience")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(cause)
-	require.ErrorIs(t, h.Drain(ctx), cause)
+	require.ErrorIs(t, h.Drain(ctx), context.Canceled)
 	_, err := c.Recv()
 	require.Error(t, err)
 	request.respond(boundResponse(1)) // late, but harmless

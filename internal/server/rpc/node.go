@@ -188,7 +188,7 @@ func (n *Node) Serve() error {
 // Drain shuts the node down gracefully. It transfers the primary role of every group that this node leads, waiting at most 1 s.
 // It then rejects new requests with CODE_UNAVAILABLE, waits for those in flight, checkpoints replicas that would have a long
 // log to replay, sends the remaining responses, and closes the node. Replication continues throughout. If ctx ends first, Drain
-// closes the node at once, and returns the context's cause if a request was still in flight.
+// closes the node at once, and returns the context's error if a request was still in flight.
 func (n *Node) Drain(ctx context.Context) error {
 	n.transferPrimaries(ctx)
 	n.draining.Store(true)

@@ -19,7 +19,7 @@ type Limiter struct {
 	debt     time.Duration
 }
 
-// Sleep waits in proportion to work that took the given time. It returns the context's cause if ctx ends first.
+// Sleep waits in proportion to work that took the given time. It returns the context's error if ctx ends first.
 func (l *Limiter) Sleep(ctx context.Context, e env.Env, took time.Duration) error {
 	if pause := l.delay(took); pause > 0 {
 		return env.Sleep(ctx, e, pause)

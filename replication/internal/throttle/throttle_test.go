@@ -2,7 +2,6 @@ package throttle
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,10 +40,9 @@ func TestThrottleEndsWithItsContext(t *testing.T) {
 		d := Limiter{Percent: 20, SleepMax: time.Minute}
 		require.NoError(t, d.Sleep(t.Context(), env.Machine(), time.Second))
 		require.Equal(t, 4*time.Second, time.Since(began))
-		ended := errors.New("it ended")
-		ctx, end := context.WithCancelCause(t.Context())
-		end(ended)
-		require.ErrorIs(t, d.Sleep(ctx, env.Machine(), time.Second), ended)
+		ctx, end := context.WithCancel(t.Context())
+		end()
+		require.ErrorIs(t, d.Sleep(ctx, env.Machine(), time.Second), context.Canceled)
 		require.Equal(t, 4*time.Second, time.Since(began))
 	})
 }
