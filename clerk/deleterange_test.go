@@ -3,6 +3,7 @@ package clerk
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -59,11 +60,11 @@ func TestDeleteRangeHasTheLimitOfATransaction(t *testing.T) {
 	})
 }
 
-// fillBeyondATransaction stores keys under job/ whose size exceeds that of a transaction, and returns their number.
-func fillBeyondATransaction(put func(oid, value string)) int {
+// fillBeyondATransaction stores keys with a prefix, whose size exceeds that of a transaction, and returns their number.
+func fillBeyondATransaction(prefix string, put func(oid, value string)) int {
 	const count = txn.TxnBytesMax/txn.OIDBytesMax + 1
 	for i := range count {
-		put(fmt.Sprintf("job/%05d%s", i, strings.Repeat("x", txn.OIDBytesMax-len("job/00000"))), "")
+		put(fmt.Sprintf("%s%05d%s", prefix, i, strings.Repeat("x", txn.OIDBytesMax-len(prefix)-5)), "")
 	}
 	return count
 }
@@ -87,10 +88,25 @@ func TestDeleteRangeOfAClerkIsAtomicIfItFits(t *testing.T) {
 	}
 }
 
+func TestDeleteRangeInBatchesKeepsItsBounds(t *testing.T) {
+	for prefix, outside := range map[string]string{"a\xff": "b", "\xff": "\xfe"} {
+		synctest.Test(t, func(t *testing.T) {
+			s, c := startStore(t)
+			count := fillBeyondATransaction(prefix, s.put)
+			s.put(prefix+"\xff", "")
+			s.put(outside, "")
+			deleted, err := c.DeleteRange(t.Context(), Prefix(prefix))
+			require.NoError(t, err)
+			require.Equal(t, count+1, deleted)
+			require.Equal(t, []string{outside}, slices.Collect(maps.Keys(s.objects)))
+		})
+	}
+}
+
 func TestDeleteRangeReportsItsProgressAfterAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
-		count := fillBeyondATransaction(s.put)
+		count := fillBeyondATransaction("job/", s.put)
 		s.shard = func(request *pb.Request) *pb.Response {
 			if len(s.objects) == count-2*deleteBatchMax {
 				return refuse(pb.Code_CODE_INVALID_ARGUMENT)(request)
