@@ -172,8 +172,8 @@ func (a prefixDelete) deleteIntoHistory(ctx context.Context, c *clerk.Clerk, wit
 	return deleted, nil
 }
 
-// saveAndDelete deletes a range as an exact revert to a state without keys. That deletes no value which it has not saved,
-// and succeeds only if the range ends empty.
+// saveAndDelete deletes a range as an exact revert to a state without keys. That deletes no value which it has not
+// saved, and succeeds only if the range ends empty.
 func (a prefixDelete) saveAndDelete(
 	ctx context.Context, c *clerk.Clerk, within clerk.Range, directory string,
 ) (int, error) {

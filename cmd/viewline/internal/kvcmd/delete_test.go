@@ -54,7 +54,9 @@ func withDeleteFixtures(t *testing.T, replicas int, test func(*deleteFixture)) {
 		for _, saves := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/save=%v", backend, saves), func(t *testing.T) {
 				options := cluster.Options{Backend: backend, Coordinators: 1, Replicas: replicas}
-				clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) { test(newDeleteFixture(t, c, saves)) })
+				clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
+					test(newDeleteFixture(t, c, saves))
+				})
 			})
 		}
 	}
@@ -159,7 +161,8 @@ func TestDeleteOfLongKeys(t *testing.T) {
 
 func TestDeleteBeyondTheLimitOfAnOldFormat(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	options := cluster.Options{Coordinators: 1, Replicas: 1, Directory: oldformat.Directory(t, oldformat.WithoutSpilling)}
+	options := cluster.Options{Coordinators: 1, Replicas: 1}
+	options.Directory = oldformat.Directory(t, oldformat.WithoutSpilling)
 	clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
 		for _, saves := range []bool{false, true} {
 			f := newDeleteFixture(t, c, saves)

@@ -59,8 +59,8 @@ type sighting struct {
 	found observation
 }
 
-// survey replaces the drift with that of a scan, which must be complete for the keys that covers accepts. The first sent
-// keys of the plan may have been written.
+// survey replaces the drift with that of a scan, which must be complete for the keys that covers accepts. The first
+// sent keys of the plan may have been written.
 func (r *Revert) survey(ctx context.Context, sent int64, covers func(key string) bool, scan stream) error {
 	if err := r.resetDrift(); err != nil {
 		return err

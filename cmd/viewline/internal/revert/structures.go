@@ -186,17 +186,17 @@ func (r *Revert) hasChangedSinceTarget(ctx context.Context, within clerk.Range) 
 
 // applyInexactly leaves the keys that others have changed, unless they belong to a structure of the plan.
 func (r *Revert) applyInexactly(ctx context.Context) error {
-	if len(r.written) == 0 {
-		return r.applyBatches(ctx)
-	}
+	hasStructures := len(r.written) > 0
 	check := func() error {
 		return r.refuseDrift(r.survey(ctx, r.state.Sent, r.isGuarded, r.scanResult(ctx)))
 	}
-	if err := check(); err != nil { // rule: StructureHasNoDrift
-		return err
+	if hasStructures { // rule: StructureHasNoDrift
+		if err := check(); err != nil {
+			return err
+		}
 	}
 	err := r.applyBatches(ctx)
-	if err == nil && !r.scansStructures() { // rule: StructureAfterBatches
+	if err == nil && hasStructures && !r.scansStructures() { // rule: StructureAfterBatches
 		return check()
 	}
 	return err
