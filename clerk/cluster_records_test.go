@@ -63,7 +63,8 @@ func requireRecordCases(t *testing.T, from clerk.Reader) error {
 				slices.Reverse(want)
 			}
 			for limit := range len(want) + 2 {
-				got := keysOfScan(t, from.Scan(t.Context(), c.within, clerk.ScanOptions{Reverse: reverse, Limit: limit}))
+				options := clerk.ScanOptions{Reverse: reverse, Limit: limit}
+				got := keysOfScan(t, from.Scan(t.Context(), c.within, options))
 				if limit == 0 || limit > len(want) {
 					require.Equal(t, want, got, "%q", c.within)
 				} else {

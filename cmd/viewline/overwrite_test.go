@@ -41,7 +41,8 @@ func TestNoOutputOverwritesAnInput(t *testing.T) {
 			for _, output := range []string{c.input, "hard", "soft", filepath.Join("parent", filepath.Base(c.input))} {
 				var errs strings.Builder
 				arguments := strings.Fields(strings.Replace(c.line, "OUT", output, 1))
-				code := run(t.Context(), arguments, cli.Streams{In: input, Out: io.Discard, Err: &errs, Network: network})
+				streams := cli.Streams{In: input, Out: io.Discard, Err: &errs, Network: network}
+				code := run(t.Context(), arguments, streams)
 				require.Equal(t, cli.ExitUsage, code, errs.String())
 				require.Contains(t, errs.String(), "would overwrite")
 			}
@@ -61,6 +62,7 @@ func TestFetchedAuthorityDoesNotOverwriteTheToken(t *testing.T) {
 func TestMetricsDoNotOverwriteANewBackup(t *testing.T) {
 	withRevertFixtures(t, func(f *revertFixture) {
 		f.fails("backup saved --metrics-file saved/"+backup.ManifestFile, cli.ExitUsage, "the backup succeeded")
-		f.run("backup verify saved", "backup saved --metrics-file saved/a.prom", "backup saved --metrics-file saved/a.prom")
+		const beside = "backup saved --metrics-file saved/a.prom"
+		f.run("backup verify saved", beside, beside)
 	})
 }
