@@ -42,7 +42,7 @@ CHART_CASES = [
     ("", BACKUP),
     (BACKUP, ",".join(OPTIONAL.split())),
     (BACKUP, "fullnameOverride=other,enabled=true,global.a=b,leases=true,gateway.caSecret=ca,backup.keepFull=0"),
-    (RESTORE, ",".join([*OPTIONAL.split(), "restore.location=/backups/b"])),
+    (f"{RESTORE},backend=vr,shards=1", ",".join([*OPTIONAL.split(), "restore.location=/backups/b"])),
 ]
 # Whether the gateway serves plaintext with these values, or None if the chart refuses them.
 PLAINTEXT_CASES = {
@@ -222,6 +222,12 @@ def check_plaintext(chart):
             yield f"the choice of plaintext with the values {values!r}"
 
 
+def check_restore(chart):
+    """Without values for the layout, a restore must use that of its backup."""
+    if any(re.search(r"--(backend|shards)=", line) for line in render(chart, RESTORE)):
+        yield "the layout of the backup in a restore with default values"
+
+
 def check_chart(old, new):
     old /= "contrib/helm/viewline"
     new /= "contrib/helm/viewline"
@@ -230,6 +236,7 @@ def check_chart(old, new):
             sys.exit(f"add the released value {name} to CHART_CASES")
     yield from lost(effects, old, new)
     yield from check_plaintext(new)
+    yield from check_restore(new)
     with tempfile.TemporaryDirectory() as reused:  # helm upgrade --reuse-values ignores the new defaults
         shutil.copytree(new, reused, dirs_exist_ok=True)
         shutil.copy(old / "values.yaml", reused)

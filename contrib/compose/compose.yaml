@@ -101,8 +101,8 @@ services:
       - viewline
       - restore
       - --into=/var/lib/viewline
-      - --backend=${VIEWLINE_BACKEND:-vr}
-      - --shards=${VIEWLINE_SHARDS:-1}
+      - --backend=${VIEWLINE_BACKEND:-} # by default, both are those of the backup
+      - --shards=${VIEWLINE_SHARDS:-0}
     environment: {TMPDIR: /var/lib/viewline}
     working_dir: /backups
     volumes: ["node1:/var/lib/viewline", "backups:/backups:ro,nocopy"]

@@ -16,9 +16,10 @@ nodes: 3
 # Whether nodes whose volumes are all empty form a new, empty cluster. Set it to false once the cluster has formed.
 bootstrap: true
 
-# These apply only when the cluster forms.
-backend: vr # or raft
-shards: 1
+# These apply only when the cluster forms. By default, a new cluster has vr and one shard, and a restored one has the
+# backend and the shards of its backup.
+backend: null # vr or raft
+shards: null
 
 # Set leases to false if machines may be suspended or live-migrated. Raise electionTimeout, such as to 1s, if primaries
 # change without a failure. The volumes keep the last values that were set; a new cluster has true and 300ms.

@@ -125,9 +125,11 @@ func TestComposeVariablesKeepTheirMeaning(t *testing.T) {
 	for _, variables := range []string{
 		"", "VIEWLINE_{MEMORY_LIMIT=3g,BACKEND=raft,SHARDS=7,LEASES=false,ELECTION_TIMEOUT=2s,CA_FINGERPRINT=ab}",
 	} {
+		// It omits an intended difference: by default, a restore uses the layout of its backup.
 		render := func(release string) string {
 			return o.run(`env VIEWLINE_IMAGE=other %s docker compose -f %s/contrib/compose/compose.yaml config --format json |
-				jq '.services[] | .volumes |= first | del(.secrets, .tmpfs, .environment.VIEWLINE_BACKUP_MAX_AGE)'`,
+				jq '.services[] | .volumes |= first | del(.secrets, .tmpfs, .environment.VIEWLINE_BACKUP_MAX_AGE)' |
+				sed 's/"--backend="/"--backend=vr"/; s/"--shards=0"/"--shards=1"/'`,
 				variables, release)
 		}
 		require.Equal(t, render(*previous), render(*current))

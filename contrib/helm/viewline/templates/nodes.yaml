@@ -57,8 +57,8 @@ spec:
             - --join=$(VIEWLINE_COORDINATORS)
             - --expect={{ if include "viewline.bootstrap" . }}3{{ else }}0{{ end }}
             - --token-file=/run/secrets/viewline/token
-            - --backend={{ .Values.backend }}
-            - --shards={{ .Values.shards }}
+            - --backend={{ .Values.backend | default "vr" }}
+            - --shards={{ .Values.shards | default 1 }}
             - --identity= # VIEWLINE_IDENTITY is only for kubectl exec
             {{- if kindIs "bool" .Values.leases }}
             - --leases={{ .Values.leases }}

@@ -41,8 +41,12 @@ spec:
             - restore
             - {{ include "viewline.location" (list . "restore") }}
             - --into=/var/lib/viewline
-            - --backend={{ .Values.backend }}
-            - --shards={{ .Values.shards }}
+            {{- with .Values.backend }}
+            - --backend={{ . }}
+            {{- end }}
+            {{- with .Values.shards }}
+            - --shards={{ . }}
+            {{- end }}
             {{- range .Values.extraArgs }}
             {{- if regexMatch "^--(placement|split|key-format|log)=" (toString .) }}
             - {{ quote . }}
