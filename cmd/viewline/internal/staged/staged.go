@@ -101,7 +101,7 @@ func (s *Set) each(do func(linked.Structure, iter.Seq[clerk.Object]) error) erro
 		if err = cmp.Or(reader.Err(), err); err != nil {
 			return fmt.Errorf("%v: %w", of, err)
 		}
-		for range records { //nolint:revive // skips those that do has not read
+		for range records { // skips those that do has not read
 		}
 	}
 	return reader.Err()

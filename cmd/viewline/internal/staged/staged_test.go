@@ -229,8 +229,11 @@ func TestImportComparesRowsWithTheirKeys(t *testing.T) {
 	}
 	runBackends(t, func(f *fixture) {
 		whole := tableOf(f, definition, row{Double: math.Copysign(0, -1)}, row{
-			math.MaxUint64, -77, 0.1, 1e300, true, time.Unix(1e9, 1), []byte("abc"), [16]byte{91}, [2]byte{92},
-			net.ParseIP("::1"), new(time.December), "q", 5, Nested{"deep"},
+			math.MaxUint64, -77, 0.1, 1e300, true, time.Unix(1e9, 1), []byte("abc"),
+			[16]byte{91},
+			[2]byte{92},
+			net.ParseIP("::1"), new(time.December), "q", 5,
+			Nested{"deep"},
 		})
 		cases := []importCase{
 			{name: "whole", records: whole},

@@ -85,14 +85,13 @@ func (t *tableFormat) add(key state) error {
 	if isSchemaKey(key.name) {
 		return t.addSchema(key)
 	}
-	if key.after.Present {
-		if err := t.parseSchema(); err != nil {
-			return err
-		}
+	if t.copies == 0 && !key.after.Present { // the import deletes the table
+		return nil
+	}
+	if err := t.parseSchema(); err != nil {
+		return err
 	}
 	switch {
-	case t.schema == nil && t.parseSchema() != nil: // the import deletes a key of no table
-		return nil
 	case t.isRedefined && !key.written:
 		return inconsistent("the file has another definition, and lacks the stored key %.200s", keytext.Format(key.name))
 	case strings.HasPrefix(key.name, indexElement):
