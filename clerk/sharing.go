@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/txn"
 )
 
 // txnLock lets goroutines share a Txn. Each call holds it, with one exception: a scan releases it while it waits for a
@@ -195,4 +196,14 @@ func (l *txnLock) finish() (err error) {
 		l.shared.lock()
 	}
 	return err
+}
+
+// Replacement implements callopt.Writes. A transaction that has ended has none.
+func (l *txnLock) Replacement(key string) (txn.WriteEntry, bool) {
+	if l.enter(context.Background(), control.ToWrite) != nil {
+		return txn.WriteEntry{}, false
+	}
+	defer l.leave()
+	write, found := l.set.Writes.Get(key)
+	return write, found && write.Kind <= txn.Delete
 }

@@ -132,13 +132,13 @@ func (t *Table[R]) getByEntry(ctx context.Context, r clerk.Reader, x *boundIndex
 	if entry.OID, err = x.entryFields.packAll(x.prefix, values); err != nil {
 		return none, err
 	}
-	var rows []R
+	var rows []scanned
 	if entry.Value, err = r.Get(ctx, entry.OID); err == nil {
 		rows, err = t.lookUp(ctx, r, x, []clerk.Object{entry}, nil)
 	}
 	switch {
 	case len(rows) > 0:
-		return rows[0], nil
+		return t.typed(rows[0].row), nil
 	case err == nil, errors.Is(err, clerk.ErrNotFound):
 		return none, fmt.Errorf("%w: no row of %q has %.200s in index %q",
 			clerk.ErrNotFound, t.name, keytext.Format(entry.OID[len(x.prefix):]), x.Name)

@@ -76,13 +76,22 @@ func TestKeepUnknown(t *testing.T) {
 		dropped                           []string
 	}{
 		{name: "top", stored: `"X":1,"text":"a"`, next: `"text":"b"`, want: `"X":1,"text":"b"`},
-		{name: "exact values", stored: `"X":[9223372036854775807,1e400,null,"\"}"]`, want: `"X":[9223372036854775807,1e400,null,"\"}"]`},
-		{name: "white space", stored: ` "X" : { "a" : 1 } , "size" : 1 `, next: `"size":2`, want: `"X":{ "a" : 1 },"size":2`},
+		{
+			name: "exact values", stored: `"X":[9223372036854775807,1e400,null,"\"}"]`,
+			want: `"X":[9223372036854775807,1e400,null,"\"}"]`,
+		},
+		{
+			name: "white space", stored: ` "X" : { "a" : 1 } , "size" : 1 `, next: `"size":2`,
+			want: `"X":{ "a" : 1 },"size":2`,
+		},
 		{name: "cleared", stored: `"text":"a","size":0,"X":1`, want: `"X":1`},
 		{name: "other case", stored: `"TEXT":"a","ſize":1,"X":1`, next: `"text":"b"`, want: `"text":"b","X":1`},
 		{name: "escaped name", stored: `"\u0074ext":"a","\u0058":1`, want: `"\u0058":1`},
 		{name: "twins", stored: `"text":"a","Text":"b"`, next: `"text":"b"`, refusal: "only in case"},
-		{name: "dropped twin", stored: `"Text":"b","text":"a"`, next: `"text":"a"`, want: `"text":"a"`, dropped: []string{"Text"}},
+		{
+			name: "dropped twin", stored: `"Text":"b","text":"a"`, next: `"text":"a"`, want: `"text":"a"`,
+			dropped: []string{"Text"},
+		},
 		{name: "ignored", stored: `"Ignored":1,"-":2`, want: `"Ignored":1,"-":2`},
 		{name: "ambiguous", stored: `"Both":1`, want: `"Both":1`},
 		{name: "struct", stored: `"Struct":{"A":1,"X":2}`, next: `"Struct":{"A":3}`, want: `"Struct":{"A":3,"X":2}`},
@@ -94,31 +103,60 @@ func TestKeepUnknown(t *testing.T) {
 		{name: "promoted", stored: `"Inner":{"X":2}`, next: `"Inner":{"A":1}`, want: `"Inner":{"X":2,"A":1}`},
 		{name: "nil embedded", stored: `"Inner":{"X":2}`, refusal: `"Inner.X"`},
 		{name: "nil embedded, known", stored: `"Inner":{"A":2},"X":1`, want: `"X":1`},
-		{name: "recursive", stored: `"Recursive":{"ID":2,"X":1}`, next: `"Recursive":{"ID":3}`, want: `"Recursive":{"ID":3,"X":1}`},
-		{name: "same slice", stored: `"Slice":[{"X":1},{"X":2}]`, next: `"Slice":[{},{}]`, want: `"Slice":[{"X":1},{"X":2}]`},
-		{name: "shorter slice", stored: `"Slice":[{"X":1},{"X":2}]`, next: `"Slice":[{}]`, refusal: `"Slice.X" is in a slice`},
-		{name: "swapped slice", stored: `"Slice":[{"A":1,"X":1},{"A":2}]`, next: `"Slice":[{"A":2},{"A":1}]`, refusal: "in a slice"},
+		{
+			name: "recursive", stored: `"Recursive":{"ID":2,"X":1}`, next: `"Recursive":{"ID":3}`,
+			want: `"Recursive":{"ID":3,"X":1}`,
+		},
+		{
+			name: "same slice", stored: `"Slice":[{"X":1},{"X":2}]`, next: `"Slice":[{},{}]`,
+			want: `"Slice":[{"X":1},{"X":2}]`,
+		},
+		{
+			name: "shorter slice", stored: `"Slice":[{"X":1},{"X":2}]`, next: `"Slice":[{}]`,
+			refusal: `"Slice.X" is in a slice`,
+		},
+		{
+			name: "swapped slice", stored: `"Slice":[{"A":1,"X":1},{"A":2}]`, next: `"Slice":[{"A":2},{"A":1}]`,
+			refusal: "in a slice",
+		},
 		{name: "no slice", stored: `"Slice":[{"X":1}]`, refusal: "in a slice"},
-		{name: "known slice", stored: `"Slice":[{"a":0},{}],"X":1`, next: `"Slice":[{"A":1}]`, want: `"Slice":[{"A":1}],"X":1`},
+		{
+			name: "known slice", stored: `"Slice":[{"a":0},{}],"X":1`, next: `"Slice":[{"A":1}]`,
+			want: `"Slice":[{"A":1}],"X":1`,
+		},
 		{name: "long array", stored: `"Array":[1,2,3]`, next: `"Array":[1,2]`, want: `"Array":[1,2,3]`},
 		{name: "changed array", stored: `"Array":[1,2,3]`, next: `"Array":[2,1]`, refusal: "in a slice"},
 		{
 			name: "map", stored: `"Map":{"a":{"X":1},"A":{"X":2},"b":{}}`, next: `"Map":{"A":{},"a":{"A":1},"c":{}}`,
 			want: `"Map":{"a":{"X":1,"A":1},"A":{"X":2},"c":{}}`,
 		},
-		{name: "removed entry", stored: `"Map":{"a":{"X":1}}`, next: `"Map":{"b":{}}`, refusal: `"Map.X" belongs to a value`},
-		{name: "any", stored: `"Any":{"a":1},"Raw":{"a":1},"X":1`, next: `"Any":{},"Raw":[]`, want: `"Any":{},"Raw":[],"X":1`},
+		{
+			name: "removed entry", stored: `"Map":{"a":{"X":1}}`, next: `"Map":{"b":{}}`,
+			refusal: `"Map.X" belongs to a value`,
+		},
+		{
+			name: "any", stored: `"Any":{"a":1},"Raw":{"a":1},"X":1`, next: `"Any":{},"Raw":[]`,
+			want: `"Any":{},"Raw":[],"X":1`,
+		},
 		{name: "own", stored: `"Own":{"name":"a","X":1}`, next: `"Own":{"Name":"b"}`, want: `"Own":{"Name":"b","X":1}`},
 		{name: "own, cleared", stored: `"Own":{"Name":"a","X":1}`, want: `"Own":{"X":1}`},
 		{name: "own, overridden", stored: `"Own":{"Former":"a"}`, next: `"Own":{"Name":"b"}`, refusal: `"Own.Former"`},
 		{name: "own, known", stored: `"Owns":[{"Name":"a"},{}]`, next: `"Owns":[{}]`, want: `"Owns":[{}]`},
 		{name: "own, in a slice", stored: `"Owns":[{"X":1},{}]`, next: `"Owns":[{}]`, refusal: "in a slice"},
-		{name: "undecodable", stored: `"size":"a","Struct":{"X":1},"Y":1`, next: `"size":1`, want: `"size":1,"Struct":{"X":1},"Y":1`},
-		{name: "undecodable slice", stored: `"size":"a","Slice":[{"X":1}]`, next: `"Slice":[{}]`, refusal: "in a slice"},
+		{
+			name: "undecodable", stored: `"size":"a","Struct":{"X":1},"Y":1`, next: `"size":1`,
+			want: `"size":1,"Struct":{"X":1},"Y":1`,
+		},
+		{
+			name: "undecodable slice", stored: `"size":"a","Slice":[{"X":1}]`, next: `"Slice":[{}]`,
+			refusal: "in a slice",
+		},
 		{name: "not JSON", stored: `"X":1,"Struct":{"X`, next: `"size":1`, want: `"size":1`},
 		{
-			name: "dropped", stored: `"x":1,"Y":2,"Slice":[{"X":1},{}],"Map":{"a":{"X":1}},"Own":{"Former":"a"},"Struct":{"X":1}`,
-			next: `"Slice":[{}]`, want: `"Y":2,"Slice":[{}],"Struct":{"X":1}`, dropped: []string{"X", "Slice.X", "Map.X", "Own.Former"},
+			name:   "dropped",
+			stored: `"x":1,"Y":2,"Slice":[{"X":1},{}],"Map":{"a":{"X":1}},"Own":{"Former":"a"},"Struct":{"X":1}`,
+			next:   `"Slice":[{}]`, want: `"Y":2,"Slice":[{}],"Struct":{"X":1}`,
+			dropped: []string{"X", "Slice.X", "Map.X", "Own.Former"},
 		},
 	} {
 		row := func(members string) []byte {
@@ -186,7 +224,6 @@ func TestJSONMembersAreThoseThatAreEncoded(t *testing.T) {
 			Cyclic
 			Promoted `json:"named"`
 			Shadowed int
-			Dash     int `json:"-,"`
 			Ignored  int `json:"-"`
 		}
 	)
@@ -242,8 +279,10 @@ func TestEveryWriteKeepsUnknownFields(t *testing.T) {
 		rows, err := list(f, users, Query{})
 		require.NoError(f, err)
 		require.Equal(f, []user{
-			{ID: 0, City: "Rome", Age: 11, Email: new("0")}, {ID: 1, City: "Rome", Age: 12, Email: new("1")},
-			{ID: 2, City: "Rome", Age: 3, Email: new("2")}, {ID: 3, Age: 1},
+			{ID: 0, City: "Rome", Age: 11, Email: new("0")},
+			{ID: 1, City: "Rome", Age: 12, Email: new("1")},
+			{ID: 2, City: "Rome", Age: 3, Email: new("2")},
+			{ID: 3, Age: 1},
 		}, rows)
 		require.NoError(f, f.verify())
 	})

@@ -87,6 +87,31 @@ func TestLoopWritesToTheScannedIndex(t *testing.T) {
 	})
 }
 
+// Each row adds to the notes of the next one, before the loop reaches that.
+func TestLoopGetsTheRowsAsItHasWrittenThem(t *testing.T) {
+	runBackends(t, func(f *fixture) {
+		users := f.open(byAge)
+		require.NoError(f, putMulti(f, users, someUsers(5)...))
+		for _, query := range []Query{{}, {Index: "age"}, {Limit: 5}, {Index: "age", Limit: 5}} {
+			tx := f.clerk.Begin()
+			var notes []string
+			for row, err := range users.SkipUndecodable(nil).Scan(f.ctx, tx, query) {
+				require.NoError(f, err)
+				notes = append(notes, row.Notes)
+				require.NoError(f, users.Put(f.ctx, tx, user{ID: row.ID + 1, Age: row.Age + 1, Notes: row.Notes + "+"}))
+				require.NoError(f, users.Delete(f.ctx, tx, 3))
+				require.NoError(f, users.Put(f.ctx, tx, user{ID: 4, Age: 99, Notes: "moved"}))
+			}
+			tx.Abort()
+			want := []string{"", "+", "++"}
+			if query.Index == "" {
+				want = append(want, "moved")
+			}
+			require.Equal(f, want, notes, "%+v", query)
+		}
+	})
+}
+
 func TestQueryReportsARowThatDiffersFromItsEntry(t *testing.T) {
 	run(t, func(f *fixture) {
 		users := f.open(byAge)

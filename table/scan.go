@@ -2,6 +2,7 @@ package table
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -44,7 +46,8 @@ func (t *Table[R]) List(ctx context.Context, r clerk.Reader, query Query) ([]R, 
 // Query.Limit if the loop may stop early.
 //
 // In a transaction, Scan sees the writes that were made before the loop. The loop may write to the table, and gets no
-// row twice. If it changes a row that it has not reached yet, it may still get the old one.
+// row twice. It gets each row as the transaction has last written it. It does not get the rows that it has inserted,
+// deleted, or moved within the scanned index before it reaches them.
 func (t *Table[R]) Scan(ctx context.Context, r clerk.Reader, query Query) iter.Seq2[R, error] {
 	return func(yield func(R, error) bool) {
 		if err := t.scan(ctx, r, &query, func(row R) bool { return yield(row, nil) }); err != nil {
@@ -64,7 +67,7 @@ func (t *Table[R]) scan(ctx context.Context, r clerk.Reader, query *Query, yield
 		if x, err = t.readyIndex(ctx, r, query.Index, near); err != nil {
 			return err
 		}
-		scanRange = func(ctx context.Context, r clerk.Reader, s rangeScan, yield func(R) bool) (string, error) {
+		scanRange = func(ctx context.Context, r clerk.Reader, s rangeScan, yield func(scanned) bool) (string, error) {
 			return t.scanIndex(ctx, r, x, s, yield)
 		}
 	}
@@ -72,14 +75,23 @@ func (t *Table[R]) scan(ctx context.Context, r clerk.Reader, query *Query, yield
 	if s.within, err = query.keyRange(x.prefix, x.entryFields, t.rowType); err != nil {
 		return err
 	}
+	var failure error
+	deliver := func(found scanned) bool {
+		row, err := t.refresh(r, x, found)
+		if err != nil && !t.skip(t.skipped, found.key, err) {
+			failure = err
+			return false
+		}
+		return !row.IsValid() || yield(t.typed(row))
+	}
 	if t.skipped == nil || query.Limit == 0 {
-		_, err := scanRange(ctx, r, s, yield)
-		return err
+		_, err := scanRange(ctx, r, s, deliver)
+		return cmp.Or(err, failure)
 	}
 	// Further scans make up for the skipped rows. They all precede the caller's loop, so they do not see its writes.
-	var rows []R
+	var rows []scanned
 	for s.options.Limit > 0 {
-		last, err := scanRange(ctx, r, s, func(row R) bool {
+		last, err := scanRange(ctx, r, s, func(row scanned) bool {
 			rows = append(rows, row)
 			return true
 		})
@@ -91,8 +103,36 @@ func (t *Table[R]) scan(ctx context.Context, r clerk.Reader, query *Query, yield
 		}
 		s.within, s.options.Limit = query.after(s.within, last), query.Limit-len(rows)
 	}
-	slices.Values(rows)(yield)
-	return nil
+	slices.Values(rows)(deliver)
+	return failure
+}
+
+// scanned is a row that was fetched, possibly before the caller's loop has changed it.
+type scanned struct {
+	key, entry string // entry is the key by which it was found
+	data       []byte
+	row        reflect.Value
+}
+
+// refresh returns a row as the reader's transaction has last written it. Otherwise a loop that writes the row back
+// would undo its own change. It returns the zero Value if the row is deleted, or no longer has its entry.
+func (t *rowStore) refresh(r clerk.Reader, x *boundIndex, found scanned) (reflect.Value, error) {
+	tx, isWritable := r.(*clerk.Txn)
+	if !isWritable {
+		return found.row, nil
+	}
+	write, isWritten := callopt.WritesOf(tx).Replacement(found.key)
+	switch {
+	case !isWritten, write.Kind == txn.Put && bytes.Equal(write.Value, found.data):
+		return found.row, nil
+	case write.Kind == txn.Delete:
+		return reflect.Value{}, nil
+	}
+	row, err := t.decode(found.key, write.Value)
+	if entry, _ := x.entryKey(row); entry != found.entry {
+		return reflect.Value{}, err
+	}
+	return row, nil
 }
 
 // rangeScan is a scan of rows or of index entries.
@@ -109,7 +149,9 @@ func (s rangeScan) objects(ctx context.Context, r clerk.Reader) iter.Seq2[clerk.
 }
 
 // scanRows yields rows, and returns the last key that it has scanned, or "".
-func (t *Table[R]) scanRows(ctx context.Context, r clerk.Reader, s rangeScan, yield func(R) bool) (last string, _ error) {
+func (t *Table[R]) scanRows(
+	ctx context.Context, r clerk.Reader, s rangeScan, yield func(scanned) bool,
+) (last string, _ error) {
 	for object, err := range s.objects(ctx, r) {
 		if err != nil {
 			return "", err
@@ -119,7 +161,7 @@ func (t *Table[R]) scanRows(ctx context.Context, r clerk.Reader, s rangeScan, yi
 		if err != nil && t.skip(t.skipped, object.OID, err) {
 			continue
 		}
-		if err != nil || !yield(t.typed(row)) {
+		if err != nil || !yield(scanned{key: object.OID, entry: object.OID, data: object.Value, row: row}) {
 			return last, err
 		}
 	}
@@ -128,7 +170,7 @@ func (t *Table[R]) scanRows(ctx context.Context, r clerk.Reader, s rangeScan, yi
 
 // scanIndex is scanRows for the entries of an index.
 func (t *Table[R]) scanIndex(
-	ctx context.Context, r clerk.Reader, x *boundIndex, s rangeScan, yield func(R) bool,
+	ctx context.Context, r clerk.Reader, x *boundIndex, s rangeScan, yield func(scanned) bool,
 ) (last string, _ error) {
 	for entries, err := range inBatches(s.objects(ctx, r)) {
 		if err != nil {
@@ -184,7 +226,7 @@ func inBatches(scan iter.Seq2[clerk.Object, error]) iter.Seq2[[]clerk.Object, er
 // began, and those that it passes to skipped.
 func (t *Table[R]) lookUp(
 	ctx context.Context, r clerk.Reader, x *boundIndex, entries []clerk.Object, skipped func(R, error),
-) ([]R, error) {
+) ([]scanned, error) {
 	rowKeys := make([]string, len(entries))
 	for i, entry := range entries {
 		rowKeys[i] = t.rowKeyOf(entry.Value)
@@ -193,7 +235,7 @@ func (t *Table[R]) lookUp(
 	if err != nil {
 		return nil, err
 	}
-	rows := make([]R, 0, len(entries))
+	rows := make([]scanned, 0, len(entries))
 	for i, value := range values {
 		row, matches, err := t.decodeForEntry(x, entries[i], value)
 		switch {
@@ -201,7 +243,7 @@ func (t *Table[R]) lookUp(
 		case err != nil:
 			return nil, err
 		case matches:
-			rows = append(rows, t.typed(row))
+			rows = append(rows, scanned{key: rowKeys[i], entry: entries[i].OID, data: value.Bytes, row: row})
 		default:
 			if err := t.checkRemoved(ctx, r, x, entries[i]); err != nil {
 				return nil, err

@@ -6,18 +6,34 @@ import "github.com/viewline/viewline/txn"
 type Run struct {
 	retried  bool
 	snapshot *txn.Timestamp
+	writes   Writes
+}
+
+// Writes are the buffered writes of a transaction.
+type Writes interface {
+	// Replacement returns the put or delete of a key, if the transaction has one. It makes no request, and records no
+	// read.
+	Replacement(key string) (_ txn.WriteEntry, found bool)
 }
 
 // NewRun returns the Run of a transaction from Begin, which keeps the timestamp of its consistent reads in snapshot.
-func NewRun(snapshot *txn.Timestamp) Run { return Run{snapshot: snapshot} }
+func NewRun(snapshot *txn.Timestamp, writes Writes) Run {
+	return Run{snapshot: snapshot, writes: writes}
+}
 
 // RunOfUpdate returns the Run of a transaction that is retried after a conflict.
-func RunOfUpdate(r Run) Run { return Run{retried: true, snapshot: r.snapshot} }
+func RunOfUpdate(r Run) Run {
+	r.retried = true
+	return r
+}
 
 func (r Run) embedded() Run { return r }
 
 // IsRetried reports whether a transaction, which embeds a Run, is retried after a conflict.
 func IsRetried(tx interface{ embedded() Run }) bool { return tx.embedded().retried }
+
+// WritesOf returns the writes of a transaction.
+func WritesOf(tx interface{ embedded() Run }) Writes { return tx.embedded().writes }
 
 // SnapshotOf returns the timestamp at which a transaction claims that its reads so far are consistent, or 0. Checkers
 // need it for the runs that do not commit.
