@@ -36,7 +36,7 @@ func TestIndexesEqualTheTable(t *testing.T) {
 
 func testIndexesEqualTheTable(f *fixture) {
 	require.NoError(f, put(f, f.open(byCity), someUsers(loadRows)...))
-	users := f.open(byCity, byAge, byEmail)
+	users := f.openPending(byCity, byAge, byEmail)
 	manager, err := manage.Dial(f.ctx, manage.Options{
 		Coordinators: f.cluster.Endpoints(), DialOptions: f.cluster.DialOptions(),
 	})

@@ -51,6 +51,16 @@ func (c *cursor) value() []byte {
 	return c.text[start:c.at]
 }
 
+// skipName skips the string that peek has found, if that is a given name without escapes.
+func (c *cursor) skipName(name string) bool {
+	end := c.at + 1 + len(name)
+	if end >= len(c.text) || c.text[end] != '"' || string(c.text[c.at+1:end]) != name {
+		return false
+	}
+	c.at = end + 1
+	return true
+}
+
 func (c *cursor) skipString() {
 	for c.at++; ; {
 		length := bytes.IndexByte(c.text[c.at:], '"')

@@ -31,8 +31,8 @@ func TestBuildIndexWithFailedCalls(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
 	runWithFailedCalls(t, func(f *fixture, in *failcall.Injector) {
 		rows := someUsers(batchRowsMax + 3)
-		users := f.unindexed(byEmail)
-		require.NoError(f, putMulti(f, users, rows...))
+		require.NoError(f, putMulti(f, f.open(), rows...))
+		users := f.open(byEmail)
 		err := in.Do(f.T, func(ctx context.Context) error { return users.BuildIndex(ctx, "email") })
 		require.NoError(f, f.verify(), "an index that is ready must be complete")
 		if err != nil {

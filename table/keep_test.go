@@ -69,12 +69,14 @@ func richStore(t testing.TB, dropped ...string) *rowStore {
 	return store
 }
 
-// The texts leave out the braces and the member ID.
-func TestKeepUnknown(t *testing.T) {
-	for _, c := range []struct {
-		name, stored, next, want, refusal string
-		dropped                           []string
-	}{
+// keepCase is a write over a stored row. Its texts leave out the braces and the member ID.
+type keepCase struct {
+	name, stored, next, want, refusal string
+	dropped                           []string
+}
+
+func TestKeepUnknownInStructs(t *testing.T) {
+	checkKept(t, []keepCase{
 		{name: "top", stored: `"X":1,"text":"a"`, next: `"text":"b"`, want: `"X":1,"text":"b"`},
 		{
 			name: "exact values", stored: `"X":[9223372036854775807,1e400,null,"\"}"]`,
@@ -107,6 +109,11 @@ func TestKeepUnknown(t *testing.T) {
 			name: "recursive", stored: `"Recursive":{"ID":2,"X":1}`, next: `"Recursive":{"ID":3}`,
 			want: `"Recursive":{"ID":3,"X":1}`,
 		},
+	})
+}
+
+func TestKeepUnknownInOtherValues(t *testing.T) {
+	checkKept(t, []keepCase{
 		{
 			name: "same slice", stored: `"Slice":[{"X":1},{"X":2}]`, next: `"Slice":[{},{}]`,
 			want: `"Slice":[{"X":1},{"X":2}]`,
@@ -158,7 +165,11 @@ func TestKeepUnknown(t *testing.T) {
 			next:   `"Slice":[{}]`, want: `"Y":2,"Slice":[{}],"Struct":{"X":1}`,
 			dropped: []string{"X", "Slice.X", "Map.X", "Own.Former"},
 		},
-	} {
+	})
+}
+
+func checkKept(t *testing.T, cases []keepCase) {
+	for _, c := range cases {
 		row := func(members string) []byte {
 			if members == "" {
 				return []byte(`{"ID":1}`)

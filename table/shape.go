@@ -15,6 +15,7 @@ import (
 type shape struct {
 	kind    shapeKind
 	names   []string          // of a struct's members, in the order of its fields
+	shapes  []*shape          // of the same members
 	members map[string]*shape // of a struct
 	element *shape            // of a map or a list; a custom shape is its own element
 	length  int               // the most elements of a list
@@ -47,8 +48,10 @@ func shapeOf(t reflect.Type, seen map[reflect.Type]*shape) *shape {
 	case kind == reflect.Struct:
 		s.kind, s.members = structShape, map[string]*shape{}
 		for _, member := range jsonMembers(t) {
+			inner := shapeOf(t.FieldByIndex(member.index).Type, seen)
 			s.names = append(s.names, member.name)
-			s.members[member.name] = shapeOf(t.FieldByIndex(member.index).Type, seen)
+			s.shapes = append(s.shapes, inner)
+			s.members[member.name] = inner
 		}
 	case kind == reflect.Map:
 		s.kind, s.element = mapShape, shapeOf(t.Elem(), seen)
@@ -93,13 +96,17 @@ func (s *shape) coversNext(c *cursor) bool {
 	return true
 }
 
+// coversMembers expects the members in the order of the fields, which saves looking them up.
 func (s *shape) coversMembers(c *cursor) bool {
-	for c.enter(); c.more(); {
-		quoted := c.value()
-		if len(quoted) < len(`""`) {
-			return false
+	c.enter()
+	for expected := 0; c.more(); {
+		var member *shape
+		if expected < len(s.names) && c.skipName(s.names[expected]) {
+			member = s.shapes[expected]
+			expected++
+		} else if quoted := c.value(); len(quoted) >= len(`""`) {
+			member = s.members[string(quoted[1:len(quoted)-1])]
 		}
-		member := s.members[string(quoted[1:len(quoted)-1])]
 		if member == nil || !member.coversNext(c) {
 			return false
 		}

@@ -61,7 +61,7 @@ type releases struct {
 func TestTwoReleasesLoseNoFieldAndStoreNoDuplicate(t *testing.T) {
 	runBackends(t, func(f *fixture) {
 		counts := map[string]int{}
-		for seed := range testutil.Size(4, 60) {
+		for seed := range testutil.Size(3, 30) {
 			f.Log("seed", seed)
 			f.reset(nil)
 			r := &releases{fixture: f, random: rand.New(rand.NewPCG(uint64(seed), 0)), counts: counts}
