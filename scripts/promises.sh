@@ -546,6 +546,8 @@ python_client() { # python_client RELEASE
   cp -R "$work/$1/." "$work/$1-python"
   cd "$work/$1-python/clients/python/tests"
   sed -i.released 's/(9999, lambda/(49_999, lambda/' test_store.py
+  # Since 1.5.0, a function conflicts with a rewrite of an equal value, so this test's writer may run only once.
+  sed -i.released 's/^\(            \)\(self.db.put(self.key + b"new", "1")\)$/\1if not runs: \2/' test_store.py
   if [ -e test_turns.py ]; then modules+=(test_turns); fi
   if [ -e test_copies.py ]; then modules+=(test_copies test_deadlines test_hot_keys); fi
   VIEWLINE_TEST_BINARY=$work/today PYTHONPATH=../src python3 -B -S -m unittest "${modules[@]}"

@@ -157,7 +157,8 @@ class APITest(StoreTest):
     def test_phantom_is_retried_and_reads_share_a_snapshot(self):
         def count(tx):
             found = len(list(tx.scan_keys(self.key)))
-            self.db.put(self.key + b"new", "1")
+            if not runs:
+                self.db.put(self.key + b"new", "1")
             runs.append((found, tx.get(self.key + b"new") if runs else list(tx.scan(self.key))))
             tx.put(self.key, str(found))
 
