@@ -61,6 +61,11 @@ type rangeDeletion struct {
 }
 
 func (d *rangeDeletion) run(ctx context.Context) error {
+	if d.options.InBatches {
+		if err := d.sweep(ctx); err != nil {
+			return err
+		}
+	}
 	for {
 		err := d.deleteAtOnce(ctx)
 		needsSweep := needsSmallerTxn(err)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -179,7 +180,8 @@ func (t *Table[R]) DropIndex(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	for id := 1; id <= s.LastID && err == nil; id++ { // includes the remains of interrupted calls
+	ctx = callopt.WithDeletion(ctx, callopt.Deletion{InBatches: true}) // no query reads the entries anymore
+	for id := 1; id <= s.LastID && err == nil; id++ {                  // includes the remains of interrupted calls
 		if !slices.ContainsFunc(s.Indexes, func(x *index) bool { return x.ID == id }) {
 			_, err = t.clerk.DeleteRange(ctx, tuplesUnder(t.subspace("index", id)))
 		}

@@ -7,7 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -98,5 +100,24 @@ func TestAUniqueIndexThatIsNotReadyRefusesNewValues(t *testing.T) {
 			require.ErrorIs(f, put(f, pending, user{ID: 2, Email: new("9")}), ErrDuplicate, name)
 			require.NoError(f, f.verify())
 		}
+	})
+}
+
+// A large transaction would pause the shards of a table that is in use.
+func TestDropIndexUsesSmallTransactions(t *testing.T) {
+	runBackends(t, func(f *fixture) {
+		rows := make([]user, 1200)
+		for i := range rows {
+			rows[i].ID = i
+		}
+		require.NoError(f, putMulti(f, f.open(byAge), rows...))
+		var deleted, largest int
+		f.clerk = clustertest.ClerkWith(f.T, f.cluster, clerk.Options{Hooks: clerk.Hooks{Committed: func(c clerk.Committed) {
+			deleted += len(c.Writes)
+			largest = max(largest, len(c.Writes))
+		}}})
+		require.NoError(f, f.open(byAge).DropIndex(f.ctx, "age"))
+		require.GreaterOrEqual(f, deleted, len(rows))
+		require.LessOrEqual(f, largest, 1000)
 	})
 }

@@ -5,8 +5,10 @@ import (
 	"time"
 )
 
-// Deletion has the settings that a command needs for a call of Clerk.DeleteRange, which may take hours.
+// Deletion has the settings for a call of Clerk.DeleteRange, which may take hours.
 type Deletion struct {
+	// InBatches keeps the transactions small even if one could delete the range, because a large one pauses its shards.
+	InBatches bool
 	// Timeout, if set, limits each transaction.
 	Timeout time.Duration
 	// Progress, if set, receives the number of deleted keys after each transaction of a range that does not fit one.
