@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 )
 
@@ -32,7 +31,7 @@ const (
 )
 
 // errWait means that the manifest is not yet in the state that a client needs.
-var errWait = sentinel.New("bench: waiting for other clients")
+var errWait = errors.New("bench: waiting for other clients")
 
 // admit adds a client to the run that is forming, or starts a run with the new id.
 func (m *manifest) admit(options Options, newID string) error {

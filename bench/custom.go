@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Workload defines the data, the transactions and the invariant of a benchmark; see Options.Workload. All its keys must
@@ -41,7 +40,7 @@ type Operation struct {
 }
 
 // ErrRollback ends an Operation without a write, as after a check of the balance. The operation counts as completed.
-var ErrRollback = sentinel.New("bench: the workload rolled the transaction back")
+var ErrRollback = errors.New("bench: the workload rolled the transaction back")
 
 // validateWorkload checks that a Workload accepts the options, and that it would ignore none.
 func (o Options) validateWorkload() error {

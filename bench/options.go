@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/txn"
 )
@@ -64,7 +63,7 @@ const (
 )
 
 // ErrOptions matches every error of Options.Validate.
-var ErrOptions = sentinel.New("bench: bad options")
+var ErrOptions = errors.New("bench: bad options")
 
 // Options describe one run. The zero value is useful.
 type Options struct {

@@ -1,11 +1,10 @@
 package bench
 
 import (
+	"errors"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Cost is the total resource usage of a cluster's processes since they started.
@@ -90,10 +89,10 @@ type Event struct {
 }
 
 // ErrVoid means that a run's figures are invalid, for example because nothing committed or an operation failed.
-var ErrVoid = sentinel.New("bench: void run")
+var ErrVoid = errors.New("bench: void run")
 
 // ErrNotSerializable matches the errors of Run for a wrong result: a *check.Counterexample, or a broken invariant.
-var ErrNotSerializable = sentinel.New("bench: not strictly serializable")
+var ErrNotSerializable = errors.New("bench: not strictly serializable")
 
 // quantiles returns the latency distribution at the points that a plot needs.
 func quantiles(latency *hdrhistogram.Histogram) []Quantile {

@@ -2,12 +2,12 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testkit/benchload"
@@ -30,7 +30,7 @@ func TargetOf(options clerk.Options, groups []operator.Group, dial ...grpc.DialO
 }
 
 // ErrUnmeasured means that a replica did not report its resource usage.
-var ErrUnmeasured = sentinel.New("bench: a replica did not report its resource usage")
+var ErrUnmeasured = errors.New("bench: a replica did not report its resource usage")
 
 // MeterOf sums the replicas' resource usage. All of them must have responded, because a partial sum would look like an
 // improvement.

@@ -1,14 +1,13 @@
 package check
 
 import (
+	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrHorizon means that a transaction was added to a Stream too late to be checked: it started before an earlier horizon.
-var ErrHorizon = sentinel.New("check: a transaction started before the horizon")
+var ErrHorizon = errors.New("check: a transaction started before the horizon")
 
 // pruneMin is the number of keys below which a Stream keeps absent keys. Their state only makes a counterexample more precise.
 const pruneMin = 1 << 16

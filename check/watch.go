@@ -3,15 +3,15 @@ package check
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
 // ErrWatch matches the error for a watcher whose events differ from the history.
-var ErrWatch = sentinel.New("check: a watcher's events differ from the history")
+var ErrWatch = errors.New("check: a watcher's events differ from the history")
 
 // Event is a change of a key.
 type Event struct {

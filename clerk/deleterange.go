@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/txn"
@@ -14,7 +13,7 @@ import (
 
 // ErrRangeBusy means that Clerk.DeleteRange has given up, because other writers keep changing the range. Stop them, and
 // call it again.
-var ErrRangeBusy = sentinel.New("clerk: other writers keep filling the range")
+var ErrRangeBusy = errors.New("clerk: other writers keep filling the range")
 
 const (
 	// deleteBatchMax is the number of keys in each transaction of a sweep.

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk/internal/link"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/text/keytext"
@@ -17,13 +16,13 @@ import (
 // Errors that occur before a commit.
 var (
 	// ErrNotFound means that the key has no value in the snapshot or version that was read.
-	ErrNotFound = sentinel.New("clerk: key not found")
+	ErrNotFound = errors.New("clerk: key not found")
 	// ErrUnavailable means that no primary of a shard or of the coordinator responded before the context ended. The
 	// call had no effect.
 	ErrUnavailable = link.ErrUnavailable
 	// ErrNoCoordinator means that every coordinator address belongs to another kind of server, which the error
 	// describes. It is always wrapped in ErrUnavailable.
-	ErrNoCoordinator = sentinel.New("clerk: no coordinator")
+	ErrNoCoordinator = errors.New("clerk: no coordinator")
 	// ErrWrongCluster means that the coordinator addresses belong to different clusters, or to another cluster than the
 	// clerk's, such as a restored one. The error names the cluster ids, and is wrapped in an error that gives the
 	// outcome of the call. Check the addresses, and call Dial again.
@@ -38,21 +37,21 @@ var (
 	// snapshot.
 	ErrSnapshotTooOld = link.ErrSnapshotTooOld
 	// ErrFutureTimestamp means that ViewAt got a timestamp that has not been issued, or ViewAgo a negative age.
-	ErrFutureTimestamp = sentinel.New("clerk: timestamp was not issued yet")
+	ErrFutureTimestamp = errors.New("clerk: timestamp was not issued yet")
 	// ErrScan means that the range of a scan ends before it begins, or that its Limit is negative.
-	ErrScan = sentinel.New("clerk: bad scan")
+	ErrScan = errors.New("clerk: bad scan")
 	// ErrUpgrade means that the cluster's format does not support the feature. Update all nodes, then run `viewline
 	// upgrade`.
 	ErrUpgrade = link.ErrUpgrade
 	// ErrExpiry means that a time to live is not positive.
-	ErrExpiry = sentinel.New("clerk: bad expiry")
+	ErrExpiry = errors.New("clerk: bad expiry")
 	// ErrTxnDone means that the transaction has already committed or aborted.
-	ErrTxnDone = sentinel.New("clerk: transaction is done")
+	ErrTxnDone = errors.New("clerk: transaction is done")
 	// ErrCommitInUpdate means that the function of Update has called Commit, which had no effect.
-	ErrCommitInUpdate = sentinel.New("clerk: Commit inside Update; return nil from the function to commit")
+	ErrCommitInUpdate = errors.New("clerk: Commit inside Update; return nil from the function to commit")
 	// ErrConcurrentUse means that a transaction was ended during another call of its Txn: by Commit, by Abort, or by the
 	// return of its function. The transaction had no effect.
-	ErrConcurrentUse = sentinel.New("clerk: concurrent use of a Txn as it ends; wait for its goroutines first")
+	ErrConcurrentUse = errors.New("clerk: concurrent use of a Txn as it ends; wait for its goroutines first")
 	// ErrDenied means that the caller lacks a permission. The error names the user, the operation and the missing
 	// grant. The call had no effect.
 	ErrDenied = link.ErrDenied
@@ -62,7 +61,7 @@ var (
 	// ErrClosed means that the clerk is closed.
 	ErrClosed = link.ErrClosed
 	// ErrOptions means that the options are invalid; see Options.Validate.
-	ErrOptions = sentinel.New("clerk: bad options")
+	ErrOptions = errors.New("clerk: bad options")
 	// ErrRefused means that a server rejected a request as malformed, because of an invalid argument or a bug in the
 	// clerk.
 	ErrRefused = link.ErrRefused
@@ -72,20 +71,20 @@ var (
 // ErrOutcomeUnknown or ErrOutcomeForgotten if its outcome is unknown.
 var (
 	// ErrAborted matches every *AbortedError.
-	ErrAborted = sentinel.New("clerk: transaction aborted")
+	ErrAborted = errors.New("clerk: transaction aborted")
 	// ErrOutcomeUnknown matches every *UnknownError.
-	ErrOutcomeUnknown = sentinel.New("clerk: outcome unknown")
+	ErrOutcomeUnknown = errors.New("clerk: outcome unknown")
 	// ErrCondition matches every *ConditionError, which is also an ErrAborted. Two calls of Expect that contradict each
 	// other give an ErrCondition that is neither.
-	ErrCondition = sentinel.New("clerk: condition failed")
+	ErrCondition = errors.New("clerk: condition failed")
 	// ErrUnfit matches every *UnfitError. It is also an ErrAborted.
-	ErrUnfit = sentinel.New("clerk: atomic operation cannot be applied")
+	ErrUnfit = errors.New("clerk: atomic operation cannot be applied")
 	// ErrBounds means that a sum would be out of bounds. From AddWithin it means only that nothing was added. From
 	// AddBounded it is a *BoundsError, and so also an ErrAborted.
-	ErrBounds = sentinel.New("clerk: out of bounds")
+	ErrBounds = errors.New("clerk: out of bounds")
 	// ErrOutcomeForgotten means that the shards no longer retain the transaction's decision. It may have committed; if
 	// it has not, it never will.
-	ErrOutcomeForgotten = sentinel.New("clerk: outcome forgotten")
+	ErrOutcomeForgotten = errors.New("clerk: outcome forgotten")
 )
 
 // notFoundError is the ErrNotFound of a key. Most callers never print it, so it formats the key only on demand.

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/backend"
@@ -52,7 +51,7 @@ type Options struct {
 }
 
 // ErrOptions matches every error of Options.Validate.
-var ErrOptions = sentinel.New("cluster: invalid options")
+var ErrOptions = errors.New("cluster: invalid options")
 
 // Validate returns an error for the first invalid option, or nil.
 func (o *Options) Validate() error {

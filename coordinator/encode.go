@@ -2,12 +2,12 @@ package coordinator
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/coordinator/state"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -40,9 +40,9 @@ const checkpointBytesMax = 64 << 20
 // Decoding errors. Invalid data never changes the replicated state.
 var (
 	// ErrOperation means that the data is not an operation of the coordinator.
-	ErrOperation = sentinel.New("coordinator: malformed operation")
+	ErrOperation = errors.New("coordinator: malformed operation")
 	// ErrCheckpoint means that the data is not a checkpoint of the coordinator.
-	ErrCheckpoint = sentinel.New("coordinator: malformed checkpoint")
+	ErrCheckpoint = errors.New("coordinator: malformed checkpoint")
 )
 
 func encodeOperation(operation state.Operation) ([]byte, error) {

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/coordinator/state"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/route"
@@ -43,10 +42,10 @@ const (
 )
 
 var (
-	errNotWanted = sentinel.New("the goal has changed")
-	errInherited = sentinel.New("the coordinator's primary has changed")
-	errWriteRate = sentinel.New("clients write to the moving slots faster than they are copied; move fewer slots, or wait for less load")
-	errAsync     = sentinel.New("the coordinator has durability async, " +
+	errNotWanted = errors.New("the goal has changed")
+	errInherited = errors.New("the coordinator's primary has changed")
+	errWriteRate = errors.New("clients write to the moving slots faster than they are copied; move fewer slots, or wait for less load")
+	errAsync     = errors.New("the coordinator has durability async, " +
 		"so a power cut could undo a move whose source is already deleted")
 )
 

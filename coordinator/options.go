@@ -3,13 +3,13 @@ package coordinator
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/base/nonnegative"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/omit"
@@ -98,7 +98,7 @@ type Options struct {
 }
 
 // ErrOptions matches every error of Validate.
-var ErrOptions = sentinel.New("coordinator: bad options")
+var ErrOptions = errors.New("coordinator: bad options")
 
 // tickIntervalMax bounds how long timestamps are unavailable after a failure to raise the high-water mark.
 const tickIntervalMax = time.Second

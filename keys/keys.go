@@ -39,7 +39,8 @@
 package keys
 
 import (
-	"github.com/viewline/viewline/internal/base/sentinel"
+	"errors"
+
 	"github.com/viewline/viewline/txn"
 )
 
@@ -56,16 +57,16 @@ const DepthMax = 32
 // *txn.LimitError.
 var (
 	// ErrType means that an element has an unsupported type, or that a key contains an unknown type code.
-	ErrType = sentinel.New("keys: unknown type")
+	ErrType = errors.New("keys: unknown type")
 	// ErrText means that a string is not valid UTF-8. Use a []byte for arbitrary bytes.
-	ErrText = sentinel.New("keys: text is not UTF-8")
+	ErrText = errors.New("keys: text is not UTF-8")
 	// ErrDepth means that tuples are nested deeper than DepthMax.
-	ErrDepth = sentinel.New("keys: tuples are nested too deeply")
+	ErrDepth = errors.New("keys: tuples are nested too deeply")
 	// ErrTruncated means that a key ends in the middle of an element.
-	ErrTruncated = sentinel.New("keys: truncated")
+	ErrTruncated = errors.New("keys: truncated")
 	// ErrOverlong means that an integer is not encoded in its shortest form. Rejecting such keys gives each tuple
 	// exactly one key.
-	ErrOverlong = sentinel.New("keys: overlong integer encoding")
+	ErrOverlong = errors.New("keys: overlong integer encoding")
 )
 
 // The type codes, which are the first byte of each element. A zero byte that does not end its element is followed by

@@ -8,7 +8,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/plan/balance"
@@ -132,7 +131,7 @@ func (o *BalanceOptions) resize(d *draft) (err error) {
 	return err
 }
 
-var errChangedMeanwhile = sentinel.New("another command has changed the shards while they were measured; try again")
+var errChangedMeanwhile = errors.New("another command has changed the shards while they were measured; try again")
 
 func (d *draft) checkResting() error {
 	if d.isMoving() {

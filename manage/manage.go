@@ -20,7 +20,6 @@ import (
 	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/access/forward"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -29,14 +28,14 @@ import (
 // Errors of a Client, in addition to those of the context.
 var (
 	// ErrRefused means that the coordinator has refused a request, which had no effect. The message says why.
-	ErrRefused = sentinel.New("manage: refused")
+	ErrRefused = errors.New("manage: refused")
 	// ErrNotManaged means that no node of the cluster has registered with the coordinator.
-	ErrNotManaged = sentinel.New("manage: no node of this cluster runs with viewline start --join")
+	ErrNotManaged = errors.New("manage: no node of this cluster runs with viewline start --join")
 	// ErrUnavailable means that the coordinator, or a shard that was to be measured, could not be reached. The request
 	// had no effect.
-	ErrUnavailable = sentinel.New("manage: the coordinator is unavailable")
+	ErrUnavailable = errors.New("manage: the coordinator is unavailable")
 	// ErrOutcomeUnknown means that a change may have taken effect. Status shows whether it has.
-	ErrOutcomeUnknown = sentinel.New("manage: the outcome is unknown")
+	ErrOutcomeUnknown = errors.New("manage: the outcome is unknown")
 )
 
 // pollInterval is the time between two requests of Wait.

@@ -1,9 +1,9 @@
 package replication
 
-import "github.com/viewline/viewline/internal/base/sentinel"
+import "errors"
 
 // ErrCheckpointGone means that the checkpoint of a resumed transfer has been removed. A newer one exists.
-var ErrCheckpointGone = sentinel.New("replication: the checkpoint has been removed")
+var ErrCheckpointGone = errors.New("replication: the checkpoint has been removed")
 
 // CheckpointRequest selects the checkpoint that a replica fetches from another.
 type CheckpointRequest struct {

@@ -6,22 +6,21 @@ import (
 	"fmt"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of Submit and ReadBarrier. All but ErrOutcomeUnknown guarantee that the operation did not happen and never
 // will.
 var (
 	// ErrOutcomeUnknown: the operation may have happened or may happen later.
-	ErrOutcomeUnknown = sentinel.New("replication: outcome unknown")
+	ErrOutcomeUnknown = errors.New("replication: outcome unknown")
 	// ErrOverloaded: the queue is full; retry later.
-	ErrOverloaded = sentinel.New("replication: overloaded")
+	ErrOverloaded = errors.New("replication: overloaded")
 	// ErrClosed: the replica is closed or has stopped.
-	ErrClosed = sentinel.New("replication: replica is closed")
+	ErrClosed = errors.New("replication: replica is closed")
 	// ErrTooLarge: the operation is larger than the group accepts.
-	ErrTooLarge = sentinel.New("replication: operation too large")
+	ErrTooLarge = errors.New("replication: operation too large")
 	// ErrNotPrimary matches every NotPrimaryError (errors.Is).
-	ErrNotPrimary = sentinel.New("replication: not the primary of that view")
+	ErrNotPrimary = errors.New("replication: not the primary of that view")
 )
 
 // NotPrimaryError names the primary, as far as this replica knows it.

@@ -2,23 +2,22 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of Reconfigure, in addition to ErrNotPrimary, ErrTransferUnderWay, ErrOverloaded and ErrClosed. They
 // guarantee that this call does not change the members.
 var (
 	// ErrReconfiguring: another reconfiguration is in progress.
-	ErrReconfiguring = sentinel.New("replication: a reconfiguration is in progress already")
+	ErrReconfiguring = errors.New("replication: a reconfiguration is in progress already")
 	// ErrMembership: the given members are not allowed in the next epoch; the text says why.
-	ErrMembership = sentinel.New("replication: invalid membership")
+	ErrMembership = errors.New("replication: invalid membership")
 	// ErrNewcomer: a new member (a learner) is unreachable or has not caught up to the primary's newest checkpoint. The
 	// report identifies it. Retry later.
-	ErrNewcomer = sentinel.New("replication: a new member is not ready")
+	ErrNewcomer = errors.New("replication: a new member is not ready")
 	// ErrQuorum: too few members of the next epoch are reachable and up to date, so the group would become unavailable.
-	ErrQuorum = sentinel.New("replication: the next epoch would have no quorum")
+	ErrQuorum = errors.New("replication: the next epoch would have no quorum")
 )
 
 // Member is one replica of a group's epoch.

@@ -2,14 +2,13 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrTooStale matches every TooStaleError (errors.Is).
-var ErrTooStale = sentinel.New("replication: state is too old")
+var ErrTooStale = errors.New("replication: state is too old")
 
 // TooStaleError means that the replica's state is older than the read allows.
 type TooStaleError struct {

@@ -2,19 +2,18 @@ package replication
 
 import (
 	"context"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
+	"errors"
 )
 
 // Errors of TransferPrimary, in addition to ErrNotPrimary and ErrClosed. They guarantee that the role was not
 // transferred.
 var (
 	// ErrNoMember: the target is not another member of the group.
-	ErrNoMember = sentinel.New("replication: no such member")
+	ErrNoMember = errors.New("replication: no such member")
 	// ErrBehind: the target did not catch up with the log in time. The primary stays primary.
-	ErrBehind = sentinel.New("replication: the transfer target did not catch up in time")
+	ErrBehind = errors.New("replication: the transfer target did not catch up in time")
 	// ErrTransferUnderWay: another transfer is in progress.
-	ErrTransferUnderWay = sentinel.New("replication: a primary transfer is already in progress")
+	ErrTransferUnderWay = errors.New("replication: a primary transfer is already in progress")
 )
 
 // PrimaryTransferer is a Replicator whose primary can hand its role over to a chosen replica. Its method is safe for

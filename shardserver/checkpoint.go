@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
@@ -35,7 +34,7 @@ const (
 const checkpointBufferBytes = 256 << 10
 
 // ErrCheckpoint means that the data is not a checkpoint of this shard.
-var ErrCheckpoint = sentinel.New("shardserver: malformed checkpoint")
+var ErrCheckpoint = errors.New("shardserver: malformed checkpoint")
 
 func malformedCheckpoint(format string, arguments ...any) error {
 	return fmt.Errorf("%w: %s", ErrCheckpoint, fmt.Sprintf(format, arguments...))

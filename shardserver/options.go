@@ -2,11 +2,11 @@ package shardserver
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health/diskwatch"
 	"github.com/viewline/viewline/internal/omit"
@@ -172,7 +172,7 @@ type Options struct {
 }
 
 // ErrOptions matches every error of Validate.
-var ErrOptions = sentinel.New("shardserver: bad options")
+var ErrOptions = errors.New("shardserver: bad options")
 
 // Validate returns an error for the first invalid option, or nil.
 func (o Options) Validate() error {

@@ -1,22 +1,21 @@
 package table
 
 import (
+	"errors"
 	"fmt"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Methods also return the errors of the clerk, of package keys and of the codec. A missing row is clerk.ErrNotFound.
 var (
 	// ErrDuplicate matches every *DuplicateError.
-	ErrDuplicate = sentinel.New("table: duplicate key")
+	ErrDuplicate = errors.New("table: duplicate key")
 	// ErrIndexNotReady means that an index has not been built completely, or has been dropped.
-	ErrIndexNotReady = sentinel.New("table: index is not ready")
+	ErrIndexNotReady = errors.New("table: index is not ready")
 	// ErrMismatch means that the program's definition does not match what the cluster stores. For example, the program
 	// writes to a table without declaring one of its indexes, or reads a row that it cannot decode.
-	ErrMismatch = sentinel.New("table: definition does not match the stored table")
+	ErrMismatch = errors.New("table: definition does not match the stored table")
 	// ErrInvalid means that a definition, key, row or query is malformed.
-	ErrInvalid = sentinel.New("table: invalid argument")
+	ErrInvalid = errors.New("table: invalid argument")
 )
 
 // DuplicateError means that another row has the same primary key, or the same values in a unique index.

@@ -7,7 +7,6 @@ import (
 	"iter"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -145,7 +144,7 @@ func (r *Reader) Walk(ctx context.Context, path string) iter.Seq2[Node, error] {
 }
 
 // errBreak means that the caller has left its loop over an iterator.
-var errBreak = sentinel.New("tree: iteration stopped")
+var errBreak = errors.New("tree: iteration stopped")
 
 // iterate turns a function that visits items into an iterator that ends with the function's error.
 func iterate[T any](each func(visit func(T) error) error) iter.Seq2[T, error] {

@@ -1,9 +1,8 @@
 package txn
 
 import (
+	"errors"
 	"fmt"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // The limits of a transaction on shards with log format 10 or later. TxnBytesMax applies too.
@@ -37,21 +36,21 @@ const (
 const AttemptSpan = Timestamp(5_000 << CounterBits)
 
 // ErrLimit matches every LimitError.
-var ErrLimit = sentinel.New("txn: limit exceeded")
+var ErrLimit = errors.New("txn: limit exceeded")
 
 // ShardMemory is the LimitError.Name of a shard's memory limit, which operators configure.
 const ShardMemory = "memory of the shard in bytes"
 
 // ErrMemory matches a LimitError for ShardMemory. The transaction had no effect. The shard still accepts deletes, and
 // transactions that do not increase its live data.
-var ErrMemory = sentinel.New("txn: the shard's memory is full")
+var ErrMemory = errors.New("txn: the shard's memory is full")
 
 // ShardDisk is the LimitError.Name for growth on a nearly full disk.
 const ShardDisk = "growth in bytes of a shard whose disk is nearly full"
 
 // ErrDiskFull matches a LimitError for ShardDisk. The transaction had no effect. The shard still accepts deletes and,
 // until the disk gets fuller, transactions that do not increase its live data.
-var ErrDiskFull = sentinel.New("txn: the shard's disk is nearly full")
+var ErrDiskFull = errors.New("txn: the shard's disk is nearly full")
 
 // LimitError reports the limit that a request exceeds.
 type LimitError struct {

@@ -1,9 +1,8 @@
 package txn
 
 import (
+	"errors"
 	"fmt"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Range is the keys in [From, To), in byte order. An empty To means no upper bound, so the zero Range contains all
@@ -27,7 +26,7 @@ func Prefix(prefix string) Range {
 func Successor(oid string) string { return oid + "\x00" }
 
 // ErrRange matches the error for an empty range.
-var ErrRange = sentinel.New("txn: the range is empty")
+var ErrRange = errors.New("txn: the range is empty")
 
 // Check returns an ErrRange if the range is empty, or a *LimitError if one of its bounds is too long.
 func (r Range) Check() error {

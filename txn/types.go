@@ -3,13 +3,13 @@ package txn
 import (
 	"cmp"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/viewline/viewline/internal/base/enum"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Timestamp is a point in the order of all transactions: physical milliseconds above an 18-bit counter. The
@@ -83,7 +83,7 @@ func (a Attempt) String() string {
 }
 
 // ErrMalformedID means that a text is not an attempt's id.
-var ErrMalformedID = sentinel.New("txn: malformed transaction id")
+var ErrMalformedID = errors.New("txn: malformed transaction id")
 
 // ParseAttempt parses the result of Attempt.String. Every error is an ErrMalformedID.
 func ParseAttempt(text string) (Attempt, error) {

@@ -1,12 +1,11 @@
 package txn
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Apply returns the result of applying the write to a value, which is nil and not present for an absent key. Numbers
@@ -77,7 +76,7 @@ func Number(value []byte) (number int64, ok bool) {
 }
 
 // ErrWrite matches the error for a malformed write.
-var ErrWrite = sentinel.New("txn: malformed write")
+var ErrWrite = errors.New("txn: malformed write")
 
 // Check returns an ErrWrite if the write's kind is unknown, or does not allow its value, expiry or bounds.
 func (w *WriteEntry) Check() error {

@@ -1,13 +1,12 @@
 package backends
 
 import (
+	"errors"
 	"sync"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // errNoAudit means that the kernel cannot trace this process's fsyncs.
-var errNoAudit = sentinel.New("backends: the kernel cannot trace fsyncs on this system")
+var errNoAudit = errors.New("backends: the kernel cannot trace fsyncs on this system")
 
 // span is the time from the proposal of an operation to its acknowledgement, by the clock of monotonic.
 type span struct {

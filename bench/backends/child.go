@@ -3,13 +3,13 @@ package backends
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os/exec"
 	"sync"
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/proc"
 	"github.com/viewline/viewline/replication"
 )
@@ -18,7 +18,7 @@ import (
 const logTail = 2 << 10
 
 // ErrProcess matches every error of a replica's process.
-var ErrProcess = sentinel.New("backends: a replica's process failed")
+var ErrProcess = errors.New("backends: a replica's process failed")
 
 // commit is a replica's report of its first acknowledged operation in a view, with the time the report arrived.
 type commit struct {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 )
@@ -28,10 +27,10 @@ const (
 )
 
 // ErrVoid means that a run's figures are invalid, because nothing was committed or the primary changed.
-var ErrVoid = sentinel.New("backends: void run")
+var ErrVoid = errors.New("backends: void run")
 
 // ErrDiffers means that replicas ended in different states, or in a state that does not match the acknowledged operations.
-var ErrDiffers = sentinel.New("backends: the replicas' states do not match the acknowledged operations")
+var ErrDiffers = errors.New("backends: the replicas' states do not match the acknowledged operations")
 
 // group is the processes and the directory of one replica group.
 type group struct {

@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrPolicy matches every PolicyError.
-var ErrPolicy = sentinel.New("backends: a backend does not match its durability mode")
+var ErrPolicy = errors.New("backends: a backend does not match its durability mode")
 
 // Policy is a backend's measured fsync behaviour before it acknowledges an operation.
 type Policy struct {

@@ -3,13 +3,13 @@ package backends
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 	"io"
 	"maps"
 	"slices"
 	"sync"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -17,7 +17,7 @@ import (
 // number.
 const headerBytes = 16
 
-var errState = sentinel.New("backends: malformed state")
+var errState = errors.New("backends: malformed state")
 
 // encodeOperation encodes an operation in new memory, because replicas keep it.
 func encodeOperation(register, proposer uint32, number uint64, value []byte) []byte {

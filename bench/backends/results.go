@@ -11,12 +11,11 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/hostload"
 )
 
 // ErrResults matches every error about a file of results.
-var ErrResults = sentinel.New("backends: results cannot be used")
+var ErrResults = errors.New("backends: results cannot be used")
 
 // Environment is the machine, the build and the time of a run.
 type Environment struct {

@@ -7,12 +7,11 @@ import (
 	"io"
 	"sync"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 
 // ErrParent means that the parent process has exited.
-var ErrParent = sentinel.New("backends: the parent process has exited")
+var ErrParent = errors.New("backends: the parent process has exited")
 
 // Serve runs a replica's process until a request tells it to exit. At the end of the input it returns ErrParent
 // immediately, even with a request in progress; the caller should then exit.

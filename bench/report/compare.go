@@ -2,6 +2,7 @@ package report
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -9,14 +10,13 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ComparisonName is the name of the page that compares a sweep with an older one, in its directory.
 const ComparisonName = "comparison.html"
 
 // ErrIncomparable means that two sweeps differ in their machine or load, or have no setting in common.
-var ErrIncomparable = sentinel.New("report: the sweeps cannot be compared")
+var ErrIncomparable = errors.New("report: the sweeps cannot be compared")
 
 // Sweep is one of two sweeps that are compared.
 type Sweep struct {

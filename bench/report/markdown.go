@@ -2,6 +2,7 @@ package report
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,11 +10,10 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrDocument means that a document lacks the markers for a sweep's tables.
-var ErrDocument = sentinel.New("report: the document has no markers for a sweep")
+var ErrDocument = errors.New("report: the document has no markers for a sweep")
 
 // Insert writes the tables of sweeps into a Markdown document. The tables of a sweep replace what is between the lines
 // "<!-- begin NAME -->" and "<!-- end NAME -->", where NAME is the sweep's.

@@ -7,20 +7,20 @@ package report
 
 import (
 	"embed"
+	"errors"
 	"fmt"
 	"html/template"
 	"io"
 	"slices"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // FileName is the page's name in the directory of its sweep.
 const FileName = "report.html"
 
 // ErrNothing means that a sweep has no completed run.
-var ErrNothing = sentinel.New("report: nothing to show")
+var ErrNothing = errors.New("report: nothing to show")
 
 //go:embed page.html page.css page.js assets/d3.min.js assets/plot.umd.min.js assets/d3.LICENSE assets/plot.LICENSE
 var files embed.FS

@@ -20,7 +20,6 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // FileName is the file of a sweep in its directory.
@@ -30,7 +29,7 @@ const FileName = "sweep.jsonl"
 const Format = 1
 
 // ErrDirectory matches the errors for a directory that does not hold a sweep, or a damaged one.
-var ErrDirectory = sentinel.New("sweep: not a sweep's directory")
+var ErrDirectory = errors.New("sweep: not a sweep's directory")
 
 // Header is the first line of a sweep's file. A sweep can resume only with the same plan on the same machine, because
 // other results would not be comparable. Only Plan.Repeats may grow.

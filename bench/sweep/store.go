@@ -8,13 +8,12 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
 // ErrIncompatible means that a directory has results that are not comparable with this sweep's, or that another process
 // is using it.
-var ErrIncompatible = sentinel.New("sweep: use another directory")
+var ErrIncompatible = errors.New("sweep: use another directory")
 
 // open locks the sweep's file in a directory, and creates both if necessary. If the file has comparable runs, open returns them and
 // replaces header with the stored one. A new file promises only the certain rounds, which may be fewer than the plan's.

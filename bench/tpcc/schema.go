@@ -3,13 +3,13 @@ package tpcc
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"iter"
 	"strconv"
 	"strings"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/keys"
 )
 
@@ -109,7 +109,7 @@ func (db *database) parse(key string) (parsed rowKey, err error) {
 	return parsed, nil
 }
 
-var errMissing = sentinel.New("tpcc: a row is missing")
+var errMissing = errors.New("tpcc: a row is missing")
 
 // getFunc is GetMulti or GetMultiForUpdate.
 type getFunc = func(context.Context, ...string) ([]clerk.Value, error)

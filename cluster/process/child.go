@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/proc"
 )
 
@@ -19,7 +18,7 @@ type Node struct{ Group, Replica uint32 }
 func (n Node) String() string { return cluster.NodeName(n.Group, n.Replica) }
 
 // ErrNotRunning means that a node has no running process.
-var ErrNotRunning = sentinel.New("process: node is not running")
+var ErrNotRunning = errors.New("process: node is not running")
 
 // child is a node that can be started repeatedly.
 type child struct {

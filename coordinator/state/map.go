@@ -1,10 +1,10 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/txn"
 )
@@ -165,7 +165,7 @@ func compare(a, b uint32) int {
 }
 
 // ErrLayout matches every error of Map.Validate.
-var ErrLayout = sentinel.New("coordinator/state: malformed layout")
+var ErrLayout = errors.New("coordinator/state: malformed layout")
 
 func malformed(format string, arguments ...any) error {
 	return fmt.Errorf("%w: %s", ErrLayout, fmt.Sprintf(format, arguments...))

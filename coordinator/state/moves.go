@@ -2,11 +2,11 @@ package state
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/placement"
 )
 
@@ -20,9 +20,9 @@ const partRatio = 16
 // Errors of the operations that change slots, in addition to ErrLayout.
 var (
 	// ErrMovesDisabled means that the log's format is below FormatMoves.
-	ErrMovesDisabled = sentinel.New("coordinator/state: moves are not enabled")
+	ErrMovesDisabled = errors.New("coordinator/state: moves are not enabled")
 	// ErrMovesChanged means that the operation is based on an earlier version of Moves.
-	ErrMovesChanged = sentinel.New("coordinator/state: another change of the slots came first")
+	ErrMovesChanged = errors.New("coordinator/state: another change of the slots came first")
 )
 
 // Moves is the replicated state of the moves of slots. It is immutable.

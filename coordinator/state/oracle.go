@@ -1,9 +1,9 @@
 package state
 
 import (
+	"errors"
 	"math"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/txn"
 )
@@ -11,13 +11,13 @@ import (
 // Errors of Oracle.Allocate. In all cases no timestamp was issued.
 var (
 	// ErrNotLeading means that the replica is not the primary.
-	ErrNotLeading = sentinel.New("coordinator/state: not leading")
+	ErrNotLeading = errors.New("coordinator/state: not leading")
 	// ErrMark means that the high-water mark must be raised before the caller retries.
-	ErrMark = sentinel.New("coordinator/state: the high-water mark is too low")
+	ErrMark = errors.New("coordinator/state: the high-water mark is too low")
 	// ErrExhausted means that there are no larger timestamps.
-	ErrExhausted = sentinel.New("coordinator/state: timestamps are exhausted")
+	ErrExhausted = errors.New("coordinator/state: timestamps are exhausted")
 	// ErrCount means that the number of timestamps is zero or too large.
-	ErrCount = sentinel.New("coordinator/state: a request is for 1 to 65536 timestamps")
+	ErrCount = errors.New("coordinator/state: a request is for 1 to 65536 timestamps")
 )
 
 // The headroom is how far the high-water mark is set ahead of the clock. The mark is raised again when half of it is

@@ -1,17 +1,16 @@
 package state
 
 import (
+	"errors"
 	"slices"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors for a report that is rejected.
 var (
 	// ErrNotMember means that the reporter's number and address match no member of the group that can be primary.
-	ErrNotMember = sentinel.New("coordinator/state: not a member of that group")
+	ErrNotMember = errors.New("coordinator/state: not a member of that group")
 	// ErrEpoch means that the reporter's epoch differs from the map's.
-	ErrEpoch = sentinel.New("coordinator/state: not the group's current epoch")
+	ErrEpoch = errors.New("coordinator/state: not the group's current epoch")
 )
 
 // Primary is a primary's report about itself.

@@ -1,11 +1,11 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/txn"
 )
@@ -16,7 +16,7 @@ type ChangeRoster struct{ Change roster.Change }
 
 func (ChangeRoster) operation() {}
 
-var errNoRoster = sentinel.New("coordinator/state: the log has no roster yet")
+var errNoRoster = errors.New("coordinator/state: the log has no roster yet")
 
 // Roster returns the nodes and their assignments. Its version is 0 until a node has registered.
 func (s *State) Roster() *roster.Roster {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/lineage"
 	"github.com/viewline/viewline/internal/route"
@@ -26,12 +25,12 @@ const (
 )
 
 // ErrRolledBack means that a shard has returned to an earlier state, or cannot show that it has not.
-var ErrRolledBack = sentinel.New("backup: a shard may have lost writes")
+var ErrRolledBack = errors.New("backup: a shard may have lost writes")
 
 var (
 	// errUnidentified is the ErrRolledBack of a history that has no identity.
-	errUnidentified = sentinel.Errorf("%w", ErrRolledBack)
-	errUnresolved   = sentinel.New("backup: the timestamp is not resolved yet")
+	errUnidentified = fmt.Errorf("%w", ErrRolledBack)
+	errUnresolved   = errors.New("backup: the timestamp is not resolved yet")
 )
 
 // anchor identifies the history of all keys up to a timestamp, by the terms that have resolved it; see package lineage.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/env"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -38,9 +37,9 @@ const (
 )
 
 // ErrTooSlow means that a backup or an export has given up, because it would never reach a consistent state.
-var ErrTooSlow = sentinel.New("backup: keys change faster than the backup reads them")
+var ErrTooSlow = errors.New("backup: keys change faster than the backup reads them")
 
-var errStalled = sentinel.Errorf("backup: the cluster has not responded for %v: %w", stallTimeout, clerk.ErrUnavailable)
+var errStalled = fmt.Errorf("backup: the cluster has not responded for %v: %w", stallTimeout, clerk.ErrUnavailable)
 
 // copier writes the state of a range at one timestamp. It alternates between scanning and catching up with the changes
 // of the scanned keys. It uses each snapshot for as long as the shards retain it, and keeps its progress when they

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/operator/storelayout"
 	"github.com/viewline/viewline/txn"
 )
@@ -27,17 +26,17 @@ const (
 
 var (
 	// ErrNone means that there is no backup in the store.
-	ErrNone = sentinel.New("backup: there is no backup")
+	ErrNone = errors.New("backup: there is no backup")
 	// ErrEarlier means that all backups in the store are newer than the requested time.
-	ErrEarlier = sentinel.New("backup: there is no such backup")
+	ErrEarlier = errors.New("backup: there is no such backup")
 	// ErrOther means that the store's manifest.json belongs to another program.
-	ErrOther = sentinel.New("backup: the location has files of another program")
+	ErrOther = errors.New("backup: the location has files of another program")
 	// ErrDamaged means that a file is missing or corrupt.
-	ErrDamaged = sentinel.New("backup: damaged")
+	ErrDamaged = errors.New("backup: damaged")
 	// ErrFormat means that the backup was made by a newer release.
-	ErrFormat = sentinel.New("backup: it has a newer format")
+	ErrFormat = errors.New("backup: it has a newer format")
 	// ErrCluster means that the store has backups of another cluster.
-	ErrCluster = sentinel.New("backup: the location has backups of another cluster")
+	ErrCluster = errors.New("backup: the location has backups of another cluster")
 )
 
 // Manifest lists the backups in a store.

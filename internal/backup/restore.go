@@ -9,7 +9,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/bulk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/callopt"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -17,9 +16,9 @@ import (
 
 var (
 	// ErrDiffers means that the restored cluster does not match the backup.
-	ErrDiffers = sentinel.New("backup: the cluster differs from the backup")
+	ErrDiffers = errors.New("backup: the cluster differs from the backup")
 	// ErrClock means that the cluster issues timestamps below the backup's, and could not be moved past it.
-	ErrClock = sentinel.New("backup: the coordinator's clock is behind the backup")
+	ErrClock = errors.New("backup: the coordinator's clock is behind the backup")
 )
 
 // commitTimeout is how long a restore waits for a shard without a primary.

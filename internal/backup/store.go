@@ -2,12 +2,11 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"strings"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Store keeps the files of backups.
@@ -28,7 +27,7 @@ type Store interface {
 }
 
 // ErrBusy means that another command is changing the same store.
-var ErrBusy = sentinel.New("backup: another command is changing this location")
+var ErrBusy = errors.New("backup: another command is changing this location")
 
 // temporary is the suffix of an incomplete file.
 const temporary = ".new"

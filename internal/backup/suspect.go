@@ -1,19 +1,18 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
 	"golang.org/x/mod/semver"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // firstReliable is the first release whose backups are certain to have all keys.
 const firstReliable = "1.4.0"
 
 // ErrSuspect means that a backup was written by a release that could omit keys or writes.
-var ErrSuspect = sentinel.New("backup: suspect")
+var ErrSuspect = errors.New("backup: suspect")
 
 // IsSuspect reports whether the backup was written by a release before firstReliable, or by one that recorded no
 // version number. Such a backup can lack keys or writes although its checksums match.

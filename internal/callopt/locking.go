@@ -2,14 +2,14 @@ package callopt
 
 import (
 	"context"
+	"errors"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
 // ErrUnlockable means that a transaction does something that the locks of its mode would not cover.
-var ErrUnlockable = sentinel.New("two-phase locking does not support this transaction")
+var ErrUnlockable = errors.New("two-phase locking does not support this transaction")
 
 // LockingTerms accompanies every result of a mode with locks, because they differ from those of the textbook.
 const LockingTerms = "With two-phase locking, timestamps and validation still run. " +

@@ -1,15 +1,15 @@
 package operator
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/text/groupname"
 )
 
 // ErrChange means that a membership change is invalid. The message says why, and what to do. Nothing was changed.
-var ErrChange = sentinel.New("operator: invalid membership change")
+var ErrChange = errors.New("operator: invalid membership change")
 
 // Change describes a membership change.
 type Change struct {

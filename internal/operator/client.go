@@ -13,13 +13,12 @@ import (
 
 	"github.com/viewline/viewline/internal/access/forward"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // ErrDenied means that the caller is not authorized. The request had no effect.
-var ErrDenied = sentinel.New("operator: denied")
+var ErrDenied = errors.New("operator: denied")
 
 // newConnection returns a connection to a node, which connects on first use.
 func newConnection(address string, dial []grpc.DialOption) (*grpc.ClientConn, error) {

@@ -13,7 +13,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -21,11 +20,11 @@ import (
 // Errors of FindMembers and FetchMembership, in addition to context and network errors.
 var (
 	// ErrNoPrimary means that no serving primary was found.
-	ErrNoPrimary = sentinel.New("operator: no serving primary")
+	ErrNoPrimary = errors.New("operator: no serving primary")
 	// ErrUnchangeable means that the group's backend does not support membership changes.
-	ErrUnchangeable = sentinel.New("operator: the members of this group cannot be changed")
+	ErrUnchangeable = errors.New("operator: the members of this group cannot be changed")
 	// ErrClusterMismatch means that the node at a member's address belongs to another cluster.
-	ErrClusterMismatch = sentinel.New("operator: the addresses belong to different clusters")
+	ErrClusterMismatch = errors.New("operator: the addresses belong to different clusters")
 )
 
 // roundsMax limits how often FindMembers continues with newly found members.

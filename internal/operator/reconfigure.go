@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/health"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -17,14 +16,14 @@ import (
 // Errors of ChangeMembers, in addition to ErrChange, ErrNoPrimary, ErrUnchangeable and ErrClusterMismatch.
 var (
 	// ErrNotChanged means that the membership is certainly unchanged.
-	ErrNotChanged = sentinel.New("operator: the members were not changed")
+	ErrNotChanged = errors.New("operator: the members were not changed")
 	// ErrConcurrentChange accompanies ErrNotChanged or ErrChangeUnknown if another caller changed the membership in the
 	// meantime.
-	ErrConcurrentChange = sentinel.New("the membership was changed concurrently")
+	ErrConcurrentChange = errors.New("the membership was changed concurrently")
 	// ErrChangeUnknown means that the outcome is unknown. The group's membership will show it.
-	ErrChangeUnknown = sentinel.New("operator: the outcome of the membership change is unknown")
+	ErrChangeUnknown = errors.New("operator: the outcome of the membership change is unknown")
 	// ErrUnsettled means that the change committed, but waiting for the new epoch timed out.
-	ErrUnsettled = sentinel.New("operator: the members were changed, but")
+	ErrUnsettled = errors.New("operator: the members were changed, but")
 )
 
 // reconfigureTimeout limits one Reconfigure request. If a change takes longer, its result is found through the
@@ -226,7 +225,7 @@ func (rc *reconfiguration) commit(ctx context.Context) (retryAction, error) {
 }
 
 // errEpochStarted means that an earlier attempt with an unknown outcome has committed.
-var errEpochStarted = sentinel.New("operator: the epoch has begun")
+var errEpochStarted = errors.New("operator: the epoch has begun")
 
 // request sends a request to the presumed primary.
 func (rc *reconfiguration) request(ctx context.Context, dryRun bool) (retryAction, error) {

@@ -13,20 +13,19 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/health/counters"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 var (
 	// ErrNotForRestore means that the cluster is not waiting for a restore.
-	ErrNotForRestore = sentinel.New("the cluster is not waiting for a restore")
+	ErrNotForRestore = errors.New("the cluster is not waiting for a restore")
 	// ErrRestoreNotEnded means that all data was restored, but EndRestore did not reach every node.
-	ErrRestoreNotEnded = sentinel.New("all data is restored, but some nodes have not been told to start serving")
+	ErrRestoreNotEnded = errors.New("all data is restored, but some nodes have not been told to start serving")
 	// ErrRestoreBlocked means that a replica is unreachable or lagging.
-	ErrRestoreBlocked = sentinel.New("a restore needs every replica")
+	ErrRestoreBlocked = errors.New("a restore needs every replica")
 	// ErrNoReset means that a node runs a release without ResetHistory.
-	ErrNoReset = sentinel.New("an older release cannot reset its history")
+	ErrNoReset = errors.New("an older release cannot reset its history")
 )
 
 // resetTimeout bounds one attempt to reset a group's history, which includes the coordinator's wait for its clock.

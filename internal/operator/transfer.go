@@ -7,18 +7,17 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // Errors of Transfer, in addition to those of the context.
 var (
 	// ErrNotTransferred means that the role was certainly not transferred.
-	ErrNotTransferred = sentinel.New("operator: the primary role was not transferred")
+	ErrNotTransferred = errors.New("operator: the primary role was not transferred")
 	// ErrTransferUnknown means that the outcome is unknown. The status of the replicas will show it.
-	ErrTransferUnknown = sentinel.New("operator: the outcome of the primary transfer is unknown")
+	ErrTransferUnknown = errors.New("operator: the outcome of the primary transfer is unknown")
 	// ErrNoReplica means that the group has no such replica.
-	ErrNoReplica = sentinel.New("operator: no such replica")
+	ErrNoReplica = errors.New("operator: no such replica")
 )
 
 // TransferResult is the result of a transfer.

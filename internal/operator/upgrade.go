@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/text/groupname"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -22,11 +21,11 @@ import (
 // Errors of Upgrade, in addition to those of the context.
 var (
 	// ErrUpgradeBlocked means that a replica is unreachable, has stopped, or runs an older release. Nothing was changed.
-	ErrUpgradeBlocked = sentinel.New("operator: an upgrade needs every replica")
+	ErrUpgradeBlocked = errors.New("operator: an upgrade needs every replica")
 	// ErrMovesRefused means that enabling moves would be unsafe, or would break clients. Nothing was changed.
-	ErrMovesRefused = sentinel.New("operator: cannot enable moves")
+	ErrMovesRefused = errors.New("operator: cannot enable moves")
 	// ErrNotUpgraded means that the upgrade of a group failed. The groups before it are upgraded.
-	ErrNotUpgraded = sentinel.New("operator: some groups are not upgraded yet")
+	ErrNotUpgraded = errors.New("operator: some groups are not upgraded yet")
 )
 
 // coordinatorGroup is the group of the coordinator, whose log has formats of its own.
@@ -348,7 +347,7 @@ func UpgradeNote(groups []GroupHealth) string {
 const confirmTimeout = 5 * time.Second
 
 // errOlderRelease means that the node's release does not support format upgrades.
-var errOlderRelease = sentinel.New("its node runs an older release")
+var errOlderRelease = errors.New("its node runs an older release")
 
 // ConfirmFormat makes the node at an address raise the format of a replica's data directory. It returns nil only once that is
 // durable. Only the group's primary may call it.

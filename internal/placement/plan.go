@@ -2,11 +2,10 @@ package placement
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // These limits keep a Plan small enough for every map and for one log entry.
@@ -18,7 +17,7 @@ const (
 )
 
 // ErrPlan matches every error of Plan.Validate.
-var ErrPlan = sentinel.New("placement: bad plan")
+var ErrPlan = errors.New("placement: bad plan")
 
 // Plan maps every key to a slot. Only its Splits can change during the life of a cluster. The zero Plan places all keys by hash.
 type Plan struct {

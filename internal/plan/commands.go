@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/text/groupname"
 )
@@ -43,7 +42,7 @@ type Command struct {
 
 // ErrNotReady means that a command cannot be checked for a few seconds: until, in a new term, all nodes have reported or are
 // suspect, until the nodes have reported a change of a group, or until a node has deleted a former replica.
-var ErrNotReady = sentinel.New("the coordinator is waiting for reports from the nodes; retry")
+var ErrNotReady = errors.New("the coordinator is waiting for reports from the nodes; retry")
 
 // Command returns the change that a command asks for, which may be empty, and the cluster after it. Any error other than
 // ErrNotReady says why the command is refused.

@@ -8,10 +8,9 @@ package roster
 import (
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // The limits of a roster. They are part of the format.
@@ -27,7 +26,7 @@ const (
 )
 
 // ErrInvalid matches every error of this package.
-var ErrInvalid = sentinel.New("invalid roster")
+var ErrInvalid = errors.New("invalid roster")
 
 func invalid(format string, arguments ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, arguments...))

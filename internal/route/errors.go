@@ -4,58 +4,57 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // ErrOptions matches every error of Options.Validate.
-var ErrOptions = sentinel.New("route: bad options")
+var ErrOptions = errors.New("route: bad options")
 
 // Errors of a request. Certain is true for all of them except ErrOutcomeUnknown. An ErrOutcomeUnknown may also
 // match one of the others, which then gives the reason.
 var (
 	// ErrOutcomeUnknown: the request may have had an effect, or may have one later.
-	ErrOutcomeUnknown = sentinel.New("route: outcome unknown")
+	ErrOutcomeUnknown = errors.New("route: outcome unknown")
 	// ErrClosed: the Router is closed.
-	ErrClosed = sentinel.New("route: closed")
+	ErrClosed = errors.New("route: closed")
 	// ErrDeadline: the request's deadline has passed.
-	ErrDeadline = sentinel.New("route: deadline exceeded")
+	ErrDeadline = errors.New("route: deadline exceeded")
 	// ErrOverloaded: too many requests are waiting, here or at the server.
-	ErrOverloaded = sentinel.New("route: overloaded")
+	ErrOverloaded = errors.New("route: overloaded")
 	// ErrFull: the node accepts no more clients. It is also an ErrOverloaded.
 	ErrFull error = fullError{}
 	// ErrUnavailable: no replica serves the group at the moment.
-	ErrUnavailable = sentinel.New("route: unavailable")
+	ErrUnavailable = errors.New("route: unavailable")
 	// ErrNotPrimary: the replica is not the primary of its group.
-	ErrNotPrimary = sentinel.New("route: not the primary")
+	ErrNotPrimary = errors.New("route: not the primary")
 	// ErrNotConnected: the node could not be reached, so the request was not sent.
-	ErrNotConnected = sentinel.New("route: not connected")
+	ErrNotConnected = errors.New("route: not connected")
 	// ErrUnknownGroup: the map has no such group, or the node has no replica of it.
-	ErrUnknownGroup = sentinel.New("route: unknown group")
+	ErrUnknownGroup = errors.New("route: unknown group")
 	// ErrWrongShard: the shard does not serve a slot of the request.
-	ErrWrongShard = sentinel.New("route: wrong shard")
+	ErrWrongShard = errors.New("route: wrong shard")
 	// ErrWrongCluster: the server belongs to another cluster.
-	ErrWrongCluster = sentinel.New("route: wrong cluster")
+	ErrWrongCluster = errors.New("route: wrong cluster")
 	// ErrNoMap: a replica of the coordinator responds, but its group has not started yet, or has lost its state.
-	ErrNoMap = sentinel.New("the coordinator is running, but has no shard map")
+	ErrNoMap = errors.New("the coordinator is running, but has no shard map")
 	// ErrNoCoordinator: a server responds at every coordinator address, but none is a coordinator.
-	ErrNoCoordinator = sentinel.New("route: no address belongs to a coordinator")
+	ErrNoCoordinator = errors.New("route: no address belongs to a coordinator")
 	// ErrFutureTimestamp: the shard does not know that this timestamp was issued.
-	ErrFutureTimestamp = sentinel.New("route: future timestamp")
+	ErrFutureTimestamp = errors.New("route: future timestamp")
 	// ErrSnapshotTooOld: the snapshot lies below the shard's version horizon.
-	ErrSnapshotTooOld = sentinel.New("route: snapshot too old")
+	ErrSnapshotTooOld = errors.New("route: snapshot too old")
 	// ErrInvalidArgument: the request is invalid.
-	ErrInvalidArgument = sentinel.New("route: invalid argument")
+	ErrInvalidArgument = errors.New("route: invalid argument")
 	// ErrLimit: the request exceeds a limit, which is named in the *Error.
-	ErrLimit = sentinel.New("route: limit exceeded")
+	ErrLimit = errors.New("route: limit exceeded")
 	// ErrVersion: the server does not support this version of the wire format.
-	ErrVersion = sentinel.New("route: unsupported wire version")
+	ErrVersion = errors.New("route: unsupported wire version")
 	// ErrDenied: the caller may not do that.
-	ErrDenied = sentinel.New("route: denied")
+	ErrDenied = errors.New("route: denied")
 	// ErrStale: what the request was based on has changed.
-	ErrStale = sentinel.New("route: out of date")
+	ErrStale = errors.New("route: out of date")
 	// ErrInternal: the server failed for an unknown reason.
-	ErrInternal = sentinel.New("route: internal error of the server")
+	ErrInternal = errors.New("route: internal error of the server")
 )
 
 type fullError struct{}

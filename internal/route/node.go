@@ -18,7 +18,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/access/forward"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/sys/fastio"
 	"github.com/viewline/viewline/internal/sys/transit"
@@ -47,9 +46,9 @@ const (
 
 // The reasons for which the Router ends a stream.
 var (
-	errMisdirected = sentinel.New("route: the stream seems to lead to another node")
-	errStalled     = sentinel.New("route: stream stalled")
-	errIdle        = sentinel.New("route: not in use")
+	errMisdirected = errors.New("route: the stream seems to lead to another node")
+	errStalled     = errors.New("route: stream stalled")
+	errIdle        = errors.New("route: not in use")
 )
 
 // node is the connection to one address. The Router's lock guards it.

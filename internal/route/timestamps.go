@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/pace"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -156,7 +156,7 @@ func (r *Router) CoordinatorContact() Contact {
 }
 
 // errWaiting is the error of a caller that stops waiting for a response.
-var errWaiting = sentinel.New("route: no response yet")
+var errWaiting = errors.New("route: no response yet")
 
 // sentBatchesMax bounds the requests of a batcher that have no response yet.
 const sentBatchesMax = 4

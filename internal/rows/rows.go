@@ -2,10 +2,10 @@
 // that txn/history stays free of I/O.
 package rows
 
-import "github.com/viewline/viewline/internal/base/sentinel"
+import "errors"
 
 // ErrClosed is returned by a Store that was closed, and by its views and cursors.
-var ErrClosed = sentinel.New("the row store is closed")
+var ErrClosed = errors.New("the row store is closed")
 
 // A Store frees the space of overwritten and deleted rows once they take 1/WasteShare of it or, on a nearly full disk,
 // 1/FullWasteShare.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/access/certs"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/metrics"
 	"github.com/viewline/viewline/internal/server/openfiles"
@@ -17,7 +16,7 @@ import (
 )
 
 // ErrAdminPort means that the admin port could not be opened.
-var ErrAdminPort = sentinel.New("cluster: admin port")
+var ErrAdminPort = errors.New("cluster: admin port")
 
 // checkAdmin validates the admin address before the replica's data is touched.
 func (n *RunningNode) checkAdmin() error {

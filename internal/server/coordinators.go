@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 )
@@ -54,7 +53,7 @@ func loadCoordinatorCache(data *datadir.Place, configured []config.Member, logge
 }
 
 // errCoordinators describes the format of such a file.
-var errCoordinators = sentinel.New(`expected "epoch N", followed by one HOST:PORT on each line`)
+var errCoordinators = errors.New(`expected "epoch N", followed by one HOST:PORT on each line`)
 
 // parseCoordinators parses the output of encodeCoordinators, also after manual edits that added spaces or removed
 // the last newline.

@@ -9,13 +9,12 @@ import (
 
 	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/access/enroll"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // ErrCARefused means that every address has refused the token, or has another CA than the fingerprints name.
-var ErrCARefused = sentinel.New("cannot get an authenticated CA")
+var ErrCARefused = errors.New("cannot get an authenticated CA")
 
 // CAFetcher gets a cluster's ca.crt, which either Fingerprints or, if there are none, Token authenticates.
 type CAFetcher struct {

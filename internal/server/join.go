@@ -19,7 +19,6 @@ import (
 
 	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
@@ -32,7 +31,7 @@ import (
 )
 
 // ErrCannotJoin means that a node cannot be part of the cluster at its --join addresses. The message says why.
-var ErrCannotJoin = sentinel.New("cluster: cannot join")
+var ErrCannotJoin = errors.New("cluster: cannot join")
 
 // refusalError is the coordinator's reason why a node must stop. It matches ErrCannotJoin without its text, which does not fit a
 // node that was a member.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/pace"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/route"
@@ -27,7 +26,7 @@ import (
 const routerRetryInterval = time.Second
 
 // errNoMap means that the coordinator has not been reached yet; nothing was sent.
-var errNoMap = sentinel.New("cluster: the coordinator has not been reached yet")
+var errNoMap = errors.New("cluster: the coordinator has not been reached yet")
 
 // lazyRouter connects the shards of a node to the coordinator and to the other shards. The connection is made in the background,
 // because a node must start, vote and catch up even while the coordinator is unreachable.

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health/diskwatch"
@@ -25,7 +24,7 @@ const (
 )
 
 // errStopped means that the node's listener failed.
-var errStopped = sentinel.New("the node stopped serving")
+var errStopped = errors.New("the node stopped serving")
 
 // Run runs a node until ctx ends, and then drains it for at most the duration drain. A replica stops when its disk
 // fails or is full. The node then rejects its requests with that error, and reopens it once the disk works.

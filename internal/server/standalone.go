@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
@@ -26,7 +25,7 @@ import (
 // This file creates and reopens a standalone store: a Store that is not managed, and so maintains its own address.
 
 // ErrJoined means that other nodes have joined a standalone store, so it cannot be opened with these options.
-var ErrJoined = sentinel.New("cluster: other nodes have joined this store")
+var ErrJoined = errors.New("cluster: other nodes have joined this store")
 
 // openAlone is open for a node that is not managed.
 func (s *Store) openAlone(ctx context.Context, o *StoreOptions) (err error) {

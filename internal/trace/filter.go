@@ -1,16 +1,16 @@
 package trace
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
 // ErrFilter matches every error of Filter.Validate.
-var ErrFilter = sentinel.New("invalid trace filter")
+var ErrFilter = errors.New("invalid trace filter")
 
 // Filter selects events. The zero value selects all but heartbeats.
 type Filter struct {

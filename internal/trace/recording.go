@@ -9,7 +9,6 @@ import (
 	"io"
 	"unicode/utf8"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/text/textfile"
 )
 
@@ -22,10 +21,10 @@ const (
 
 // Errors of ReadRecording.
 var (
-	ErrDamaged  = sentinel.New("not a valid recording")
-	ErrTooLarge = sentinel.New("the recording is too large")
+	ErrDamaged  = errors.New("not a valid recording")
+	ErrTooLarge = errors.New("the recording is too large")
 	// ErrTruncated means that the last event is incomplete, as an interrupted writer leaves it.
-	ErrTruncated = sentinel.New("the recording is truncated")
+	ErrTruncated = errors.New("the recording is truncated")
 )
 
 // WriteRecording appends events to a recording, one JSON object on each line, with a single write.

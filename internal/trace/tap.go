@@ -1,13 +1,12 @@
 package trace
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 const (
@@ -18,7 +17,7 @@ const (
 )
 
 // ErrSubscribers means that a Tap has SubscribersMax subscriptions.
-var ErrSubscribers = sentinel.New("too many trace subscribers")
+var ErrSubscribers = errors.New("too many trace subscribers")
 
 // Tap collects the events of one process. It is safe for concurrent use, and never waits for a subscriber.
 type Tap struct {

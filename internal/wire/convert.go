@@ -2,17 +2,17 @@ package wire
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/placement"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
 // ErrMalformed matches every error of this package except *txn.LimitError.
-var ErrMalformed = sentinel.New("wire: malformed message")
+var ErrMalformed = errors.New("wire: malformed message")
 
 func malformed(format string, arguments ...any) error {
 	return fmt.Errorf("%w: %s", ErrMalformed, fmt.Sprintf(format, arguments...))

@@ -22,7 +22,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -30,7 +29,7 @@ import (
 const BlockMax = 1 << 32
 
 // ErrBlock is returned by NextBlock for a size below 1.
-var ErrBlock = sentinel.New("counter: the block size must be at least 1")
+var ErrBlock = errors.New("counter: the block size must be at least 1")
 
 // Counter is a distributed counter. It is safe for concurrent use. All callers of Next in a process should share one
 // Counter, because it batches their requests into one transaction.

@@ -39,7 +39,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/recipes/internal/cleanup"
 	"github.com/viewline/viewline/txn"
 )
@@ -58,19 +57,19 @@ const (
 
 var (
 	// ErrHeld is returned by TryAcquire if the lease is held, or other callers are waiting for it.
-	ErrHeld = sentinel.New("lease: already held")
+	ErrHeld = errors.New("lease: already held")
 	// ErrFree is returned by Owner if the lease is not held.
-	ErrFree = sentinel.New("lease: not held")
+	ErrFree = errors.New("lease: not held")
 	// ErrOptions is returned by New for invalid options.
-	ErrOptions = sentinel.New("lease: invalid options")
+	ErrOptions = errors.New("lease: invalid options")
 )
 
 // The causes of a Term's end, which context.Cause returns for its Context.
 var (
 	// ErrLost means that the lease could not be renewed in time.
-	ErrLost = sentinel.New("lease: lost")
+	ErrLost = errors.New("lease: lost")
 	// ErrReleased means that Release was called.
-	ErrReleased = sentinel.New("lease: released")
+	ErrReleased = errors.New("lease: released")
 )
 
 // Options configure a Lease. The zero value is valid.

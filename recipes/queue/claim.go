@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/recipes/internal/cleanup"
 )
 
@@ -28,10 +27,10 @@ const (
 
 var (
 	// ErrOptions means that a timeout, a delay or an attempt limit is out of range.
-	ErrOptions = sentinel.New("queue: invalid options")
+	ErrOptions = errors.New("queue: invalid options")
 	// ErrClaimLost means that a Job no longer owns its item: it was acknowledged, retried or released, or it timed out
 	// and another worker found it. The call had no effect.
-	ErrClaimLost = sentinel.New("queue: the claim is lost")
+	ErrClaimLost = errors.New("queue: the claim is lost")
 )
 
 // ClaimOptions configure a claim. The zero value is valid.

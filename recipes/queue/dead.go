@@ -8,14 +8,13 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // deadPage is how many dead items are read from one snapshot.
 const deadPage = 16
 
 // ErrNotDead means that no dead item has the given ID.
-var ErrNotDead = sentinel.New("queue: no such dead item")
+var ErrNotDead = errors.New("queue: no such dead item")
 
 // DeadItem is a dead letter: an item whose last allowed attempt failed.
 type DeadItem struct {

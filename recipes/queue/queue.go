@@ -40,6 +40,7 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -47,12 +48,11 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/keys"
 )
 
 // ErrPrefix is returned by New for an empty prefix.
-var ErrPrefix = sentinel.New("queue: the prefix is empty")
+var ErrPrefix = errors.New("queue: the prefix is empty")
 
 // Queue is a distributed work queue. It is safe for concurrent use. All workers of a process should share one Queue,
 // because it prefetches items for all of them.

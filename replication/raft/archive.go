@@ -9,7 +9,6 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication/internal/telemetry"
@@ -19,7 +18,7 @@ import (
 const logPlaceholder hraft.LogType = math.MaxUint8
 
 // errArchived keeps a deposed leader from sending a snapshot, which hraft.ErrLogNotFound would cause.
-var errArchived = sentinel.New("raft: only a leader reads the archive")
+var errArchived = errors.New("raft: only a leader reads the archive")
 
 // catchUpLog is the log as the library sees it. On a leader it includes the archive of the wal, so that a lagging
 // follower need not fetch a large snapshot. A follower's archive may end in a branch that alignLog has removed. Such a

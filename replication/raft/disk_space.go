@@ -10,7 +10,6 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -26,7 +25,7 @@ import (
 // new leader can serve reads, and the members can change.
 
 // errOthersFull is the diskspace.ErrFull for full disks of other replicas.
-var errOthersFull = sentinel.Errorf("%w: so many backups are out of space that nothing can be committed", diskspace.ErrFull)
+var errOthersFull = fmt.Errorf("%w: so many backups are out of space that nothing can be committed", diskspace.ErrFull)
 
 // fullHandoverTimeouts is the number of ViewChangeTimeouts between a full leader's attempts to hand over.
 const fullHandoverTimeouts = 4

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication"
 )
@@ -12,31 +11,31 @@ import (
 // Errors of this package; use errors.Is.
 var (
 	// ErrOptions: Options are invalid; the message names the field.
-	ErrOptions = sentinel.New("raft: bad options")
+	ErrOptions = errors.New("raft: bad options")
 	// ErrDamaged: stored data is corrupt or missing. The replica stops, or cannot be opened.
-	ErrDamaged = sentinel.New("raft: damaged storage")
+	ErrDamaged = errors.New("raft: damaged storage")
 	// ErrLogLost: the only member of a group crashed with DurabilityMemory, so acknowledged operations are lost.
-	ErrLogLost = sentinel.New("raft: acknowledged log entries are lost")
+	ErrLogLost = errors.New("raft: acknowledged log entries are lost")
 	// ErrNoStorage: the directory does not contain the storage of a Raft replica.
-	ErrNoStorage = sentinel.New("raft: no storage")
+	ErrNoStorage = errors.New("raft: no storage")
 	// ErrExists: the directory given to Create is not empty.
-	ErrExists = sentinel.New("raft: directory in use")
+	ErrExists = errors.New("raft: directory in use")
 	// ErrLocked: the storage is open in another process.
-	ErrLocked = sentinel.New("raft: storage is in use by another process")
+	ErrLocked = errors.New("raft: storage is in use by another process")
 	// ErrOwner: the storage belongs to another replica.
-	ErrOwner = sentinel.New("raft: storage of another replica")
+	ErrOwner = errors.New("raft: storage of another replica")
 )
 
 var (
-	errStateMachine = sentinel.New("raft: state machine violated its contract")
-	errTimeout      = sentinel.New("raft: request timed out")
-	errDisconnected = sentinel.New("raft: replica is stopping")
-	errIncarnation  = sentinel.New("raft: message for another incarnation of this replica")
-	errMalformed    = sentinel.New("raft: malformed message")
+	errStateMachine = errors.New("raft: state machine violated its contract")
+	errTimeout      = errors.New("raft: request timed out")
+	errDisconnected = errors.New("raft: replica is stopping")
+	errIncarnation  = errors.New("raft: message for another incarnation of this replica")
+	errMalformed    = errors.New("raft: malformed message")
 	// errSuperseded: a later snapshot was installed while this one was being written.
-	errSuperseded = sentinel.New("raft: a later snapshot was installed")
+	errSuperseded = errors.New("raft: a later snapshot was installed")
 	// errHalted is returned by the guard: nothing was written.
-	errHalted = sentinel.New("raft: replica is stopping")
+	errHalted = errors.New("raft: replica is stopping")
 )
 
 // damageUnlessIO returns an error that was met while stored data was decoded: an ErrDamaged, unless a read has failed.

@@ -1,9 +1,9 @@
 package register
 
 import (
+	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/register/internal/core"
 )
@@ -11,17 +11,17 @@ import (
 // Calls also fail with the context's error, and with replication.ErrClosed, ErrTooLarge and ErrOutcomeUnknown.
 var (
 	// ErrNotFound means that the key has no value.
-	ErrNotFound = sentinel.New("register: key not found")
+	ErrNotFound = errors.New("register: key not found")
 	// ErrInvalid means that an argument or option is invalid.
-	ErrInvalid = sentinel.New("register: invalid argument")
+	ErrInvalid = errors.New("register: invalid argument")
 	// ErrNoState means that Open found no database in the directory.
 	ErrNoState = core.ErrNoState
 	// ErrIdentity means that the directory was created with another Self or other Members.
 	ErrIdentity = core.ErrIdentity
 	// ErrInUse means that the directory is already open.
-	ErrInUse = sentinel.New("register: the directory is in use")
+	ErrInUse = errors.New("register: the directory is in use")
 	// ErrCorrupt means that a database or an encoded Write is damaged, or has an unknown format.
-	ErrCorrupt = sentinel.New("register: corrupt data")
+	ErrCorrupt = errors.New("register: corrupt data")
 )
 
 // UnknownOutcomeError means that a write may have taken effect, or may do so later. It matches

@@ -1,11 +1,11 @@
 package replicationtest
 
 import (
+	"errors"
 	"sync/atomic"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testjournal"
 )
@@ -131,7 +131,7 @@ type failingReader struct {
 	left, broken *atomic.Int64
 }
 
-var errBroken = sentinel.New("replicationtest: injected connection failure")
+var errBroken = errors.New("replicationtest: injected connection failure")
 
 // Next returns the inner reader's chunk, or an error.
 func (r *failingReader) Next() (replication.Chunk, error) {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testjournal"
 )
@@ -16,7 +15,7 @@ import (
 // pageBytes is the size of the files into which a fileJournal splits its snapshot.
 const pageBytes = 64
 
-var errWriteFiles = sentinel.New("replicationtest: injected failure of WriteFiles")
+var errWriteFiles = errors.New("replicationtest: injected failure of WriteFiles")
 
 // fileJournal is a journal whose checkpoints consist of files. A journal's snapshot only grows, so each full page of it
 // is a file that never changes. One more file, the tail, has the rest and changes with each checkpoint. The head lists

@@ -2,15 +2,15 @@ package replicationtest
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 
 // errUnreachable means that a checkpoint cannot be fetched, because the peer is unreachable.
-var errUnreachable = sentinel.New("replicationtest: replica unreachable")
+var errUnreachable = errors.New("replicationtest: replica unreachable")
 
 // delayedMax bounds the delayed messages of one replica. Further ones are dropped.
 const delayedMax = 1 << 14

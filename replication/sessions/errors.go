@@ -1,9 +1,9 @@
 package sessions
 
 import (
+	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/sessions/table"
 )
@@ -22,22 +22,22 @@ var (
 // Wrapped in an UnknownError, an earlier attempt may have been executed.
 var (
 	// ErrSessionDropped: the session was evicted. No further attempt of any of its requests will be executed.
-	ErrSessionDropped = sentinel.New("sessions: session dropped")
+	ErrSessionDropped = errors.New("sessions: session dropped")
 	// ErrBelowWindow: the client has acknowledged this number, and the table no longer knows whether the request was
 	// executed. No further attempt will be executed.
-	ErrBelowWindow = sentinel.New("sessions: request number below the window")
+	ErrBelowWindow = errors.New("sessions: request number below the window")
 	// ErrAboveWindow: the request number is beyond the end of the window.
-	ErrAboveWindow = sentinel.New("sessions: request number above the window")
+	ErrAboveWindow = errors.New("sessions: request number above the window")
 	// ErrMalformed: the group cannot decode the request; the client may have another version.
-	ErrMalformed = sentinel.New("sessions: malformed request")
+	ErrMalformed = errors.New("sessions: malformed request")
 )
 
 // Other errors of a Client.
 var (
 	// ErrNotSent: the context was done before the request was first proposed. It was not executed.
-	ErrNotSent = sentinel.New("sessions: request was not sent")
+	ErrNotSent = errors.New("sessions: request was not sent")
 	// ErrNoTable: the response is not from a client-table, so the group's state machine is not a Machine.
-	ErrNoTable = sentinel.New("sessions: response is not from a client-table")
+	ErrNoTable = errors.New("sessions: response is not from a client-table")
 )
 
 // UnknownError means that a request may have been executed or may be executed later, but at most once. It matches

@@ -21,13 +21,13 @@ package statehash
 
 import (
 	"cmp"
+	"errors"
 	"hash"
 	"hash/crc64"
 	"io"
 	"math/bits"
 	"sync"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -38,8 +38,8 @@ const EveryDefault = 1 << 20
 const recordsPerInterval = 1 << 19
 
 var (
-	errClosed  = sentinel.New("statehash: closed")
-	errNoFiles = sentinel.New("statehash: the state machine cannot restore a checkpoint of files")
+	errClosed  = errors.New("statehash: closed")
+	errNoFiles = errors.New("statehash: the state machine cannot restore a checkpoint of files")
 )
 
 // Machine wraps a state machine and hashes its state at a fixed interval of op-numbers, which is the same on every

@@ -3,6 +3,7 @@ package transport
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,7 +12,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 )
@@ -260,15 +260,15 @@ func (n *notices) warn(message, subject string, value any, more ...any) {
 // Errors of Transport and Group; use errors.Is.
 var (
 	// ErrClosed: the transport or the group is closed.
-	ErrClosed = sentinel.New("transport: closed")
+	ErrClosed = errors.New("transport: closed")
 	// ErrOptions: Options or Local are invalid; the message names the field.
-	ErrOptions = sentinel.New("transport: bad options")
+	ErrOptions = errors.New("transport: bad options")
 	// ErrDuplicate: that replica is registered already.
-	ErrDuplicate = sentinel.New("transport: replica registered twice")
+	ErrDuplicate = errors.New("transport: replica registered twice")
 	// ErrUnknownPeer: the replica's address is unknown, because it is not a member and has not been heard from.
-	ErrUnknownPeer = sentinel.New("transport: no address for that replica")
+	ErrUnknownPeer = errors.New("transport: no address for that replica")
 	// ErrDamaged: a checkpoint arrived corrupt or incomplete. The part that was read must not be used.
-	ErrDamaged = sentinel.New("transport: checkpoint damaged in transfer")
+	ErrDamaged = errors.New("transport: checkpoint damaged in transfer")
 	// ErrCut: Options.Pass blocks this pair of replicas.
-	ErrCut = sentinel.New("transport: cut off by the fault hook")
+	ErrCut = errors.New("transport: cut off by the fault hook")
 )

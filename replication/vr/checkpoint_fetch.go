@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/throttle"
@@ -14,7 +13,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-var errStalled = sentinel.New("vr: the checkpoint fetch has stalled")
+var errStalled = errors.New("vr: the checkpoint fetch has stalled")
 
 // fetch executes the decisions of a transfer.Fetch.
 type fetch struct {

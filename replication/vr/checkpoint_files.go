@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/checkpoint/filelink"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
@@ -15,7 +14,7 @@ import (
 
 // ErrFileCheckpoint means that a checkpoint consists of a head and files, and the storage, the state machine or the
 // called method supports only a single stream.
-var ErrFileCheckpoint = sentinel.New("vr: the checkpoint consists of files")
+var ErrFileCheckpoint = errors.New("vr: the checkpoint consists of files")
 
 // FileStorage is a Storage that can store a checkpoint as a head and immutable files, which consecutive checkpoints
 // share. It is optional. All storages of package storage implement it; a type that embeds the Storage interface hides it.

@@ -1,9 +1,9 @@
 package vr
 
 import (
+	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -12,10 +12,10 @@ import (
 // many backups are full that nothing can be committed. The operation did not happen. The storage reserves space for
 // view changes and log maintenance, so the replica keeps running and serving reads, and accepts operations again when
 // space is freed.
-var ErrDiskFull = sentinel.New("vr: the disk is full")
+var ErrDiskFull = errors.New("vr: the disk is full")
 
 // errOthersFull is the ErrDiskFull for full disks of other replicas.
-var errOthersFull = sentinel.Errorf("%w: so many backups are out of space that nothing can be committed", ErrDiskFull)
+var errOthersFull = fmt.Errorf("%w: so many backups are out of space that nothing can be committed", ErrDiskFull)
 
 // SpaceChecker is a Storage that can report whether it has free space. It is optional: without it, the disk fills up
 // until a Write fails, which stops the replica.

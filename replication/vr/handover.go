@@ -6,14 +6,13 @@ import (
 	"fmt"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
 // errCancelled: the transfer was cancelled in time, because its caller's context had ended.
-var errCancelled = sentinel.New("vr: the transfer was cancelled")
+var errCancelled = errors.New("vr: the transfer was cancelled")
 
 // handover is a pending call of TransferPrimary.
 type handover struct {

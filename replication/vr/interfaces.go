@@ -2,9 +2,9 @@ package vr
 
 import (
 	"context"
+	"errors"
 	"io"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/transfer"
@@ -97,7 +97,7 @@ type Batch struct {
 
 // ErrNoSpace matches the errors of a checkpoint on a full disk. Only that checkpoint fails: it is discarded and may be
 // retried, and the log continues.
-var ErrNoSpace = sentinel.New("vr: no space left for a checkpoint")
+var ErrNoSpace = errors.New("vr: no space left for a checkpoint")
 
 // Storage stores one replica's log, hard state and checkpoints. Claim, Load and Write are called from one goroutine;
 // the checkpoint methods may be called concurrently with them. Every error stops the replica, except an ErrChunk, and

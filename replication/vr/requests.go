@@ -4,15 +4,14 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
 // Reasons for an unknown outcome.
 var (
-	errDropped = sentinel.New("vr: no longer primary")
-	errClosing = sentinel.New("vr: replica is closing")
+	errDropped = errors.New("vr: no longer primary")
+	errClosing = errors.New("vr: replica is closing")
 )
 
 // pendingProposal is an operation that the core has accepted and that has no result yet.

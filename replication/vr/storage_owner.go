@@ -2,9 +2,9 @@ package vr
 
 import (
 	"encoding/hex"
+	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -32,7 +32,7 @@ func (o Owner) String() string {
 }
 
 // ErrOwner matches every OwnerError (errors.Is).
-var ErrOwner = sentinel.New("vr: the storage belongs to another replica")
+var ErrOwner = errors.New("vr: the storage belongs to another replica")
 
 // OwnerError means that a replica was opened with the storage of another replica, or of a later incarnation of itself.
 // The promises recorded there are not its own. Nothing was read or changed.

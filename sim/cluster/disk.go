@@ -2,11 +2,11 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
@@ -17,7 +17,7 @@ import (
 
 var _ vr.Storage = (*disk)(nil)
 
-var errDisk = sentinel.New("cluster: the disk fails")
+var errDisk = errors.New("cluster: the disk fails")
 
 // disk is one process's handle to a replica's disk. The data survives the process.
 type disk struct {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator/state"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/plan/planwire"
@@ -33,7 +32,7 @@ const (
 	heartbeatTimeout  = 200 * time.Millisecond
 )
 
-var errNoPrimary = sentinel.New("cluster: the group has no primary")
+var errNoPrimary = errors.New("cluster: the group has no primary")
 
 // host is a node of `viewline start --join`: a machine whose replicas the coordinator assigns. It is the reconcile.Host of
 // its process.

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/text/groupname"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/internal/wire"
@@ -36,7 +35,7 @@ const (
 )
 
 // ErrScript means that a Script is invalid or exceeds a limit.
-var ErrScript = sentinel.New("invalid playground script")
+var ErrScript = errors.New("invalid playground script")
 
 // Script is the input of RunScript. All its times are microseconds of virtual time.
 type Script struct {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/text/groupname"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -57,7 +56,7 @@ type activeFault struct {
 	end    func()
 }
 
-var errNoFault = sentinel.New("no such fault is active")
+var errNoFault = errors.New("no such fault is active")
 
 func (p *playground) apply(a Action) error {
 	switch {

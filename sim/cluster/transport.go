@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -19,7 +18,7 @@ var (
 	_ vr.AheadSender = (*transport)(nil)
 )
 
-var errNoResponse = sentinel.New("cluster: no response")
+var errNoResponse = errors.New("cluster: no response")
 
 // transport carries the messages of one replica's process, as datagrams.
 type transport struct {

@@ -1,20 +1,19 @@
 package virtual
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"sync/atomic"
 	"time"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // The errors of Run.
 var (
 	// ErrStuck: the simulation exceeded Options.StepsMax.
-	ErrStuck = sentinel.New("virtual: step limit exceeded")
+	ErrStuck = errors.New("virtual: step limit exceeded")
 	// ErrPanic: a function of a machine panicked.
-	ErrPanic = sentinel.New("virtual: panic")
+	ErrPanic = errors.New("virtual: panic")
 )
 
 // deadlockTimeout is how long a World may make no progress in real time. After that, some function is blocked outside

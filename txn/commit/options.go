@@ -2,9 +2,9 @@ package commit
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/txn"
 )
@@ -42,7 +42,7 @@ type Options struct {
 }
 
 // ErrOptions matches every error of Validate.
-var ErrOptions = sentinel.New("commit: bad options")
+var ErrOptions = errors.New("commit: bad options")
 
 // Validate reports the first field that is out of range, as an ErrOptions.
 func (o Options) Validate() error {
@@ -82,7 +82,7 @@ type Part struct {
 }
 
 // ErrParts means that the participants are not valid for a transaction.
-var ErrParts = sentinel.New("commit: bad participants")
+var ErrParts = errors.New("commit: bad participants")
 
 // checkParts checks that the participants ascend and include the home shard. The home shard's record determines the
 // transaction's outcome, so it takes part in every attempt even if it has nothing to read or write.

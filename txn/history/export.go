@@ -1,9 +1,9 @@
 package history
 
 import (
+	"errors"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
@@ -12,9 +12,9 @@ import (
 // Errors of Export, in addition to ErrSnapshotTooOld.
 var (
 	// ErrNotSource means that this state is not that of the move's source before or during the move.
-	ErrNotSource = sentinel.New("history: the shard does not have the keys of this move")
+	ErrNotSource = errors.New("history: the shard does not have the keys of this move")
 	// ErrBehindCopy means that the replica has not resolved what the copy already contains.
-	ErrBehindCopy = sentinel.New("history: the replica is behind the copy")
+	ErrBehindCopy = errors.New("history: the replica is behind the copy")
 )
 
 // Export is a request for the page that follows a position of a move's copy.

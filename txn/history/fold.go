@@ -2,8 +2,8 @@ package history
 
 import (
 	"cmp"
+	"errors"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
@@ -35,7 +35,7 @@ type rowSaver interface {
 	SaveRows() (index [32]byte, err error)
 }
 
-var errStoreAhead = sentinel.New("history: a newer snapshot has changed the store")
+var errStoreAhead = errors.New("history: a newer snapshot has changed the store")
 
 // fold brings the store up to the frozen rows of a snapshot's base. It may be repeated after a failed checkpoint.
 func (b *base) fold() error {

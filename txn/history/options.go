@@ -2,9 +2,9 @@ package history
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
@@ -32,7 +32,7 @@ const (
 const AttemptSpanNone = ^txn.Timestamp(0)
 
 // ErrOptions matches every error of Validate.
-var ErrOptions = sentinel.New("history: invalid options")
+var ErrOptions = errors.New("history: invalid options")
 
 // Options configure a State. The limits influence verdicts, so they must be the same on all replicas of a group,
 // and must not change during the life of its log.

@@ -2,9 +2,9 @@ package terminate
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/txn"
 )
@@ -31,7 +31,7 @@ type Options struct {
 }
 
 // ErrOptions matches every error of Validate.
-var ErrOptions = sentinel.New("terminate: bad options")
+var ErrOptions = errors.New("terminate: bad options")
 
 // Validate reports the first field that is out of range, as an ErrOptions.
 func (o Options) Validate() error {
@@ -54,7 +54,7 @@ func (o Options) withDefaults() Options {
 }
 
 // ErrParticipants means that the participants are not valid for a transaction.
-var ErrParticipants = sentinel.New("terminate: bad participants")
+var ErrParticipants = errors.New("terminate: bad participants")
 
 func checkParticipants(self txn.ShardID, participants []txn.ShardID) error {
 	if len(participants) == 0 || len(participants) > txn.ParticipantsMax {

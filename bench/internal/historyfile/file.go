@@ -14,7 +14,6 @@ import (
 	"io"
 
 	"github.com/viewline/viewline/check"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -35,9 +34,9 @@ const (
 
 // The errors for a file that is not a complete history.
 var (
-	ErrFormat    = sentinel.New("not a history file of this version")
-	ErrTruncated = sentinel.New("the history is truncated: its client did not finish, or the copy is incomplete")
-	ErrDamaged   = sentinel.New("the history is damaged")
+	ErrFormat    = errors.New("not a history file of this version")
+	ErrTruncated = errors.New("the history is truncated: its client did not finish, or the copy is incomplete")
+	ErrDamaged   = errors.New("the history is damaged")
 )
 
 // Seed is a key that existed before the run.

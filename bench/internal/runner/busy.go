@@ -1,10 +1,10 @@
 package runner
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/hostload"
 )
 
@@ -22,7 +22,7 @@ const (
 )
 
 // ErrInconclusive means that every attempt at a step was disturbed. Nothing is stored for it, so the job can resume.
-var ErrInconclusive = sentinel.New("inconclusive: the host stayed busy")
+var ErrInconclusive = errors.New("inconclusive: the host stayed busy")
 
 // verdict is what becomes of a completed run.
 type verdict int

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
@@ -18,7 +17,7 @@ import (
 const lineMax = 16 << 20
 
 // ErrNotStored means that Append could not write a line.
-var ErrNotStored = sentinel.New("the last run is not stored")
+var ErrNotStored = errors.New("the last run is not stored")
 
 // File is an append-only file with one JSON object per line.
 type File struct {

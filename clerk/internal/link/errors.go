@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -14,14 +13,14 @@ import (
 
 // The errors of requests. Package clerk exports and documents them.
 var (
-	ErrUnavailable     = sentinel.New("clerk: unavailable")
-	ErrOverloaded      = sentinel.New("clerk: overloaded")
-	ErrSnapshotTooOld  = sentinel.New("clerk: snapshot too old")
-	ErrUpgrade         = sentinel.New("clerk: the cluster needs an upgrade")
-	ErrDenied          = sentinel.New("clerk: denied")
-	ErrUnauthenticated = sentinel.Errorf("%w: unauthenticated", ErrDenied)
-	ErrClosed          = sentinel.New("clerk: closed")
-	ErrRefused         = sentinel.New("clerk: refused by the server")
+	ErrUnavailable     = errors.New("clerk: unavailable")
+	ErrOverloaded      = errors.New("clerk: overloaded")
+	ErrSnapshotTooOld  = errors.New("clerk: snapshot too old")
+	ErrUpgrade         = errors.New("clerk: the cluster needs an upgrade")
+	ErrDenied          = errors.New("clerk: denied")
+	ErrUnauthenticated = fmt.Errorf("%w: unauthenticated", ErrDenied)
+	ErrClosed          = errors.New("clerk: closed")
+	ErrRefused         = errors.New("clerk: refused by the server")
 )
 
 // Unavailable returns the error of a request that has got no response.

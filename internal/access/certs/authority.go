@@ -20,7 +20,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 )
 
@@ -35,7 +34,7 @@ const (
 )
 
 // ErrExists means that a certificate already exists, and renewal was not requested.
-var ErrExists = sentinel.New("certs: a certificate already exists")
+var ErrExists = errors.New("certs: a certificate already exists")
 
 // Authority is a CA with its private key.
 type Authority struct {

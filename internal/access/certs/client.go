@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/viewline/viewline/internal/access"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/transit"
 )
 
@@ -29,22 +28,22 @@ const (
 )
 
 // ErrPeer means that the other end of a connection has no valid certificate for its address.
-var ErrPeer = sentinel.New("the node is not trusted")
+var ErrPeer = errors.New("the node is not trusted")
 
 // Causes of an ErrPeer. Others are ErrUnknownCA and ErrNotYetValid.
 var (
 	// ErrPeerExpired: the node's certificate, or a CA above it, has expired.
-	ErrPeerExpired = sentinel.New("the node's certificate needs to be renewed")
+	ErrPeerExpired = errors.New("the node's certificate needs to be renewed")
 	// ErrPeerCluster: a trusted CA has certified the node for another cluster.
-	ErrPeerCluster = sentinel.New("the certificate is for another cluster")
+	ErrPeerCluster = errors.New("the certificate is for another cluster")
 	// ErrPeerAddress: the certificate is valid, but does not name the dialed address.
-	ErrPeerAddress = sentinel.New("the certificate is for another address")
+	ErrPeerAddress = errors.New("the certificate is for another address")
 	// ErrPeerAlias is the ErrPeerAddress of a client that has AnyAddress, but does not know its cluster.
-	ErrPeerAlias = sentinel.Errorf("%w, and ca.crt alone does not identify the cluster", ErrPeerAddress)
+	ErrPeerAlias = fmt.Errorf("%w, and ca.crt alone does not identify the cluster", ErrPeerAddress)
 	// ErrPeerPlaintext: the server has responded without TLS.
-	ErrPeerPlaintext = sentinel.New("does not use TLS")
+	ErrPeerPlaintext = errors.New("does not use TLS")
 	// ErrPeerProtocol: the server has a node's certificate, but does not serve gRPC.
-	ErrPeerProtocol = sentinel.New("does not support HTTP/2")
+	ErrPeerProtocol = errors.New("does not support HTTP/2")
 )
 
 // HasCause is errors.Is for the error of a handshake, of which gRPC keeps only the text.

@@ -13,15 +13,13 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // authoritiesProtocol is the ALPN name of a connection on which a node sends the certificates of its ca.crt.
 const authoritiesProtocol = "viewline-ca/1"
 
 // ErrNotServed means that a node does not send its CAs.
-var ErrNotServed = sentinel.New("its cluster has not formed yet, or its release is too old")
+var ErrNotServed = errors.New("its cluster has not formed yet, or its release is too old")
 
 // Fingerprint is the SHA-256 of a certificate in DER, in lower-case hexadecimal.
 type Fingerprint string

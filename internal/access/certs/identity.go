@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Identity is the parsed content of an identity directory. It is immutable.
@@ -63,12 +61,12 @@ func (v Validity) Remedy() string {
 
 // Errors for a certificate, or a CA above it, outside its validity period.
 var (
-	ErrExpired     = sentinel.New("the certificate has expired")
-	ErrNotYetValid = sentinel.New("the certificate is not valid yet")
+	ErrExpired     = errors.New("the certificate has expired")
+	ErrNotYetValid = errors.New("the certificate is not valid yet")
 )
 
 // ErrUnknownCA means that no trusted CA has signed a certificate.
-var ErrUnknownCA = sentinel.New("not signed by a CA in " + AuthoritiesFile)
+var ErrUnknownCA = errors.New("not signed by a CA in " + AuthoritiesFile)
 
 func checkValidityPeriod(certificate *x509.Certificate, now time.Time) error {
 	switch { // include the local time: the error may be sent to a peer, and either clock may be wrong

@@ -3,6 +3,7 @@ package certs
 import (
 	"crypto/x509"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -10,13 +11,12 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 const scheme = "viewline"
 
 // ErrName means that the name of a node, a user or a cluster is invalid.
-var ErrName = sentinel.New("certs: invalid name")
+var ErrName = errors.New("certs: invalid name")
 
 // Names identify the owner of a certificate. Exactly one of Addresses and User is set.
 type Names struct {

@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/viewline/viewline/internal/access"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // protocol is the ALPN name of HTTP/2, which gRPC requires.
@@ -26,7 +25,7 @@ const protocol = "h2"
 const tlsHandshake = 22
 
 // errWrongSide means that client credentials were used by a server, or the reverse.
-var errWrongSide = sentinel.New("certs: these credentials are for the other end of a connection")
+var errWrongSide = errors.New("certs: these credentials are for the other end of a connection")
 
 // Caller is the credentials.AuthInfo of a connection: the identity of its peer.
 type Caller struct {
@@ -146,7 +145,7 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 const rejectionGrace = 3 * time.Second
 
 // errReconnect ends a connection whose certificate has expired or was rejected.
-var errReconnect = sentinel.New("certs: the client's certificate must be verified again")
+var errReconnect = errors.New("certs: the client's certificate must be verified again")
 
 // expiringConn is a connection with an optional expiry, after which the client reconnects with its current certificate.
 // Certificates are verified once per connection, so a user's connection expires with its certificate, and a rejected connection

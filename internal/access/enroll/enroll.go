@@ -22,7 +22,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/access/certs"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 const (
@@ -58,9 +57,9 @@ const (
 // Every error of Call that is not a network error matches one of these.
 var (
 	// ErrRefused means that the operator must act.
-	ErrRefused = sentinel.New("refused")
+	ErrRefused = errors.New("refused")
 	// ErrRetry means that a later attempt may succeed.
-	ErrRetry = sentinel.New("retry")
+	ErrRetry = errors.New("retry")
 )
 
 // failure is an error that matches ErrRefused or ErrRetry, without their text.

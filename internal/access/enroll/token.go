@@ -12,7 +12,6 @@ import (
 	"os"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/text/textfile"
 )
 
@@ -24,7 +23,7 @@ const (
 )
 
 // ErrMalformed means that a text is not a join token. No error of this package quotes the text.
-var ErrMalformed = sentinel.New("not a join token: need the one line that viewline nodes token prints, which starts with " + tokenPrefix)
+var ErrMalformed = errors.New("not a join token: need the one line that viewline nodes token prints, which starts with " + tokenPrefix)
 
 // Key is derived from a token, and is all that the protocol needs. It is as secret as the token.
 type Key [sha256.Size]byte

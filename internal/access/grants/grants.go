@@ -4,11 +4,11 @@ package grants
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/keys"
 	"github.com/viewline/viewline/txn"
 )
@@ -27,7 +27,7 @@ const (
 )
 
 // ErrGrant means that a grant is malformed.
-var ErrGrant = sentinel.New("no such grant")
+var ErrGrant = errors.New("no such grant")
 
 // Grant is one permission.
 type Grant struct {

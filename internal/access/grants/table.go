@@ -3,11 +3,10 @@ package grants
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // The limits of a Table. All coordinator replicas must apply the same ones, so changing a limit requires a new format.
@@ -24,9 +23,9 @@ const (
 
 var (
 	// ErrUser means that a user or a table is invalid, or beyond a limit.
-	ErrUser = sentinel.New("not a valid user")
+	ErrUser = errors.New("not a valid user")
 	// ErrChanged means that the table has changed since the caller read it.
-	ErrChanged = sentinel.New("the user table was changed concurrently")
+	ErrChanged = errors.New("the user table was changed concurrently")
 )
 
 // Token is a bearer token of a user.

@@ -14,8 +14,6 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Scheme begins the address of a bucket.
@@ -24,9 +22,9 @@ const Scheme = "s3://"
 var (
 	// ErrAddress means that an address is not s3://BUCKET/PREFIX?endpoint=URL&region=NAME&credentials=SOURCE, or that a variable which
 	// it needs is missing or wrong.
-	ErrAddress = sentinel.New("backup: bad address of a bucket")
+	ErrAddress = errors.New("backup: bad address of a bucket")
 	// ErrInsecure means that the connection would be plaintext, and not on loopback.
-	ErrInsecure = sentinel.New("backup: refusing plaintext")
+	ErrInsecure = errors.New("backup: refusing plaintext")
 )
 
 // Options configure Open.

@@ -2,12 +2,11 @@ package bucket
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"sync/atomic"
 	"time"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 const (
@@ -19,7 +18,7 @@ const (
 	uploadBytesPerSecond = 70_000
 )
 
-var errStalled = sentinel.Errorf("the transfer has made no progress for %v", stallTimeout)
+var errStalled = fmt.Errorf("the transfer has made no progress for %v", stallTimeout)
 
 // watchdog ends the context of an attempt that has stalled.
 type watchdog struct {

@@ -2,16 +2,15 @@ package listing
 
 import (
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrFormat means that a stored value does not have the format that its place in the tree requires.
-var ErrFormat = sentinel.New("tree: malformed entry")
+var ErrFormat = errors.New("tree: malformed entry")
 
 // Kind is the kind of an entry.
 type Kind byte

@@ -13,7 +13,6 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Report has the counts of a load or a verification.
@@ -241,7 +240,7 @@ func childrenOf(pages []*page, at directoryRef) []directoryRef {
 
 // errPlanOutdated means that the directory has changed since the plan was made: a subdirectory to be dropped is not
 // empty, or the page no longer exists.
-var errPlanOutdated = sentinel.New("tree: directory changed meanwhile")
+var errPlanOutdated = errors.New("tree: directory changed meanwhile")
 
 // storePage writes a page that differs, in a transaction, and returns what it changed.
 func (t *Tree) storePage(ctx context.Context, tx *clerk.Txn, id string, number int, want *desiredDirectory) (*pageLayout, *plan, error) {

@@ -15,11 +15,10 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrSource means that a part of the real directory could not be read.
-var ErrSource = sentinel.New("tree: cannot read the directory")
+var ErrSource = errors.New("tree: cannot read the directory")
 
 func unreadable(err error) error { return fmt.Errorf("%w: %w", ErrSource, err) }
 

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Store is a stored listing in either format: a *Tree or a *Mirror.
@@ -28,7 +27,7 @@ type Tree struct {
 }
 
 // ErrName means that the name is not valid for a tree.
-var ErrName = sentinel.New("tree: bad name")
+var ErrName = errors.New("tree: bad name")
 
 // New returns the tree with this name, which need not exist yet. A name has 1 to 100 bytes and no slash.
 func New(c *clerk.Clerk, name string) (*Tree, error) {
@@ -132,7 +131,7 @@ func newID() (string, error) {
 }
 
 // ErrNoTree means that no tree with that name is stored.
-var ErrNoTree = sentinel.New("tree: no such tree")
+var ErrNoTree = errors.New("tree: no such tree")
 
 // root reads the id of the tree's top directory.
 func (t *Tree) root(ctx context.Context, r reader) (string, error) {

@@ -8,11 +8,10 @@ import (
 	"path"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrDiffers matches every error of a verification that found differences.
-var ErrDiffers = sentinel.New("tree: stored tree differs")
+var ErrDiffers = errors.New("tree: stored tree differs")
 
 // Limits of a verification.
 const (

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/fsutil"
 	"github.com/viewline/viewline/replication"
 )
@@ -22,7 +21,7 @@ import (
 const VerifyName = "VERIFY"
 
 // ErrDamaged means that the file passed to Add is missing or does not match its ID.
-var ErrDamaged = sentinel.New("damaged file")
+var ErrDamaged = errors.New("damaged file")
 
 // Writer is a replication.FileWriter that supports links. A wrapper implements it by calling Add.
 type Writer interface {

@@ -12,12 +12,11 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 
 // ErrDisabled accompanies the damage that a VR replica with RefuseDamage has found, before it has changed anything.
-var ErrDisabled = sentinel.New("automatic repair is disabled")
+var ErrDisabled = errors.New("automatic repair is disabled")
 
 // Position identifies a log entry. Term is 0 with VR.
 type Position struct{ Op, Term uint64 }

@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/trace"
@@ -27,7 +26,7 @@ import (
 )
 
 // ErrNoTrace means that a node runs an older release, which cannot be traced.
-var ErrNoTrace = sentinel.New("it runs an older release, which cannot be traced")
+var ErrNoTrace = errors.New("it runs an older release, which cannot be traced")
 
 const (
 	// traceRetryInterval is the wait before a node is tried again, and traceRefusedInterval that after a denial, which is audited.
@@ -55,7 +54,7 @@ type Tracer struct {
 }
 
 // ErrConnecting is the state of a node's stream before the first response.
-var ErrConnecting = sentinel.New("connecting")
+var ErrConnecting = errors.New("connecting")
 
 // traceUpdate is a response of a node, or the end of its stream.
 type traceUpdate struct {

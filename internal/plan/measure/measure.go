@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/plan/balance"
 	"github.com/viewline/viewline/internal/route"
@@ -29,8 +28,8 @@ const (
 
 // Errors of a Meter, in addition to those of its calls.
 var (
-	ErrOlderRelease = sentinel.New("its primary runs an older release; upgrade all nodes first")
-	ErrSlotsChanged = sentinel.New("its slots have changed; try again when no slots move")
+	ErrOlderRelease = errors.New("its primary runs an older release; upgrade all nodes first")
+	ErrSlotsChanged = errors.New("its slots have changed; try again when no slots move")
 )
 
 // Meter measures shards.

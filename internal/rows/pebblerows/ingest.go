@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -12,7 +13,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/rows"
 )
@@ -24,7 +24,7 @@ const (
 	compactionPollInterval = 20 * time.Millisecond
 )
 
-var errOrder = sentinel.New("rows: the keys of a batch do not ascend")
+var errOrder = errors.New("rows: the keys of a batch do not ascend")
 
 // Ingest implements rows.Store.
 func (s *store) Ingest(batch rows.Batch) error {

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
@@ -30,7 +29,7 @@ const (
 )
 
 // ErrConfig matches every error about a configuration file. Package config exports it too.
-var ErrConfig = sentinel.New("cluster: invalid configuration")
+var ErrConfig = errors.New("cluster: invalid configuration")
 
 // All returns every backend.
 func All() []Backend { return []Backend{vrBackend{}, raftBackend{}} }

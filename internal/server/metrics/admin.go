@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/httplimit"
 )
 
@@ -33,9 +32,9 @@ const (
 // Errors of Open.
 var (
 	// ErrOptions means that the options are invalid.
-	ErrOptions = sentinel.New("metrics: invalid options")
+	ErrOptions = errors.New("metrics: invalid options")
 	// ErrInsecure means that other machines could reach a port without encryption and authentication.
-	ErrInsecure = sentinel.New("metrics: without TLS, the admin port must be on a loopback address unless insecure is set")
+	ErrInsecure = errors.New("metrics: without TLS, the admin port must be on a loopback address unless insecure is set")
 )
 
 // Options describe an admin port.

@@ -18,7 +18,6 @@ import (
 
 	"github.com/google/pprof/profile"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 )
 
@@ -32,8 +31,8 @@ const (
 )
 
 var (
-	errNoProfile = sentinel.New("unknown profile")
-	errParameter = sentinel.New("invalid parameter")
+	errNoProfile = errors.New("unknown profile")
+	errParameter = errors.New("invalid parameter")
 )
 
 // serveProfiles serves everything below profilesPath.

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -21,10 +20,10 @@ import (
 )
 
 // ErrForce means that there are too few directories, or that they do not belong to one group.
-var ErrForce = sentinel.New("cluster: cannot force the group")
+var ErrForce = errors.New("cluster: cannot force the group")
 
 // ErrForceBackend means that the group's backend cannot continue from the surviving data.
-var ErrForceBackend = sentinel.New("cluster: only a group with backend vr can be forced")
+var ErrForceBackend = errors.New("cluster: only a group with backend vr can be forced")
 
 // ForcePlan is the plan for restarting a group that has lost data on more than a minority of its replicas. Such a
 // group does not start by itself, because acknowledged writes may be missing; the operator has to accept their

@@ -12,7 +12,6 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -33,10 +32,10 @@ const (
 )
 
 // ErrLayoutChanged means that the cluster already exists and was set up from a different layout.
-var ErrLayoutChanged = sentinel.New("cluster: the directory contains a cluster with a different layout")
+var ErrLayoutChanged = errors.New("cluster: the directory contains a cluster with a different layout")
 
 // ErrDataMissing means that a replica's data directory is missing in a cluster that was set up before.
-var ErrDataMissing = sentinel.New("cluster: a replica's data directory is missing")
+var ErrDataMissing = errors.New("cluster: a replica's data directory is missing")
 
 // InitResult is the result of Initialise.
 type InitResult struct {

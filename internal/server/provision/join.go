@@ -15,7 +15,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/backend"
@@ -25,7 +24,7 @@ import (
 )
 
 // ErrJoin means that Join created no directory. The message says why, and what to do.
-var ErrJoin = sentinel.New("cluster: cannot create the new replica")
+var ErrJoin = errors.New("cluster: cannot create the new replica")
 
 // JoinOptions describe the replica for which Join creates a directory. Groups, Group and Address are required.
 type JoinOptions struct {

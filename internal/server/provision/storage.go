@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -110,7 +109,7 @@ func CreateStorage(cfg *config.NodeConfig, data string) error {
 }
 
 // ErrBackend means that a data directory was created for a different backend than the one in its node's file.
-var ErrBackend = sentinel.New("cluster: the data directory belongs to a different backend")
+var ErrBackend = errors.New("cluster: the data directory belongs to a different backend")
 
 // checkBackend returns an error if a data directory was created for another backend.
 func checkBackend(own backend.Backend, data string) error {

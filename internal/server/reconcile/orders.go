@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/internal/wire"
@@ -14,7 +13,7 @@ import (
 )
 
 // errCopying is no obstacle: the order is repeated until the copy is done.
-var errCopying = sentinel.New("a learner has not caught up")
+var errCopying = errors.New("a learner has not caught up")
 
 // execute carries out an order if this node still has the group's primary, and records why that fails.
 func (r *Reconciler) execute(ctx context.Context, order *pb.GroupOrder) {

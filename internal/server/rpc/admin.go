@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/health/local"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/sys/platform"
@@ -148,7 +147,7 @@ func (r *Replica) prepareHandover(ctx context.Context) {
 	}
 }
 
-var errTransferUnsupported = sentinel.New("node: this backend does not support primary transfer")
+var errTransferUnsupported = errors.New("node: this backend does not support primary transfer")
 
 // transferResponse returns the response for the result of a transfer.
 func (r *Replica) transferResponse(err error) *pb.TransferPrimaryResponse {
@@ -167,7 +166,7 @@ type Transactions interface {
 }
 
 // errNoTransactions is returned for a replica without Transactions.
-var errNoTransactions = sentinel.New("node: this replica has no transactions")
+var errNoTransactions = errors.New("node: this replica has no transactions")
 
 // UndecidedTxns describes the undecided transactions of a shard. Failures are reported in the response; the error is always nil.
 func (a *adminServer) UndecidedTxns(_ context.Context, request *pb.UndecidedTxnsRequest) (*pb.UndecidedTxnsResponse, error) {
@@ -202,7 +201,7 @@ func queryTransactions[T any](a *adminServer, group uint32, ask func(Transaction
 	return nil, replica.redirect(toWireError(fmt.Errorf("%w: replica %d is not serving", replication.ErrNotPrimary, replica.Replica)))
 }
 
-var errUnknownGroup = sentinel.New("node: this node has no replica of the group")
+var errUnknownGroup = errors.New("node: this node has no replica of the group")
 
 // toWireError converts an error of a replicator, or of the node itself, to the wire format.
 func toWireError(err error) *pb.Error { return &pb.Error{Code: codeOf(err), Message: err.Error()} }

@@ -2,10 +2,10 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -18,9 +18,9 @@ const raiseTimeout = 10 * time.Second
 // Errors of Formats, in addition to those of the replicator.
 var (
 	// ErrFormat means that the group or the directory does not support the format.
-	ErrFormat = sentinel.New("node: unsupported format")
+	ErrFormat = errors.New("node: unsupported format")
 	// ErrUnconfirmed means that a member, which the message names, has not confirmed the format.
-	ErrUnconfirmed = sentinel.New("node: not every member has confirmed the format")
+	ErrUnconfirmed = errors.New("node: not every member has confirmed the format")
 )
 
 // Formats upgrades the format of a group's log and of its members' directories. An entry in a new format may enter the log only
@@ -40,7 +40,7 @@ type Formats interface {
 }
 
 // errNoFormats is returned for a replica without Formats.
-var errNoFormats = sentinel.Errorf("%w: this replica cannot be upgraded", ErrFormat)
+var errNoFormats = fmt.Errorf("%w: this replica cannot be upgraded", ErrFormat)
 
 // RaiseFormat upgrades the format of a group's log. Failures are reported in the response; the error is always nil.
 func (a *adminServer) RaiseFormat(ctx context.Context, request *pb.RaiseFormatRequest) (*pb.RaiseFormatResponse, error) {

@@ -19,7 +19,6 @@ import (
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/access/roles"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/service"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -57,13 +56,13 @@ func (g *Guard) Users() *grants.Table { return g.users.Load().Latest() }
 // Authorization errors.
 var (
 	// errUnauthenticated means that the caller has no valid certificate or token.
-	errUnauthenticated = sentinel.New("this node requires a certificate or a token of its cluster")
+	errUnauthenticated = errors.New("this node requires a certificate or a token of its cluster")
 	// errUnknownMethod means that package roles does not list the method.
-	errUnknownMethod = sentinel.New("unknown method")
+	errUnknownMethod = errors.New("unknown method")
 	// errNotNode means that a user called a method reserved for nodes.
-	errNotNode = sentinel.New("only nodes may replicate")
+	errNotNode = errors.New("only nodes may replicate")
 	// errUsersStale means that the node's user table is too old to be trusted.
-	errUsersStale = sentinel.Errorf("this node cannot check permissions: it has not reached the coordinator for %d s", grants.ValidMillis/1000)
+	errUsersStale = fmt.Errorf("this node cannot check permissions: it has not reached the coordinator for %d s", grants.ValidMillis/1000)
 )
 
 // caller is the client of a call or a stream. A nil caller has full access.

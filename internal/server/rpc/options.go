@@ -3,6 +3,7 @@ package rpc
 import (
 	"cmp"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/base/nonnegative"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	replicahealth "github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/logging/logqueue"
@@ -27,9 +27,9 @@ import (
 // Errors of Open and AddReplica.
 var (
 	// ErrOptions means that Options or a Replica are invalid.
-	ErrOptions = sentinel.New("node: invalid options")
+	ErrOptions = errors.New("node: invalid options")
 	// ErrDuplicate means that the node already hosts a replica of the group.
-	ErrDuplicate = sentinel.New("node: a replica of this group is already hosted")
+	ErrDuplicate = errors.New("node: a replica of this group is already hosted")
 )
 
 // StreamVersion is the version of the stream protocol.

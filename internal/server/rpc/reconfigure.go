@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -20,8 +19,8 @@ const reconfigureTimeout = 10 * time.Second
 const membersMax = 64
 
 var (
-	errReconfigureUnsupported = sentinel.New("node: this backend does not support membership changes")
-	errInvalidMember          = sentinel.New("node: invalid member")
+	errReconfigureUnsupported = errors.New("node: this backend does not support membership changes")
+	errInvalidMember          = errors.New("node: invalid member")
 )
 
 // Membership returns the members of a group, as far as the local replica knows them. Failures are reported in the

@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/access"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/sys/transit"
 	"github.com/viewline/viewline/internal/trace"
@@ -80,7 +79,7 @@ type clientStream struct {
 }
 
 // errFinished means that the client has closed its side of the stream, and all its requests have completed.
-var errFinished = sentinel.New("node: the stream is finished")
+var errFinished = errors.New("node: the stream is finished")
 
 // Session serves one client's stream until either side ends it.
 func (s *sessionServer) Session(stream pb.SessionService_SessionServer) error {

@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/dirpin"
 )
 
@@ -35,7 +34,7 @@ const (
 )
 
 // ErrFull means that a write would use reserved space.
-var ErrFull = sentinel.New("the disk is full")
+var ErrFull = errors.New("the disk is full")
 
 // IsNoSpace reports whether an error was caused by a full disk or an exhausted quota.
 func IsNoSpace(err error) bool {

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"os"
 	"sync/atomic"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // process is shared by all files, because the limit of open files also applies to the whole process.
@@ -51,7 +49,7 @@ func NewFile(file *os.File) *File { return &File{File: file, writer: &process, f
 
 // errNotSynced means that no sync has failed and no request is in flight, so the ordinary calls may do the work. A sync
 // that has failed must not be repeated: the second would succeed although the data is lost.
-var errNotSynced = sentinel.New("fastio: the ring has not synced the file")
+var errNotSynced = errors.New("fastio: the ring has not synced the file")
 
 // WriteAndSync is WriteAt followed by Sync. Like those, it cannot be canceled, so the kernel is done with data when it
 // returns. The number of log entries in data affects only which calls it uses.

@@ -3,13 +3,12 @@ package benchcli
 
 import (
 	"context"
+	"errors"
 	"fmt"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrRefused means that the state of the data forbids a load or an unload.
-var ErrRefused = sentinel.New("bench: refused")
+var ErrRefused = errors.New("bench: refused")
 
 // SeededPrefix returns the key prefix of a run in a temporary cluster. The prefix determines the shards of the keys, so
 // runs with the same seed have the same placement.

@@ -3,6 +3,7 @@ package blocker
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,12 +15,10 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrUnavailable means that the child could not install its filter. Its standard error says why.
-var ErrUnavailable = sentinel.New("blocker: this system has no seccomp notifications")
+var ErrUnavailable = errors.New("blocker: this system has no seccomp notifications")
 
 // Output is the Call.File of standard output and standard error.
 const Output = "output"

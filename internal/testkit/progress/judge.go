@@ -11,8 +11,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 const (
@@ -32,9 +30,9 @@ const (
 
 // The violations that Judge reports.
 var (
-	ErrPause     = sentinel.New("no commit")
-	ErrUnsettled = sentinel.New("the primary does not settle")
-	ErrReturned  = sentinel.New("the primary has returned to a full disk")
+	ErrPause     = errors.New("no commit")
+	ErrUnsettled = errors.New("the primary does not settle")
+	ErrReturned  = errors.New("the primary has returned to a full disk")
 )
 
 // Fault is what a fault does to the cluster's ability to work. One without any effect only raises the pause limit.

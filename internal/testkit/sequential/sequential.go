@@ -12,16 +12,15 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/table"
 	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
 )
 
 // ErrConflict means that a function ran twice, or that a transaction from Begin had a conflict.
-var ErrConflict = sentinel.New("sequential: the only caller had a conflict")
+var ErrConflict = errors.New("sequential: the only caller had a conflict")
 
-var errDeclined = sentinel.New("declined")
+var errDeclined = errors.New("declined")
 
 // Splits returns split points that spread the plain keys over three shards.
 func Splits() []string { return []string{"{b}1", "{c}1"} }

@@ -4,7 +4,6 @@ import (
 	"go/ast"
 	"go/types"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -47,27 +46,4 @@ func TestCausesAreFiltered(t *testing.T) {
 	}
 	slices.Sort(found)
 	assert.Equal(t, readsRawCauses, slices.Compact(found), "use ctxerr.Cause instead of context.Cause")
-}
-
-// Package ctxerr would take a value from errors.New for a program's own, and let it match through a cause.
-func TestErrorValuesAreSentinels(t *testing.T) {
-	var found []string
-	for path, file := range libraryFiles(t) {
-		for _, declaration := range file.Decls {
-			if _, isFunction := declaration.(*ast.FuncDecl); isFunction || within(path, "internal/testkit") {
-				continue
-			}
-			for node := range ast.Preorder(declaration) {
-				if spec, ok := node.(*ast.ValueSpec); ok && slices.ContainsFunc(spec.Values, createsPlainError) {
-					found = append(found, file.Name.Name+"."+spec.Names[0].Name)
-				}
-			}
-		}
-	}
-	assert.Empty(t, found, "use package sentinel")
-}
-
-func createsPlainError(value ast.Expr) bool {
-	text := types.ExprString(value)
-	return strings.HasPrefix(text, "errors.") || strings.HasPrefix(text, "fmt.Errorf(")
 }

@@ -9,13 +9,12 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/keys"
 	"github.com/viewline/viewline/txn"
 )
 
 // ErrSyntax means that a text is not the text form of a key.
-var ErrSyntax = sentinel.New("invalid key")
+var ErrSyntax = errors.New("invalid key")
 
 // atomBytesMax exceeds the length of any number that fits in a key. It bounds the time to parse one.
 const atomBytesMax = 1024

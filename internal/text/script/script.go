@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/internal/text/textfile"
 	"github.com/viewline/viewline/txn"
@@ -28,7 +27,7 @@ const (
 )
 
 // ErrSyntax matches every SyntaxError.
-var ErrSyntax = sentinel.New("script: syntax error")
+var ErrSyntax = errors.New("script: syntax error")
 
 // SyntaxError describes an invalid line.
 type SyntaxError struct {

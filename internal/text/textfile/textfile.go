@@ -5,20 +5,19 @@ package textfile
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 const byteOrderMark = "\ufeff"
 
 // ErrEncoding means that a file is not in a supported encoding.
-var ErrEncoding = sentinel.New("save it as UTF-8 (in Notepad: Save as, Encoding: UTF-8)")
+var ErrEncoding = errors.New("save it as UTF-8 (in Notepad: Save as, Encoding: UTF-8)")
 
 // NewReader returns r in UTF-8, and whether it was UTF-16. Invalid UTF-16 becomes U+FFFD; invalid UTF-8 is passed
 // through.

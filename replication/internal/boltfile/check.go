@@ -15,8 +15,6 @@ import (
 	"hash/fnv"
 	"io"
 	"math"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // The sizes and constants of bbolt's format, version 2. Numbers are in the machine's byte order.
@@ -35,9 +33,9 @@ const (
 )
 
 var (
-	errShort    = sentinel.New("too short")
-	errChecksum = sentinel.New("checksum does not match")
-	errMagic    = sentinel.New("not a bbolt file")
+	errShort    = errors.New("too short")
+	errChecksum = errors.New("checksum does not match")
+	errMagic    = errors.New("not a bbolt file")
 )
 
 // meta is the content of a meta page.

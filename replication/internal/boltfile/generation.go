@@ -1,13 +1,12 @@
 package boltfile
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // generationPrefix begins the name of an empty file next to the database. The rest of the name is the number of a
@@ -16,7 +15,7 @@ import (
 const generationPrefix = "GENERATION-"
 
 // ErrOldCopy means that a database was replaced by an older copy of itself.
-var ErrOldCopy = sentinel.New("it is an old copy")
+var ErrOldCopy = errors.New("it is an old copy")
 
 // RecordGeneration records the last committed transaction of a database, for CheckGeneration. No transaction may be
 // in progress.

@@ -3,9 +3,8 @@ package codec
 
 import (
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Castagnoli is the table for CRC-32C; it is never changed.
@@ -13,10 +12,10 @@ var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Errors of the decoders.
 var (
-	ErrShort    = sentinel.New("too short")
-	ErrLength   = sentinel.New("wrong length")
-	ErrChecksum = sentinel.New("checksum does not match")
-	ErrMagic    = sentinel.New("not a viewline file")
+	ErrShort    = errors.New("too short")
+	ErrLength   = errors.New("wrong length")
+	ErrChecksum = errors.New("checksum does not match")
+	ErrMagic    = errors.New("not a viewline file")
 )
 
 // Sum returns the checksum of a head and a body.

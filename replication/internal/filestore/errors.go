@@ -1,20 +1,19 @@
 package filestore
 
 import (
+	"errors"
 	"fmt"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 var (
 	// ErrDamaged matches every DamageError.
-	ErrDamaged = sentinel.New("filestore: damaged file")
+	ErrDamaged = errors.New("filestore: damaged file")
 	// ErrStream means that a manifest or a received stream is invalid.
-	ErrStream = sentinel.New("filestore: invalid checkpoint")
+	ErrStream = errors.New("filestore: invalid checkpoint")
 	// ErrUnread means that RestoreFiles returned nil before the end of the head.
-	ErrUnread = sentinel.New("filestore: RestoreFiles left a part of the head unread")
+	ErrUnread = errors.New("filestore: RestoreFiles left a part of the head unread")
 	// ErrClosed means that a Store, Writer, Receiver or reader was used after its end.
-	ErrClosed = sentinel.New("filestore: closed")
+	ErrClosed = errors.New("filestore: closed")
 )
 
 // DamageError means that a stored file is missing or does not match its ID.

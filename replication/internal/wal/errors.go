@@ -1,16 +1,15 @@
 package wal
 
 import (
+	"errors"
 	"fmt"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of Write, after which nothing was written.
 var (
-	ErrGap         = sentinel.New("storage: not contiguous with the stored data")
-	ErrNotLoaded   = sentinel.New("storage: a write before Load")
-	ErrNotRepaired = sentinel.New("storage: the damaged log must be replaced first")
+	ErrGap         = errors.New("storage: not contiguous with the stored data")
+	ErrNotLoaded   = errors.New("storage: a write before Load")
+	ErrNotRepaired = errors.New("storage: the damaged log must be replaced first")
 )
 
 // DamageError reports a corrupt or missing part of a file.

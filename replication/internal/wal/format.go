@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication/internal/codec"
 )
 
@@ -29,8 +28,8 @@ const (
 )
 
 var (
-	errWrongSalt = sentinel.New("the batch's salt does not match the segment")
-	errPadding   = sentinel.New("nonzero padding")
+	errWrongSalt = errors.New("the batch's salt does not match the segment")
+	errPadding   = errors.New("nonzero padding")
 )
 
 // segmentHeader is the first sector of a segment.

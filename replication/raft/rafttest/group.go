@@ -2,9 +2,9 @@ package rafttest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testgroup"
 	"github.com/viewline/viewline/replication/raft"
@@ -13,11 +13,11 @@ import (
 // Errors of a Group.
 var (
 	// ErrClosed: the group is closed.
-	ErrClosed = sentinel.New("rafttest: group is closed")
+	ErrClosed = errors.New("rafttest: group is closed")
 	// ErrRunning: Restart was called for a running replica.
-	ErrRunning = sentinel.New("rafttest: replica is running")
+	ErrRunning = errors.New("rafttest: replica is running")
 	// ErrNotRunning: Kill was called for a stopped replica.
-	ErrNotRunning = sentinel.New("rafttest: replica is not running")
+	ErrNotRunning = errors.New("rafttest: replica is not running")
 )
 
 // Group runs the replicas of one group, 1 to n. Its methods are safe for concurrent use, except that replicas must be

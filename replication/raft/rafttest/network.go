@@ -1,14 +1,15 @@
 package rafttest
 
 import (
-	"github.com/viewline/viewline/internal/base/sentinel"
+	"errors"
+
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testgroup"
 	"github.com/viewline/viewline/replication/raft"
 )
 
 // ErrCut means that a snapshot cannot be fetched, because the other replica cannot be reached.
-var ErrCut = sentinel.New("rafttest: peer is unreachable")
+var ErrCut = errors.New("rafttest: peer is unreachable")
 
 // Network connects the replicas of one group within a process. It delivers or drops each message immediately. Its
 // methods are safe for concurrent use.

@@ -2,18 +2,18 @@ package table
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/omit"
 )
 
 // Errors of Validate and Apply.
 var (
 	// ErrOptions: a bound is out of range.
-	ErrOptions = sentinel.New("sessions: bad options")
+	ErrOptions = errors.New("sessions: bad options")
 	// ErrInvariant: the caller or the state machine broke its contract. The table applies nothing from then on.
-	ErrInvariant = sentinel.New("sessions: broken invariant")
+	ErrInvariant = errors.New("sessions: broken invariant")
 )
 
 // Defaults for fields of Options that are 0.

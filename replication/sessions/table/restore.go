@@ -7,17 +7,15 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of Restore.
 var (
 	// ErrCheckpoint: the data is not a table, or is corrupt or inconsistent.
-	ErrCheckpoint = sentinel.New("sessions: bad checkpoint")
+	ErrCheckpoint = errors.New("sessions: bad checkpoint")
 	// ErrOtherOptions: the table was written with other bounds. A group can never change its bounds, since replicas
 	// with different bounds would get different results.
-	ErrOtherOptions = sentinel.New("sessions: the checkpoint has other bounds")
+	ErrOtherOptions = errors.New("sessions: the checkpoint has other bounds")
 )
 
 // Restore reads exactly what Frozen.WriteTo wrote. It treats the data as untrusted: it allocates no more memory than

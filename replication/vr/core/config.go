@@ -1,10 +1,10 @@
 package core
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/omit"
 )
 
@@ -16,17 +16,17 @@ const leaseMax = 1 << 60
 
 // Errors of Propose, ReadBarrier and Step. They guarantee that the call had no effect.
 var (
-	ErrConfig     = sentinel.New("vr: invalid configuration")
-	ErrRestored   = sentinel.New("vr: restored state is inconsistent")
-	ErrNotPrimary = sentinel.New("vr: not the leading primary of that view")
-	ErrOverloaded = sentinel.New("vr: too many pending requests")
-	ErrStopped    = sentinel.New("vr: replica has stopped")
+	ErrConfig     = errors.New("vr: invalid configuration")
+	ErrRestored   = errors.New("vr: restored state is inconsistent")
+	ErrNotPrimary = errors.New("vr: not the leading primary of that view")
+	ErrOverloaded = errors.New("vr: too many pending requests")
+	ErrStopped    = errors.New("vr: replica has stopped")
 	// ErrRefused matches the errors of Step for messages that no correct member sends.
-	ErrRefused = sentinel.New("vr: message refused")
+	ErrRefused = errors.New("vr: message refused")
 	// ErrUnknownPeer and ErrViewNumber accompany ErrRefused. The first means that the sender or the receiver is not a
 	// member, the second that the view-number is too large for any group to reach.
-	ErrUnknownPeer = sentinel.New("sender or receiver is not a member")
-	ErrViewNumber  = sentinel.New("impossible view-number")
+	ErrUnknownPeer = errors.New("sender or receiver is not a member")
+	ErrViewNumber  = errors.New("impossible view-number")
 )
 
 // Config configures a replica. Times are in ticks, the unit of Tick.

@@ -2,19 +2,19 @@ package core
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/viewline/viewline/internal/base/enum"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of HandOver, in addition to ErrNotPrimary and ErrStopped. They guarantee that the call had no effect.
 var (
 	// ErrNoMember: the target is not another member of the group.
-	ErrNoMember = sentinel.New("vr: no such member to hand over to")
+	ErrNoMember = errors.New("vr: no such member to hand over to")
 	// ErrHandingOver: another handover is in progress.
-	ErrHandingOver = sentinel.New("vr: a handover is already in progress")
+	ErrHandingOver = errors.New("vr: a handover is already in progress")
 )
 
 // HandoverOutcome is how a handover ended.

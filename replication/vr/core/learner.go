@@ -1,9 +1,8 @@
 package core
 
 import (
+	"errors"
 	"slices"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // committedFetch fetches committed entries for a replica that cannot use a state transfer, because it is not a member
@@ -315,7 +314,7 @@ func (r *Replica) appendCommitted(m *Message) {
 // rely on the forgotten state.
 
 // ErrIncarnation accompanies ErrRefused for a message from an earlier incarnation of a member.
-var ErrIncarnation = sentinel.New("superseded incarnation")
+var ErrIncarnation = errors.New("superseded incarnation")
 
 // isJoining reports whether this replica has yet to become a member. An id up to LargestID has been used, and can
 // return only as a later incarnation of a current member.

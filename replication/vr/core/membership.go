@@ -2,11 +2,10 @@ package core
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // EpochNumber is the paper's epoch-number; the first epoch is 0.
@@ -76,7 +75,7 @@ const (
 	incarnationMax = 1 << 62
 )
 
-var errMembership = sentinel.New("vr: invalid membership")
+var errMembership = errors.New("vr: invalid membership")
 
 // IDs returns the members' ids in ascending order.
 func (m *Membership) IDs() []ReplicaID {

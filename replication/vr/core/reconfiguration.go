@@ -1,25 +1,25 @@
 package core
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/viewline/viewline/internal/base/enum"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // Errors of Reconfigure, in addition to ErrNotPrimary, ErrHandingOver and ErrStopped. They guarantee that the call
 // had no effect.
 var (
 	// ErrReconfiguring: another reconfiguration is in progress.
-	ErrReconfiguring = sentinel.New("vr: a reconfiguration is already in progress")
+	ErrReconfiguring = errors.New("vr: a reconfiguration is already in progress")
 	// ErrMembership: the given members are not allowed in the next epoch.
-	ErrMembership = sentinel.New("vr: invalid members for the next epoch")
+	ErrMembership = errors.New("vr: invalid members for the next epoch")
 	// ErrNewcomer: a learner is unreachable or has not reached the primary's checkpoint, or the incarnation that it
 	// replaces is still running.
-	ErrNewcomer = sentinel.New("vr: a joining replica is not ready")
+	ErrNewcomer = errors.New("vr: a joining replica is not ready")
 	// ErrQuorum: fewer than a quorum of the next members are reachable and caught up.
-	ErrQuorum = sentinel.New("vr: the next epoch would have no quorum")
+	ErrQuorum = errors.New("vr: the next epoch would have no quorum")
 )
 
 // ReconfigurationOutcome is how a reconfiguration ended.

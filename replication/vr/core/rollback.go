@@ -1,9 +1,8 @@
 package core
 
 import (
+	"errors"
 	"fmt"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // A replica whose disk was rolled back to an old copy has forgotten what it acknowledged and promised. It cannot detect
@@ -18,7 +17,7 @@ import (
 const RejoinHint = "viewline init --join GROUP --replica ID (in a program of your own: an empty storage, and vr.Options with Joining and a larger Incarnation)"
 
 // ErrForgotten matches every ForgottenError.
-var ErrForgotten = sentinel.New("the storage is an old copy")
+var ErrForgotten = errors.New("the storage is an old copy")
 
 // ForgottenError means that the replica's storage is older than a state that the replica reported to another member.
 type ForgottenError struct {
@@ -140,7 +139,7 @@ func (d *rollbackDetector) hasRolledBack(m *Message, own *log, lastNormalView Vi
 }
 
 // ErrReplaced matches every ReplacedError.
-var ErrReplaced = sentinel.New("the other replicas have lost committed operations")
+var ErrReplaced = errors.New("the other replicas have lost committed operations")
 
 // ReplacedError means that the other replicas lack, or have overwritten, operations that this replica has committed. A
 // crash cannot cause that. It happens when members start without operations that they acknowledged, from an old copy of

@@ -2,10 +2,9 @@ package core
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // check refuses messages that no correct member sends, whatever this replica's state.
@@ -63,7 +62,7 @@ func checkIncarnation(m *Message, members *Membership) error {
 	}
 }
 
-var errFirstEpoch = sentinel.New("epoch 0 is never announced")
+var errFirstEpoch = errors.New("epoch 0 is never announced")
 
 // checkEpochMessage checks the messages that cross epochs, whose senders need not be members.
 func checkEpochMessage(m *Message) error {

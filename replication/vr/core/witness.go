@@ -1,13 +1,12 @@
 package core
 
 import (
+	"errors"
 	"fmt"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrWitness means that a witness cannot serve reads, because it has no state. The call had no effect.
-var ErrWitness = sentinel.New("vr: this replica is a witness")
+var ErrWitness = errors.New("vr: this replica is a witness")
 
 // A witness is a member without a state machine, as in Harp (Liskov et al., 1991). The other members are active. A
 // witness stores log entries and counts in every quorum, but never applies, serves or leads. It keeps the entries above

@@ -14,7 +14,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/internal/filestore"
@@ -280,7 +279,7 @@ func (r *fileReceiver) Abort() (err error) {
 // fullChunkBytes is the size in the file of every chunk but the last.
 const fullChunkBytes = chunkHeaderBytes + chunkBytesMax
 
-var errShortChunk = sentinel.New("a chunk other than the last is short")
+var errShortChunk = errors.New("a chunk other than the last is short")
 
 // HoldCheckpoint opens the newest checkpoint for other replicas, and computes its identity.
 func (d *Disk) HoldCheckpoint() (_ vr.HeldCheckpoint, err error) {

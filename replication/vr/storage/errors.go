@@ -1,9 +1,9 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/diskspace"
 	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
@@ -14,25 +14,25 @@ import (
 var (
 	// ErrNotFormatted means that the directory has no log. A replica that has an identity but no log has lost its
 	// promises, and must not start.
-	ErrNotFormatted = sentinel.New("storage: the directory has no log")
+	ErrNotFormatted = errors.New("storage: the directory has no log")
 	// ErrFormatted means that Create found a log, or files left from one, and changed nothing.
-	ErrFormatted = sentinel.New("storage: the directory is already initialized")
+	ErrFormatted = errors.New("storage: the directory is already initialized")
 	// ErrInUse means that another process, or another Disk in this process, has locked the files.
-	ErrInUse = sentinel.New("storage: the directory is in use")
+	ErrInUse = errors.New("storage: the directory is in use")
 	// ErrDurability matches every DurabilityError.
-	ErrDurability = sentinel.New("storage: the log may have lost acknowledged operations")
+	ErrDurability = errors.New("storage: the log may have lost acknowledged operations")
 	// ErrLog matches every LogError.
-	ErrLog = sentinel.New("storage: the directory has a different kind of log")
+	ErrLog = errors.New("storage: the directory has a different kind of log")
 	// ErrDamaged matches every DamageError.
 	ErrDamaged = vr.ErrDamaged
 	// ErrFailed means that an earlier write failed. Its effect is unknown, so all writes fail until the storage is
 	// reopened.
-	ErrFailed = sentinel.New("storage: an earlier write failed")
+	ErrFailed = errors.New("storage: an earlier write failed")
 	// ErrGap means that a batch or checkpoint is not contiguous with the stored data, which is a bug in the caller.
 	// Nothing was written.
 	ErrGap = wal.ErrGap
 	// ErrClosed means that the storage is closed.
-	ErrClosed = sentinel.New("storage: closed")
+	ErrClosed = errors.New("storage: closed")
 )
 
 // remedyRepair is for damage that other replicas can repair.

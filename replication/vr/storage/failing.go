@@ -8,7 +8,6 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -17,7 +16,7 @@ import (
 var _ vr.Storage = (*Failing)(nil)
 
 // ErrInjected is the error of a Failing storage's injected faults.
-var ErrInjected = sentinel.New("storage: injected fault")
+var ErrInjected = errors.New("storage: injected fault")
 
 // Call is the kind of call that a Fault affects.
 type Call uint8

@@ -2,12 +2,12 @@ package storage
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"iter"
 
 	"go.etcd.io/bbolt"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/checkpoint/repair"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -54,7 +54,7 @@ func (d *Disk) readState(options Options) error {
 	})
 }
 
-var errFreshWritten = sentinel.New("the log is marked as fresh, but has data")
+var errFreshWritten = errors.New("the log is marked as fresh, but has data")
 
 func (d *Disk) readMarker(state *bbolt.Bucket) (err error) {
 	untouched := d.hardState == (core.HardState{}) && d.log.extent() == (extent{})

@@ -3,19 +3,19 @@ package transfer
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
 // ErrChunk means that a chunk is out of order or fails its checksum, or that the digest of all chunks is wrong. The
 // fault is always the sender's.
-var ErrChunk = sentinel.New("vr: not a chunk of this checkpoint")
+var ErrChunk = errors.New("vr: not a chunk of this checkpoint")
 
-var errChecksum = sentinel.New("checksum mismatch")
+var errChecksum = errors.New("checksum mismatch")
 
 // Identity identifies a checkpoint exactly: two with the same identity consist of the same chunks. (Replicas in the
 // same state need not write the same bytes.)

@@ -1,10 +1,10 @@
 package transfer
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -15,11 +15,11 @@ const HeldMax = 2
 // Reasons for refusing a request for a checkpoint.
 var (
 	// ErrBusy: HeldMax other checkpoints are being fetched.
-	ErrBusy = sentinel.New("vr: other checkpoints are being fetched here")
+	ErrBusy = errors.New("vr: other checkpoints are being fetched here")
 	// ErrGone: this replica does not have the checkpoint to be resumed.
-	ErrGone = sentinel.New("vr: the checkpoint is no longer available")
+	ErrGone = errors.New("vr: the checkpoint is no longer available")
 	// ErrTooOld: the newest checkpoint is not new enough.
-	ErrTooOld = sentinel.New("vr: no checkpoint is new enough")
+	ErrTooOld = errors.New("vr: no checkpoint is new enough")
 )
 
 // HoldSet decides which checkpoints a replica keeps for others. A checkpoint that is being fetched is kept even when a

@@ -2,11 +2,11 @@ package vrtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testgroup"
 	"github.com/viewline/viewline/replication/vr"
@@ -16,11 +16,11 @@ import (
 // Errors of a Group.
 var (
 	// ErrClosed: the group is closed.
-	ErrClosed = sentinel.New("vrtest: group is closed")
+	ErrClosed = errors.New("vrtest: group is closed")
 	// ErrRunning: Restart was called for a running replica.
-	ErrRunning = sentinel.New("vrtest: replica is running")
+	ErrRunning = errors.New("vrtest: replica is running")
 	// ErrNotRunning: Kill or ReadStale was called for a stopped replica.
-	ErrNotRunning = sentinel.New("vrtest: replica is not running")
+	ErrNotRunning = errors.New("vrtest: replica is not running")
 )
 
 // Group runs the replicas of one group: 1 to n, and those that Add starts. Its methods are safe for concurrent use,

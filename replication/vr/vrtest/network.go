@@ -1,9 +1,9 @@
 package vrtest
 
 import (
+	"errors"
 	"sync"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testgroup"
 	"github.com/viewline/viewline/replication/vr"
@@ -11,7 +11,7 @@ import (
 )
 
 // ErrCut means that a checkpoint cannot be fetched, because the other replica cannot be reached.
-var ErrCut = sentinel.New("vrtest: peer is unreachable")
+var ErrCut = errors.New("vrtest: peer is unreachable")
 
 // Network connects the replicas of one group within a process. It delivers or drops each message immediately, unless
 // SetLinks has configured a delay. Its methods are safe for concurrent use.

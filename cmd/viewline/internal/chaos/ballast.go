@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
@@ -27,7 +26,7 @@ const (
 )
 
 // ErrBallast means that a key on disk is missing or has changed.
-var ErrBallast = sentinel.New("chaos: the data on disk are wrong")
+var ErrBallast = errors.New("chaos: the data on disk are wrong")
 
 // ballast is a workload with more data than memory. Its steps write values again, which causes folds.
 type ballast struct{ keys int }

@@ -2,12 +2,12 @@ package chaos
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/testkit/bank"
 	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
@@ -92,24 +92,24 @@ type Options struct {
 // Errors of Run, in addition to those of the workloads.
 var (
 	// ErrOptions: the options are invalid.
-	ErrOptions = sentinel.New("chaos: bad options")
+	ErrOptions = errors.New("chaos: bad options")
 	// ErrVoid: the run did too little to prove anything.
-	ErrVoid = sentinel.New("chaos: the run is void")
+	ErrVoid = errors.New("chaos: the run is void")
 	// ErrStale: a replica returned an overwritten value or an old timestamp.
-	ErrStale = sentinel.New("chaos: stale response")
+	ErrStale = errors.New("chaos: stale response")
 	// ErrDiverged: two replicas have different states after the same operations.
-	ErrDiverged = sentinel.New("chaos: replicas diverged")
+	ErrDiverged = errors.New("chaos: replicas diverged")
 	// ErrMembers: a membership change timed out or had the wrong result, or a removed replica served a request.
-	ErrMembers = sentinel.New("chaos: membership change failed")
+	ErrMembers = errors.New("chaos: membership change failed")
 	// ErrMoves: a move was refused, or did not finish after the faults were healed.
-	ErrMoves = sentinel.New("chaos: moves failed")
+	ErrMoves = errors.New("chaos: moves failed")
 	// ErrRule: a joined cluster lost copies, misreported its health, kept a clone, or did not finish a command or a
 	// repair.
-	ErrRule = sentinel.New("chaos: the joined cluster broke a rule")
+	ErrRule = errors.New("chaos: the joined cluster broke a rule")
 	// ErrStuck: no transaction committed within 40 s after a fault.
-	ErrStuck = sentinel.New("chaos: no commit after a fault")
+	ErrStuck = errors.New("chaos: no commit after a fault")
 	// ErrSlowdown: while one shard was unavailable, the throughput of the other shards fell by more than a fifth.
-	ErrSlowdown = sentinel.New("chaos: an unavailable shard slowed down the others")
+	ErrSlowdown = errors.New("chaos: an unavailable shard slowed down the others")
 )
 
 // Validate returns an error for the first invalid option, or nil.

@@ -15,7 +15,6 @@ import (
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/access/certs"
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server"
@@ -26,7 +25,7 @@ import (
 )
 
 // errInsecure means that a connection to a non-loopback address would be plaintext, and --insecure is not set.
-var errInsecure = sentinel.New("refusing plaintext")
+var errInsecure = errors.New("refusing plaintext")
 
 // Dial connects a clerk. Connecting is limited by --timeout, even for commands that may run longer.
 func (a *App) Dial(ctx context.Context) (*clerk.Clerk, error) {
@@ -175,7 +174,7 @@ func (a *App) loadIdentity(warnWithin time.Duration) error {
 }
 
 // ErrNoCoordinator means that no replica of the coordinator could be reached.
-var ErrNoCoordinator = sentinel.New("no coordinator is reachable")
+var ErrNoCoordinator = errors.New("no coordinator is reachable")
 
 // connectionLayers matches what the clerk, the router and the dialer put before the reason of a failed connection.
 const connectionLayers = `clerk: unavailable: |manage: the coordinator is unavailable: |` +

@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/sys/httplimit"
 )
 
@@ -34,7 +33,7 @@ const (
 const DefaultAddress = "127.0.0.1:0"
 
 // ErrAddress means that a listen address is malformed or not on loopback.
-var ErrAddress = sentinel.New("the console listens only on loopback")
+var ErrAddress = errors.New("the console listens only on loopback")
 
 // Server is the console's HTTP server.
 type Server struct {

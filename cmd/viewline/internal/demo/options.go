@@ -2,13 +2,13 @@ package demo
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/backup/listing"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/testkit/bank"
 )
 
@@ -38,7 +38,7 @@ type Options struct {
 }
 
 // ErrOptions means that the options are invalid.
-var ErrOptions = sentinel.New("demo: bad options")
+var ErrOptions = errors.New("demo: bad options")
 
 // Validate returns an error for the first missing option, or nil.
 func (o *Options) Validate() error {

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -40,7 +39,7 @@ const Incomplete = "\n\"this export is incomplete\n"
 const preambleLinesMax = 100
 
 // ErrInput matches every error of a Reader except io.EOF.
-var ErrInput = sentinel.New("invalid input")
+var ErrInput = errors.New("invalid input")
 
 const (
 	// jsonStartPattern matches the first line of objects or of an array of them, but not a title in brackets.

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/text/textfile"
 )
 
@@ -30,8 +29,8 @@ const (
 )
 
 var (
-	errTooLong = sentinel.Errorf("the record is longer than %d MiB; a value has at most 1 MiB", recordBytesMax>>20)
-	errGap     = sentinel.Errorf("the file has %d lines or %d MiB without a record", gapLinesMax, gapBytesMax>>20)
+	errTooLong = fmt.Errorf("the record is longer than %d MiB; a value has at most 1 MiB", recordBytesMax>>20)
+	errGap     = fmt.Errorf("the file has %d lines or %d MiB without a record", gapLinesMax, gapBytesMax>>20)
 )
 
 // source is the text of a file, decompressed and in UTF-8.

@@ -1,14 +1,13 @@
 package dump
 
 import (
+	"errors"
 	"strings"
 	"time"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // ErrNoZone means that a time is valid, except that it lacks a zone.
-var ErrNoZone = sentinel.New("no zone; add Z for UTC, or an offset such as +01:00")
+var ErrNoZone = errors.New("no zone; add Z for UTC, or an offset such as +01:00")
 
 // ParseTime parses RFC 3339, and the variants that people and databases write: with spaces, without seconds, or with a
 // zone such as +0100, +01 or UTC.

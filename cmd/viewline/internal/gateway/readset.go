@@ -6,11 +6,11 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/callopt"
 	"github.com/viewline/viewline/internal/text/keytext"
 	"github.com/viewline/viewline/txn"
@@ -96,7 +96,7 @@ const (
 	flagKeysOnly
 )
 
-var errReadSet = sentinel.New("seen must be a list of unchanged strings from responses of /v1/read")
+var errReadSet = errors.New("seen must be a list of unchanged strings from responses of /v1/read")
 
 func appendString(data []byte, s string) []byte {
 	return append(binary.AppendUvarint(data, uint64(len(s))), s...)

@@ -2,12 +2,12 @@ package kvcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/health/counters"
 	"github.com/viewline/viewline/internal/operator"
@@ -31,7 +31,7 @@ const (
 	saveAdvice       = "--save DIR keeps a copy of the keys"
 )
 
-var errReachUnknown = sentinel.New("a shard does not report the limits of its history")
+var errReachUnknown = errors.New("a shard does not report the limits of its history")
 
 // writeUndoReach prints until when a delete of a range can be undone. It fails only if ctx ends.
 func (a *app) writeUndoReach(ctx context.Context, c *clerk.Clerk, within clerk.Range) error {

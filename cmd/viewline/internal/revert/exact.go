@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -19,7 +18,7 @@ const scannedBytesMax = 256 << 20
 const scanRunsMax = 3
 
 // errExpiries means that a transaction has exceeded scanRunsMax.
-var errExpiries = sentinel.New("revert: keys expire during every scan")
+var errExpiries = errors.New("revert: keys expire during every scan")
 
 // scanSize is the size of the selected keys that exist.
 type scanSize struct {
@@ -126,7 +125,7 @@ func scanRanges(ctx context.Context, tx *clerk.Txn, ranges []clerk.Range) stream
 }
 
 // errWatchGap means that the watch may have missed a write.
-var errWatchGap = sentinel.New("revert: the watch has fallen behind the history")
+var errWatchGap = errors.New("revert: the watch has fallen behind the history")
 
 // checkAll fails if any selected key has drifted. The watch covers the time from the start of its scan.
 func (r *Revert) checkAll(ctx context.Context) error {

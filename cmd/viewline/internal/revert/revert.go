@@ -11,6 +11,7 @@ package revert
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -18,32 +19,31 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
 var (
 	// ErrNone means that a directory has no saved revert.
-	ErrNone = sentinel.New("revert: there is no saved revert")
+	ErrNone = errors.New("revert: there is no saved revert")
 	// ErrDirectory means that a directory is in use, or belongs to another cluster or a newer release.
-	ErrDirectory = sentinel.New("revert: cannot use the directory")
+	ErrDirectory = errors.New("revert: cannot use the directory")
 	// ErrOccupied is the cause of an ErrDirectory for a new plan.
-	ErrOccupied = sentinel.New("already has a file")
+	ErrOccupied = errors.New("already has a file")
 	// ErrUndone is the cause of an ErrDirectory for a revert that was undone.
-	ErrUndone = sentinel.New("was undone")
+	ErrUndone = errors.New("was undone")
 	// ErrDamaged means that a file of a saved revert is missing, truncated or altered.
-	ErrDamaged = sentinel.New("revert: a saved file is damaged")
+	ErrDamaged = errors.New("revert: a saved file is damaged")
 	// ErrDrift means that a revert has stopped because of another writer. Revert.Drift has the keys or, with
 	// Mode.OnlyMissing, Revert.Kept.
-	ErrDrift = sentinel.New("revert: other writers have changed selected keys")
+	ErrDrift = errors.New("revert: other writers have changed selected keys")
 	// ErrInconsistent means that a plan could damage a table or a tree, even without another writer.
-	ErrInconsistent = sentinel.New("revert: the result could be inconsistent")
+	ErrInconsistent = errors.New("revert: the result could be inconsistent")
 	// ErrStopped marks the error of a revert that has written some of its keys.
-	ErrStopped = sentinel.New("revert: stopped after some of its transactions")
+	ErrStopped = errors.New("revert: stopped after some of its transactions")
 	// ErrPartial means that a directory lacks the state that an exact revert or a new plan needs.
-	ErrPartial = sentinel.New("revert: the saved keys are not a complete snapshot")
+	ErrPartial = errors.New("revert: the saved keys are not a complete snapshot")
 	// ErrTooSlow means that a revert cannot tell which keys were changed while it scanned them.
-	ErrTooSlow = sentinel.New("revert: keys change faster than the revert can follow them")
+	ErrTooSlow = errors.New("revert: keys change faster than the revert can follow them")
 )
 
 // Mode excludes keys from a plan.

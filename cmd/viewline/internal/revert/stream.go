@@ -6,14 +6,13 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // stream calls emit for each of its keys, and stops at the first error.
 type stream func(emit func(clerk.Object) error) error
 
 // errStop ends a stream early.
-var errStop = sentinel.New("revert: no more keys are needed")
+var errStop = errors.New("revert: no more keys are needed")
 
 func stopIf(enough bool) error {
 	if enough {

@@ -3,11 +3,11 @@ package shell
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
 
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 )
 
@@ -18,7 +18,7 @@ const (
 )
 
 // errLineCanceled means that Ctrl-C was pressed at the prompt.
-var errLineCanceled = sentinel.New("line canceled")
+var errLineCanceled = errors.New("line canceled")
 
 // keyboard queues the input of a terminal in raw mode. Ctrl-C is a byte there, not a signal that would end the process,
 // so the terminal must be read even while a command runs.

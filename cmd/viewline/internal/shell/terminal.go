@@ -14,16 +14,15 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // typedCharactersMax is the length at which package term silently ignores further characters.
 const typedCharactersMax = 4096
 
 var (
-	errLineTooLong  = sentinel.Errorf("the line has more than %d characters, and was not run: use a script", typedCharactersMax)
-	errLineEncoding = sentinel.New(`the line has invalid UTF-8 or U+FFFD, and was not run: use escapes, such as "\xe9"`)
-	errIncomplete   = sentinel.New("a line of this transaction has failed: type abort, or commit again to commit the other lines")
+	errLineTooLong  = fmt.Errorf("the line has more than %d characters, and was not run: use a script", typedCharactersMax)
+	errLineEncoding = errors.New(`the line has invalid UTF-8 or U+FFFD, and was not run: use escapes, such as "\xe9"`)
+	errIncomplete   = errors.New("a line of this transaction has failed: type abort, or commit again to commit the other lines")
 )
 
 // terminalInput returns standard input if both it and standard output are terminals.

@@ -9,6 +9,7 @@ package staged
 import (
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"iter"
 	"strings"
@@ -16,7 +17,6 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/cmd/viewline/internal/sorter"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -28,9 +28,9 @@ const (
 
 var (
 	// ErrInconsistent means that the keys of a table or tree do not agree with each other.
-	ErrInconsistent = sentinel.New("inconsistent")
+	ErrInconsistent = errors.New("inconsistent")
 	// ErrNotAtomic means that an interruption or another writer could damage the content of a table or tree.
-	ErrNotAtomic = sentinel.New("it has other content, and is too large to be changed in one transaction")
+	ErrNotAtomic = errors.New("it has other content, and is too large to be changed in one transaction")
 )
 
 // Set is the held records.

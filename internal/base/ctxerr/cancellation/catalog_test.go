@@ -36,8 +36,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// errorValues returns the exported errors of the packages that programs import. TestErrorValuesAreSentinels in
-// internal/testutil/archtest checks that those of the other packages have the same type.
+// errorValues returns the exported errors of the packages that programs import.
 func errorValues() []error {
 	return []error{
 		clerk.ErrAborted, clerk.ErrBounds, clerk.ErrClosed, clerk.ErrConcurrentUse, clerk.ErrCondition,

@@ -1,16 +1,15 @@
 package core
 
 import (
+	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/viewline/viewline/internal/base/sentinel"
 )
 
 // The errors of Restore.
 var (
-	ErrNoState  = sentinel.New("register: no stored state")
-	ErrIdentity = sentinel.New("register: the stored state belongs to another member or group")
+	ErrNoState  = errors.New("register: no stored state")
+	ErrIdentity = errors.New("register: the stored state belongs to another member or group")
 )
 
 // Identity names a member and its group. It never changes.

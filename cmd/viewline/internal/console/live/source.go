@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sentinel"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/operator/tracer"
@@ -31,8 +30,8 @@ const (
 
 // Errors of Subscribe.
 var (
-	ErrClosed      = sentinel.New("live: the source is closed")
-	ErrSubscribers = sentinel.New("live: too many subscribers")
+	ErrClosed      = errors.New("live: the source is closed")
+	ErrSubscribers = errors.New("live: too many subscribers")
 )
 
 // Options configure a Source.
