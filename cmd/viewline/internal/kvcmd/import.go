@@ -235,8 +235,8 @@ func nextImportStep(err error) string {
 	case errors.Is(err, txn.ErrDiskFull):
 		return "delete keys or provide more disk space, and then run the command again"
 	case errors.Is(err, staged.ErrInconsistent), errors.Is(err, staged.ErrNotAtomic):
-		return "import a complete export of it, and delete it first if it has other content; or pass --raw, and then " +
-			"drop a table's indexes and build them again"
+		return "to replace it with a complete export, first remove it with viewline delete --prefix; to load only the " +
+			"rows of a table, pass --raw, and then drop its indexes and build them again"
 	default:
 		return "it is safe to run the command again"
 	}

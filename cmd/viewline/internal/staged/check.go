@@ -18,6 +18,7 @@ type state struct {
 	name          string // without the structure's prefix
 	before, after clerk.Value
 	written       bool // the file has the key
+	expires       bool // the file gives it an expiry that has not passed
 }
 
 func (s state) changes() bool {
@@ -125,6 +126,7 @@ func (c *checker) add(name string, stored clerk.Value) error {
 		key.after = clerk.Value{}
 		if c.record.Expires == 0 || c.record.Expires.Millis() > c.now {
 			key.after = clerk.Value{Present: true, Bytes: c.record.Value}
+			key.expires = c.record.Expires != 0
 		}
 		c.count(c.record)
 		c.record, _ = c.next()

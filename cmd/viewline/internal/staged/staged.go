@@ -28,7 +28,7 @@ const (
 
 var (
 	// ErrInconsistent means that the keys of a table or tree do not agree with each other.
-	ErrInconsistent = errors.New("inconsistent")
+	ErrInconsistent = errors.New("the result of the import is inconsistent")
 	// ErrNotAtomic means that an interruption or another writer could damage the content of a table or tree.
 	ErrNotAtomic = errors.New("it has other content, and is too large to be changed in one transaction")
 )

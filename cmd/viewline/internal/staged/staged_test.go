@@ -105,6 +105,17 @@ func (all file) expired() (edited file) {
 	return edited
 }
 
+// expiring gives the records whose keys have a text an expiry in the future.
+func (all file) expiring(part string) (edited file) {
+	for _, record := range all {
+		if strings.Contains(record.OID, part) {
+			record.Expires = txn.TimestampAt(uint64(time.Now().Add(time.Hour).UnixMilli()))
+		}
+		edited = append(edited, record)
+	}
+	return edited
+}
+
 // importCase is an import into a store. It is accepted unless it has a refusal.
 type importCase struct {
 	name           string
@@ -126,7 +137,7 @@ func (f *fixture) check(cases []importCase) {
 		want, got := map[string]string{}, map[string]string{}
 		for _, record := range slices.Concat(c.store, c.records) {
 			want[record.OID] = string(record.Value)
-			if record.Expires != 0 {
+			if record.Expires != 0 && int64(record.Expires.Millis()) < time.Now().UnixMilli() {
 				delete(want, record.OID)
 			}
 		}
@@ -186,6 +197,10 @@ func TestImportOfATable(t *testing.T) {
 				{name: "rows of no index", store: plainOther, records: both.only("row")},
 				{name: "last record wins", records: slices.Concat(both.replace("Rome", "Bonn"), both)},
 				{name: "deleted", store: both, records: both.expired()},
+				{name: "expiring rows of no index", records: plain.expiring("row")},
+				{name: "expiring rows", records: both.expiring("row"), refusal: "expires, but only"},
+				{name: "expiring entries", records: both.expiring("index"), refusal: "expires, but only"},
+				{name: "expiring definition", records: plain.expiring("schema"), refusal: "expires, but only"},
 				{name: "only rows", records: both.only("row"), refusal: "0 of the 16 copies"},
 				{name: "only rows, into the table", store: empty, records: both.only("row"), refusal: `row \(1\) has no entry`},
 				{name: "only entries", store: empty, records: both.only("index"), refusal: "is missing, but has an entry"},
@@ -311,6 +326,30 @@ func TestImportOfATree(t *testing.T) {
 			{name: "removed since", store: trash, records: live, refusal: "in two places"},
 			{name: "lower sequence", store: later, records: grown, refusal: "sequence number"},
 			{name: "no record", records: live.replace("\n", ""), refusal: "no record of a node"},
+		})
+	})
+}
+
+func TestOnlyEphemeralNodesExpire(t *testing.T) {
+	runBackends(t, func(f *fixture) {
+		nodes, err := tree.New(f.clerk, "t")
+		require.NoError(f, err)
+		session, err := nodes.OpenSession(f.ctx, time.Hour)
+		require.NoError(f, err)
+		_, err = nodes.Create(f.ctx, "/lasting", []byte("a b c"))
+		require.NoError(f, err)
+		_, err = nodes.CreateWith(f.ctx, "/brief", nil, tree.CreateOptions{Session: session.ID()})
+		require.NoError(f, err)
+		whole := f.export()
+		lasting := slices.Clone(whole)
+		for i := range lasting {
+			lasting[i].Expires = 0
+		}
+		f.check([]importCase{
+			{name: "whole", records: whole},
+			{name: "expiring entry", records: whole.expiring("e/root/lasting"), refusal: "must expire if"},
+			{name: "expiring record", records: whole.expiring("v/root/lasting"), refusal: "must expire if"},
+			{name: "without expiries", records: lasting, refusal: "must expire if"},
 		})
 	})
 }

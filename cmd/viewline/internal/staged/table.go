@@ -71,8 +71,10 @@ type tableFormat struct {
 func isSchemaKey(name string) bool { return strings.HasPrefix(name, schemaElement) }
 
 func (t *tableFormat) isIndependent() bool {
-	return t.parseSchema() == nil && !t.isRedefined && len(t.schema.Indexes) == 0
+	return t.hasNoIndex() && !t.isRedefined
 }
+
+func (t *tableFormat) hasNoIndex() bool { return t.parseSchema() == nil && len(t.schema.Indexes) == 0 }
 
 func (t *tableFormat) finish() error {
 	if t.copies == 0 { // add has failed at any other key
@@ -82,6 +84,10 @@ func (t *tableFormat) finish() error {
 }
 
 func (t *tableFormat) add(key state) error {
+	if key.expires && (!strings.HasPrefix(key.name, rowElement) || !t.hasNoIndex()) {
+		return inconsistent("the key %.200s expires, but only the rows of a table without indexes may",
+			keytext.Format(key.name))
+	}
 	if isSchemaKey(key.name) {
 		return t.addSchema(key)
 	}

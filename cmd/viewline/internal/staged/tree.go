@@ -31,6 +31,8 @@ func (t treeFormat) claim(subject string, kind byte, detail string) error {
 func (t treeFormat) add(key state) error {
 	kind, rest, _ := strings.Cut(key.name, "/")
 	switch {
+	case key.written && key.after.Present && key.expires != isEphemeral(kind, key.after.Bytes):
+		return inconsistent("the key %.200q must expire if, and only if, it belongs to a session", key.name)
 	case kind == "s":
 		return checkSequence(key)
 	case !key.after.Present:
@@ -49,6 +51,13 @@ func (t treeFormat) add(key state) error {
 	default:
 		return nil
 	}
+}
+
+// isEphemeral reports whether a key belongs to a session. The entry of such a node has more fields than its ID.
+func isEphemeral(kind string, value []byte) bool {
+	header, _, _ := bytes.Cut(value, []byte("\n"))
+	fields := len(bytes.Fields(header))
+	return kind == "o" || (kind == "e" && fields > 1) || (kind == "v" && fields > 2)
 }
 
 func idOf(entry string) string {

@@ -135,7 +135,7 @@ func (w *writer) writeBatches(ctx context.Context, of linked.Structure, records 
 	}
 	_, err = w.checkSnapshot(ctx, of, slices.Values([]clerk.Object(nil)))
 	if errors.Is(err, ErrInconsistent) {
-		return fmt.Errorf("another program wrote to it during the import, and it is now %w", err)
+		return fmt.Errorf("another program wrote to it meanwhile, and %w", err)
 	}
 	return err
 }
