@@ -154,6 +154,7 @@ func TestDeletePrintsItsForecastFirst(t *testing.T) {
 		const forecast = `^.*this delete can be undone.*\n`
 		require.Regexp(f, forecast+"$", f.run("put k1 old", "delete --prefix k --dry-run").err)
 		require.Regexp(f, forecast+"to undo this", f.run("delete --prefix k").err)
+		require.NotContains(f, f.run("delete --prefix viewline/idempotency/").err, "to undo this")
 	})
 }
 

@@ -74,9 +74,9 @@ func (a *app) backupCommand() *cobra.Command {
 		Use: "backup LOCATION", Short: "Back up a running cluster at one timestamp",
 		Long: `Back up all keys as of one timestamp while the cluster keeps serving, however long the backup takes.
 --incremental saves only the changes since the last backup in LOCATION. A full backup is made instead
-if a file of that backup is missing or truncated, or if the cluster may have lost writes that it
-contains. An interrupted backup leaves the existing backups intact. A concurrent backup to the same
-location is refused.
+if a file of that backup is missing or truncated, if it depends on a release before 1.4.0, or if the
+cluster may have lost writes that it contains. An interrupted backup leaves the existing backups
+intact. A concurrent backup to the same location is refused.
 
 If a scheduler retries the command, give all attempts the same --idempotency-key, such as the date.
 Otherwise each attempt adds a backup, and prune --keep-full removes an older one for it.

@@ -81,6 +81,7 @@ func (a *app) restoreCommand() *cobra.Command {
 	flags.StringVar(&directory, "into", "", "create a single-node store in this directory, and restore into that")
 	cli.CommandLineOnly(flags, "into")
 	addAllowSuspect(flags, &allowsSuspect)
+	cli.CommandLineOnly(flags, allowSuspectFlag)
 	creating := append(addInheritedLayoutFlags(flags, &layout), "into")
 	command.RunE = func(cmd *cobra.Command, arguments []string) error {
 		if i := slices.IndexFunc(creating, flags.Changed); i >= 0 && directory == "" {

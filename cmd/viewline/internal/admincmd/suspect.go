@@ -18,7 +18,6 @@ var errSuspectRefused = cli.NewError(cli.ExitRefused, "nothing was changed",
 
 func addAllowSuspect(flags *pflag.FlagSet, isAllowed *bool) {
 	flags.BoolVar(isAllowed, allowSuspectFlag, false, "use a backup by a release before 1.4.0, which can lack keys")
-	cli.CommandLineOnly(flags, allowSuspectFlag)
 }
 
 // refuseSuspect refuses a chain with a suspect backup, unless the user has allowed that.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"syscall"
 	"time"
 
@@ -44,7 +45,7 @@ the keys as they were at its start, and until when the history allows that at mo
 
 --save first copies the keys into a directory, so that the undo needs no history. Their values then
 count towards the 16 MiB. It deletes only what it has saved: if writers keep changing the prefix, it
-stops, and the exit code is 3.
+stops, and the exit code is 3. Each run needs a new directory.
 
 --dry-run only counts the keys, and shows the first and the last; with -o json, it prints
 {"deleted": N, "dry_run": true}. With VIEWLINE_DRY_RUN=true instead, the command refuses to run.`
@@ -223,6 +224,10 @@ func explainSavedDelete(ctx context.Context, r *revert.Revert, err error) error 
 
 // writeReturnPoint prints a current timestamp. It does so before the deletion, which may be killed.
 func (a *app) writeReturnPoint(ctx context.Context, c *clerk.Clerk, within clerk.Range) error {
+	if strings.HasPrefix(within.From, callopt.RecordPrefix) {
+		fmt.Fprintln(a.Err, "note: a revert skips the gateway's records, so only a delete with --save can be undone")
+		return nil
+	}
 	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	return c.View(ctx, func(s *clerk.Snapshot) error {
