@@ -90,6 +90,7 @@ func storeSweep(t *testing.T, p *pipeline, m measurement) {
 	for i := 1; i < len(lines); i += m.repeats {
 		header.Plan.Axes[0].Values = append(header.Plan.Axes[0].Values, strconv.Itoa(i))
 	}
+	header.Machine = sweep.CurrentMachine("")
 	lines[0] = header
 	var text strings.Builder
 	for _, line := range lines {
