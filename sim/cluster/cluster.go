@@ -93,25 +93,34 @@ func runSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) Re
 			_, _ = fmt.Fprintf(trace, "%12v %s %s\n", at, machine, what)
 		}
 	}
-	c := &cluster{
-		params: params, world: virtual.New(options), random: virtual.NewRandom(seed, 101), trace: trace != nil,
-		hookCommitted: map[txn.Attempt]clerk.Committed{}, hookViewed: map[txn.Timestamp]clerk.Viewed{},
-	}
+	c := newCluster(seed, params, options)
 	defer c.world.Close()
-	c.build()
-	c.operator.Go(func() {
-		c.drive()
-		c.world.Stop()
-	})
-	if err := c.world.Run(params.Trouble + 2*healingMax); err != nil {
-		c.problem("%v", err)
-	}
+	c.run()
 	report := Report{
 		Seed: seed, Steps: c.world.Steps(), Lasted: c.world.Now(), Hash: c.world.Hash(), Coverage: c.covered,
 		Chains: c.chains, Moves: c.moves, Nodes: c.nodes, DamagedFiles: c.damagedFiles, Problems: c.problems,
 		spills: c.spills, watches: c.watches, shared: c.shared, stamps: c.stamps,
 	}
 	return report
+}
+
+func newCluster(seed uint64, params Params, options virtual.Options) *cluster {
+	return &cluster{
+		params: params, world: virtual.New(options), random: virtual.NewRandom(seed, 101), trace: options.Trace != nil,
+		hookCommitted: map[txn.Attempt]clerk.Committed{}, hookViewed: map[txn.Timestamp]clerk.Viewed{},
+	}
+}
+
+// run builds the cluster, and drives it until the checks have ended.
+func (c *cluster) run() {
+	c.build()
+	c.operator.Go(func() {
+		c.drive()
+		c.world.Stop()
+	})
+	if err := c.world.Run(c.params.Trouble + 2*healingMax); err != nil {
+		c.problem("%v", err)
+	}
 }
 
 // build adds all machines, and starts them.
