@@ -12,7 +12,7 @@ UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false'
 export CGO_ENABLED ?= 0
 FUZZ ?= 20000x
 MINUTES ?= 30
-MUTANTS ?= $$(go run ./internal/testutil/sized mutants || echo ./...)
+MUTANTS ?= $$(go run ./internal/testing/sized mutants || echo ./...)
 
 # $(call choose-test,NAME=FUNCTION...) is the function that TEST names, by default the first.
 choose-test = $(or $(word 2,$(subst =, ,$(filter $(if $(TEST),$(TEST)=)%,$(1)))),\
@@ -72,11 +72,11 @@ test: ## unit tests, clusters in virtual time, and a sample of the seeds
 	go test ./...
 
 repeat: ## each test that is new or changed since BASE up to 200 times, within BUDGET (3m); BASE defaults to a day before HEAD
-	go run ./internal/testutil/repeat $(if $(BUDGET),-budget $(BUDGET)) $(BASE)
+	go run ./internal/testing/repeat $(if $(BUDGET),-budget $(BUDGET)) $(BASE)
 
 full: ## the tests that have more seeds and larger sizes, at full size, and those of the logs without io_uring
 	status=0; \
-	selection=$$(go run ./internal/testutil/sized) && VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 80m $$selection || status=1; \
+	selection=$$(go run ./internal/testing/sized) && VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 80m $$selection || status=1; \
 	VIEWLINE_PORTABLE_IO=1 go test -tags e2e -vet=off ./replication/internal/wal ./replication/vr/storage || status=1; \
 	VIEWLINE_PORTABLE_IO=1 go test -vet=off ./replication/raft -run 'WAL|Prefix|Damaged' || status=1; \
 	exit $$status
@@ -86,20 +86,20 @@ all-calls: ## inject every fault at every call of the operations of many steps; 
 
 test-mutants = go test -vet=off -overlay $(TOOLS)/mutants/overlay.json
 
-mutants: ## disable each safety rule, and check that a scripted test detects it; MUTANTS="./sim/group -v" selects packages and flags, and CACHED=1 skips unchanged packages
-	go run ./internal/testutil/mutants $(TOOLS)/mutants
+mutants: ## disable each safety rule, and check that a scripted test detects it; MUTANTS="./internal/verify/sim/group -v" selects packages and flags, and CACHED=1 skips unchanged packages
+	go run ./internal/testing/mutants $(TOOLS)/mutants
 ifeq ($(origin MUTANTS)$(filter 1,$(CACHED)),file)
 	: >$(TOOLS)/mutants/disabled
 	VIEWLINE_TEST_DISABLED=$(TOOLS)/mutants/disabled $(test-mutants) -count=1 -timeout 60m $(MUTANTS)
-	go test -count=1 ./internal/testutil/mutants -run TestEveryRuleWasDisabled -disabled $(TOOLS)/mutants/disabled
+	go test -count=1 ./internal/testing/mutants -run TestEveryRuleWasDisabled -disabled $(TOOLS)/mutants/disabled
 else
 	$(test-mutants) $(if $(filter 1,$(CACHED)),,-count=1) -timeout 60m $(MUTANTS)
 endif
 
 mutant-search: SHELL := bash -o pipefail
 mutant-search: ## check that the simulators' random faults detect the disabled rules too; resumable; takes CASES
-	go run ./internal/testutil/mutants $(TOOLS)/mutants
-	$(test-mutants) -count=1 -timeout 0 -v ./sim/group ./sim/cluster -run '^TestSearchForMutants$$/($(CASES))' \
+	go run ./internal/testing/mutants $(TOOLS)/mutants
+	$(test-mutants) -count=1 -timeout 0 -v ./internal/verify/sim/group ./internal/verify/sim/cluster -run '^TestSearchForMutants$$/($(CASES))' \
 		-search $(TOOLS)/mutant-seeds | tee $(TOOLS)/mutants/search.log
 	@grep -q 'PASS: TestSearchForMutants/' $(TOOLS)/mutants/search.log || { echo "no mutant matches CASES" >&2 && exit 1; }
 
@@ -139,9 +139,9 @@ lint-scripts: ## lint and type-check the console's page, and the Python and Java
 	scripts/lint-scripts.sh
 
 cross: ## type-check everything for macOS and Windows, and vet the code that is specific to them
-	go run ./internal/testutil/typecheck darwin/arm64 windows/amd64
+	go run ./internal/testing/typecheck darwin/arm64 windows/amd64
 	for target in darwin/arm64 windows/amd64; do \
-		GOOS=$${target%/*} GOARCH=$${target#*/} go vet $(UNOPTIMIZED) ./internal/sys/platform ./internal/sys/fsutil ./internal/sys/proc || exit 1; \
+		GOOS=$${target%/*} GOARCH=$${target#*/} go vet $(UNOPTIMIZED) ./internal/base/sys/platform ./internal/base/sys/fsutil ./internal/base/sys/proc || exit 1; \
 	done
 
 release: ## build archives, Debian packages, images and checksums into ./dist; PLATFORMS=linux/amd64,darwin/arm64 selects some
@@ -178,7 +178,7 @@ fuzz: ## $(FUZZ) executions of every fuzz target
 
 sim: SEEDS ?= 500000
 sim: ## 500,000 seeds of the group simulator, and a hundredth of that of whole clusters; takes SEEDS
-	go test ./sim/group -run 'TestSeeds$$' -seeds $(SEEDS) -timeout 0
+	go test ./internal/verify/sim/group -run 'TestSeeds$$' -seeds $(SEEDS) -timeout 0
 	go run ./cmd/viewline sim cluster --seeds $$((($(SEEDS) + 99) / 100))
 	go run ./cmd/viewline sim cluster --profile oldFormats --seeds $$((($(SEEDS) + 399) / 400))
 
@@ -202,7 +202,7 @@ programs: ## compare the goodput of drawn programs in virtual time with stored r
 		-results $(RESULTS)/programs/$(shell { git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin)
 
 starvation: ## search drawn functions of Update for starvation in virtual time: a quarter of a second for each seed; takes SEED, SEEDS (400) and BACKEND
-	GOGC=400 go test -C internal/testkit/starvation -vet=off -run '^TestSearch$$' -timeout 0 \
+	GOGC=400 go test -C internal/testing/starvation -vet=off -run '^TestSearch$$' -timeout 0 \
 		-seed $(or $(SEED),1) -seeds $(or $(SEEDS),400) -backend $(or $(BACKEND),vr)
 
 mixed-versions: ## chaos and the mixed workload with nodes and clerks of the latest release: eight cases of $(MINUTES) minutes; needs flock; takes CASES, PARALLEL, PAUSE, KINDS

@@ -10,7 +10,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/measure/hostload"
 )
 
 // runSide is the alternate.Side of a run that takes short turns with another. Its load is a closed loop without faults,

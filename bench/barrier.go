@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 )
 
 // The clients of a run wait for each other through the manifest, so they need no common clock and no connections among

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/testkit/recorder"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/verify/recorder"
 )
 
 // caller is one of the concurrent clients of a run.

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/historyfile"
-	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
-	"github.com/viewline/viewline/internal/testkit/recorder"
+	"github.com/viewline/viewline/internal/measure/benchcli"
+	"github.com/viewline/viewline/internal/verify/check"
+	"github.com/viewline/viewline/internal/verify/recorder"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -15,11 +15,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/measure/benchcli"
+	"github.com/viewline/viewline/internal/testing/testutil"
+	"github.com/viewline/viewline/internal/verify/check"
 )
 
 func clockOffsets() []time.Duration { return []time.Duration{0, -time.Hour, 3 * time.Second} }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 // The default and the largest number of replicas per group in a Cluster.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/testkit/benchmode"
+	"github.com/viewline/viewline/internal/measure/benchmode"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/testkit/benchmode"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/measure/benchmode"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 func concurrencies(modes []benchmode.Mode) (names []bench.Concurrency) {

@@ -12,15 +12,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/smallbank"
-	"github.com/viewline/viewline/bench/tpcc"
-	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/testkit/recorder"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/measure/smallbank"
+	"github.com/viewline/viewline/internal/measure/tpcc"
+	"github.com/viewline/viewline/internal/testing/testutil"
+	"github.com/viewline/viewline/internal/verify/check"
+	"github.com/viewline/viewline/internal/verify/recorder"
 	"github.com/viewline/viewline/txn/history"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/measure/benchcli"
 	"github.com/viewline/viewline/txn"
 )
 

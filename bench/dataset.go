@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/measure/benchcli"
 )
 
 // refusedError is an ErrOptions that the command line reports as a refusal.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/route"
 )
 
 type offsetClock struct {

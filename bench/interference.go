@@ -1,6 +1,6 @@
 package bench
 
-import "github.com/viewline/viewline/internal/hostload"
+import "github.com/viewline/viewline/internal/measure/hostload"
 
 // Interference is the CPU time of the callers' machine that was not available to a run, as fractions of all cores. It
 // is measured only on Linux.

@@ -13,8 +13,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testkit/benchmode"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/measure/benchmode"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // inLockingModes runs a test in both modes on both backends.

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/measure/hostload"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 // memoryPeriod is the time between two samples of the nodes' memory: half of the shortest interval of a Series.

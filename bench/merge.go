@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/bench/internal/historyfile"
-	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/verify/check"
 )
 
 // Merge checks the history files of all clients of one run together, and combines their figures. It needs no cluster,

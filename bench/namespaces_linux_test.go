@@ -13,8 +13,8 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/testkit/namespaces"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
+	"github.com/viewline/viewline/internal/verify/namespaces"
 )
 
 // The environment of TestClientsInNamespaces. The last two make the test binary a client.

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/testkit/faultproxy"
+	"github.com/viewline/viewline/internal/verify/faultproxy"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 // link is a connection to a node, from another replica of its group or, if from is zero, from the clients.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/text/textfile"
+	"github.com/viewline/viewline/internal/base/text/textfile"
 )
 
 // eachLine calls take for each line of a small text file. Its errors match ErrOptions and name the line.

@@ -91,7 +91,7 @@ type Event struct {
 // ErrVoid means that a run's figures are invalid, for example because nothing committed or an operation failed.
 var ErrVoid = errors.New("bench: void run")
 
-// ErrNotSerializable matches the errors of Run for a wrong result: a *check.Counterexample, or a broken invariant.
+// ErrNotSerializable matches the errors of Run for a wrong result: a counterexample, or a broken invariant.
 var ErrNotSerializable = errors.New("bench: not strictly serializable")
 
 // quantiles returns the latency distribution at the points that a plot needs.

@@ -13,11 +13,11 @@ import (
 	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/hostload"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 // Target is the cluster that a run measures.
@@ -76,8 +76,8 @@ type run struct {
 }
 
 // Run measures a workload and verifies its history. It returns ErrVoid if nothing committed or an operation failed, and
-// ErrNotSerializable if the history is not strictly serializable (with a *check.Counterexample) or the workload's
-// invariant is violated. The result is valid with either error. The calls that Result.Calls counts are not failures.
+// ErrNotSerializable if the history is not strictly serializable or the workload's invariant is violated. The result
+// is valid with either error. The calls that Result.Calls counts are not failures.
 func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 	r, err := newRun(ctx, target, options)
 	if err != nil {

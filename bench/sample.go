@@ -5,7 +5,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/measure/benchcli"
 )
 
 // Sample describes the calls behind a P50, a P99 and a Max: all that were waiting at some time during the measurement,

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/check"
-	"github.com/viewline/viewline/internal/testkit/recorder"
+	"github.com/viewline/viewline/internal/verify/check"
+	"github.com/viewline/viewline/internal/verify/recorder"
 	"github.com/viewline/viewline/txn"
 )
 

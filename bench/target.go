@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/health/counters"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/parts/health/counters"
 )
 
 // TargetOf returns a Target for a running cluster. options configure the clerks. The meter queries the replicas of

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/admin/operator"
 )
 
 // A process's counters count once, although each of its replicas reports them.

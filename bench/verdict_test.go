@@ -10,9 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/verify/check"
+	"github.com/viewline/viewline/internal/verify/process"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/check"
-	"github.com/viewline/viewline/internal/testkit/recorder"
+	"github.com/viewline/viewline/internal/verify/check"
+	"github.com/viewline/viewline/internal/verify/recorder"
 )
 
 // verifyPeriod is the time between two steps of the verifier. Short steps do not disturb the callers' latency.

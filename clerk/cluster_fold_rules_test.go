@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/parts/route"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/commit"
 )

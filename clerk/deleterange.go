@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk/internal/workset"
-	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // A transaction may have several conditions and atomic operations that fail. Which one a shard or the clerk notices

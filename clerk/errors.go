@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk/internal/link"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/txn"
 )
 

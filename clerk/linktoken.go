@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 )
 
 // Commits that share a slow link can together need longer than the shards grant, although each alone would arrive in

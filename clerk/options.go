@@ -11,9 +11,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/access"
-	"github.com/viewline/viewline/internal/access/certs"
-	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/parts/access"
+	"github.com/viewline/viewline/internal/parts/access/certs"
+	"github.com/viewline/viewline/internal/parts/access/grants"
 	"github.com/viewline/viewline/txn"
 )
 

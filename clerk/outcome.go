@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/clerk/internal/link"
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/parts/route"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/commit"

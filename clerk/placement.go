@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/viewline/viewline/clerk/internal/link"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/parts/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // The gateway's idempotency records are ordinary keys to the shards. The clerk keeps them out of every range that does

@@ -1,6 +1,6 @@
 package clerk
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The safety rules of the clerk, and the special cases of its retries. Packages control and turns have the other
 // special cases. Only the mutant build can disable them. Each special case has a scenario in turn_scenarios_test.go,

@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

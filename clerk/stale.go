@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/base/pace"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/txn"
 )
 

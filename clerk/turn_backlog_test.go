@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // Most calls wait in the clerk until the shards no longer accept their priority. If their retries had no other, the

@@ -10,10 +10,10 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/contention/turns"
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/testutil/memnet"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/parts/contention/turns"
+	"github.com/viewline/viewline/internal/parts/route"
+	"github.com/viewline/viewline/internal/testing/memnet"
 )
 
 // The harm is the time of a call, in milliseconds.

@@ -13,10 +13,10 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/contention/turns"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/testutil/memnet"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/parts/contention/turns"
+	"github.com/viewline/viewline/internal/testing/memnet"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // The harm is the delay of another call, in milliseconds.

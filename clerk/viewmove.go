@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/clerk/internal/link"
 	"github.com/viewline/viewline/clerk/internal/workset"
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/txn"
 )
 

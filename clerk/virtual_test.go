@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/route"
+	"github.com/viewline/viewline/internal/verify/sim/virtual"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/sim/virtual"
 )
 
 // virtualFake is a fake on a virtual machine.

@@ -22,10 +22,10 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/server/rpc"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/node/rpc"
+	"github.com/viewline/viewline/internal/testing/tempdir"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // metricsDocument lists every metric.
@@ -262,15 +262,15 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 	primariesFail(t, c) // their counters start again from zero
 	after := scrape(t, c).of(before)
 	exempt := unmoved()
-	exempt["viewline_slots"] = "no slots move; see TestShardsAreAddedAndRemovedUnderLoad of internal/server"
-	exempt["viewline_shard_disk_verified_timestamp_seconds"] = "no shard spills; see the tests of internal/rows/pebblerows"
-	exempt["viewline_node_dropped_log_lines_total"] = "no log output is slow; see the tests of internal/logging/logqueue"
-	exempt["viewline_node_large_request_bytes"] = "no large request is in flight; see the tests of internal/server/rpc"
+	exempt["viewline_slots"] = "no slots move; see TestShardsAreAddedAndRemovedUnderLoad of internal/node/server"
+	exempt["viewline_shard_disk_verified_timestamp_seconds"] = "no shard spills; see the tests of internal/parts/rows/pebblerows"
+	exempt["viewline_node_dropped_log_lines_total"] = "no log output is slow; see the tests of internal/base/logging/logqueue"
+	exempt["viewline_node_large_request_bytes"] = "no large request is in flight; see the tests of internal/node/rpc"
 	for _, name := range []string{"viewline_sick", "viewline_node_disk_delay_seconds"} {
-		exempt[name] = "no disk is slow; see TestALoneNodeReportsItsHungDiskAndWaits of internal/server"
+		exempt[name] = "no disk is slow; see TestALoneNodeReportsItsHungDiskAndWaits of internal/node/server"
 	}
 	for _, name := range []string{"nodes", "plan_steps", "suspicions_total", "restorations_total"} {
-		exempt["viewline_coordinator_"+name] = "no node has joined; see TestRepairDrainAndRemove of internal/server"
+		exempt["viewline_coordinator_"+name] = "no node has joined; see TestRepairDrainAndRemove of internal/node/server"
 	}
 	for name, values := range before.values {
 		if exempt[name] == "" && maps.Equal(values, worked.values[name]) && maps.Equal(values, after.values[name]) {

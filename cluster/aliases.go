@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/node/server"
 )
 
 // The names of the backends in configuration files. A group cannot change its backend.

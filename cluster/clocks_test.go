@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // TestCoordinatorsCompareClocks: each coordinator finds out the clock readings of the others' machines.

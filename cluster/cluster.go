@@ -14,12 +14,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/backend"
-	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/server/provision"
-	"github.com/viewline/viewline/internal/sys/dirpin"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/base/sys/dirpin"
+	"github.com/viewline/viewline/internal/node/backend"
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/node/server"
 )
 
 // Options describe a cluster inside one process. Only Directory is required.

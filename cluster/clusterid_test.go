@@ -11,11 +11,11 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/testutil/memnet"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/node/server"
+	"github.com/viewline/viewline/internal/testing/memnet"
+	"github.com/viewline/viewline/internal/testing/tempdir"
 )
 
 // impostor replaces a coordinator's node by a new cluster of one node at its address, and returns its id and its node.

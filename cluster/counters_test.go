@@ -17,7 +17,7 @@ import (
 
 // A name that package counters reads but no replica reports would be zero forever.
 func TestReplicasReportTheCountersThatAreRead(t *testing.T) {
-	source, err := os.ReadFile("../internal/health/counters/counters.go")
+	source, err := os.ReadFile("../internal/parts/health/counters/counters.go")
 	require.NoError(t, err)
 	names := regexp.MustCompile(`values\["([\w.]+)"\]`).FindAllSubmatch(source, -1)
 	require.NotEmpty(t, names)

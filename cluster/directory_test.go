@@ -6,10 +6,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/testutil/bubble"
-	"github.com/viewline/viewline/internal/testutil/memnet"
-	"github.com/viewline/viewline/internal/testutil/pathtest"
+	"github.com/viewline/viewline/internal/testing/bubble"
+	"github.com/viewline/viewline/internal/testing/memnet"
+	"github.com/viewline/viewline/internal/testing/pathtest"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 func TestClusterRestartsNodesInItsOwnDirectory(t *testing.T) {

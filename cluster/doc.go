@@ -6,7 +6,7 @@
 //
 // Many types here are aliases for types of internal packages, where their fields are documented:
 //
-//	go doc github.com/viewline/viewline/internal/server/config.Layout
+//	go doc github.com/viewline/viewline/internal/node/config.Layout
 //
 // A Cluster and a RunningNode are safe for concurrent use. The functions that set up directories must not run concurrently on the same
 // directory.

@@ -14,8 +14,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // load is a set of callers that commit one transaction after another, each on its own keys, with the results.

@@ -76,8 +76,8 @@ func (c *Cluster) Heal() { c.faults.heal() }
 
 // Pause makes a node hang: it keeps its connections, but sends and receives nothing until Resume or Kill. After
 // Resume it handles the messages that have accumulated. The node's own clocks continue, so it can notice the pause;
-// package cluster/process can stop a whole process. Pausing twice has no further effect. Pause returns an error if
-// the node is not running.
+// package internal/verify/process can stop a whole process. Pausing twice has no further effect. Pause returns an error
+// if the node is not running.
 func (c *Cluster) Pause(group, replica uint32) error {
 	return c.setPaused(group, replica, true)
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/testing/tempdir"
 )
 
 // smallDisk returns a separate file system with this many MiB.

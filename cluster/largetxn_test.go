@@ -17,9 +17,9 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/health/counters"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/parts/health/counters"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/testing/tempdir"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // TestTwoLearners: two new replicas that are set up on one machine get different numbers. If two got the same

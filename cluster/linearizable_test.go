@@ -10,9 +10,9 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testkit/registers"
-	"github.com/viewline/viewline/internal/testkit/workload"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
+	"github.com/viewline/viewline/internal/verify/registers"
+	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 // TestKeysAreLinearizable reads single keys with Get and GetLatest while primaries are killed, cut off and

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/node/config"
 )
 
 // Groups returns all groups with their current members, the coordinator's first.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // A new replica catches up but takes part in nothing until it is a member. Growing, shrinking, replacing a member,

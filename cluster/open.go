@@ -10,10 +10,10 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/logging/logqueue"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/base/logging/logqueue"
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/node/datadir"
+	"github.com/viewline/viewline/internal/node/server"
 )
 
 // ErrInUse means that another process, or another Store of this one, has the directory open.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/admin/operator"
 )
 
 // TestReplicasHashTheSameStates: while transactions run, and a replica restarts from a checkpoint and its log, the

@@ -15,9 +15,9 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server/datadir"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/node/datadir"
+	"github.com/viewline/viewline/internal/testing/tempdir"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/coordinator/state"
-	"github.com/viewline/viewline/internal/plan"
-	"github.com/viewline/viewline/internal/plan/balance"
-	"github.com/viewline/viewline/internal/plan/measure"
-	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/parts/plan"
+	"github.com/viewline/viewline/internal/parts/plan/balance"
+	"github.com/viewline/viewline/internal/parts/plan/measure"
+	"github.com/viewline/viewline/internal/parts/roster"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -11,7 +11,7 @@
 // including a backup, streams changes of the map, the primaries and the high-water mark to its watchers (watch.go). A
 // replica that has left its group says so, and names its successors.
 //
-// The primary also receives the heartbeats of nodes, and drives the planner of internal/plan (nodes.go).
+// The primary also receives the heartbeats of nodes, and drives the planner of internal/parts/plan (nodes.go).
 //
 // A Server has no goroutines, locks or timers of its own. It runs in the event-loop steps of a service.Runner: one for
 // each request (handle.go; start reading there), batch of applied operations (machine.go), event of the group, or

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

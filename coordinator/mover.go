@@ -11,10 +11,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/coordinator/state"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/plan"
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/plan"
+	"github.com/viewline/viewline/internal/parts/route"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )

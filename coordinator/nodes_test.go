@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/coordinator/state"
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/roster"
 )
 
 func TestTheFormatOfTheRosterIsFrozen(t *testing.T) {

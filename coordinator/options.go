@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/base/nonnegative"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/health/diskwatch"
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/plan/balance"
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/health/diskwatch"
+	"github.com/viewline/viewline/internal/parts/plan/balance"
+	"github.com/viewline/viewline/internal/parts/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )

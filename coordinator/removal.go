@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/coordinator/state"
-	"github.com/viewline/viewline/internal/plan"
+	"github.com/viewline/viewline/internal/parts/plan"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

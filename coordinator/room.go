@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator/state"
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/plan"
-	"github.com/viewline/viewline/internal/plan/balance"
-	"github.com/viewline/viewline/internal/plan/measure"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/plan"
+	"github.com/viewline/viewline/internal/parts/plan/balance"
+	"github.com/viewline/viewline/internal/parts/plan/measure"
 )
 
 // partSizing is what a mover remembers in order to fit its parts to the disks.

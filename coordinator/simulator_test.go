@@ -7,11 +7,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/node/rpc"
+	"github.com/viewline/viewline/internal/parts/route"
+	"github.com/viewline/viewline/internal/verify/sim/virtual"
 	"github.com/viewline/viewline/replication"
-	"github.com/viewline/viewline/sim/virtual"
 	"github.com/viewline/viewline/txn"
 )
 

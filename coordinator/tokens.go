@@ -3,8 +3,8 @@ package coordinator
 import (
 	"errors"
 
-	"github.com/viewline/viewline/internal/roster"
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/parts/roster"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

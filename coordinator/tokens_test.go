@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/access/roles"
-	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/parts/access/roles"
+	"github.com/viewline/viewline/internal/parts/roster"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

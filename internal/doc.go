@@ -1,3 +1,3 @@
 // Package internal contains the packages that several parts of viewline share, and that other modules cannot import.
-// They are grouped by subject, as ARCHITECTURE.md lists them. A package with only one user is below that user instead.
+// Each folder is one layer, as ARCHITECTURE.md lists them. A package with only one user is below that user instead.
 package internal

@@ -8,11 +8,11 @@ import (
 	"math"
 	"slices"
 
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/plan/balance"
-	"github.com/viewline/viewline/internal/plan/measure"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/plan/balance"
+	"github.com/viewline/viewline/internal/parts/plan/measure"
+	"github.com/viewline/viewline/internal/parts/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

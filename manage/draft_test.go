@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

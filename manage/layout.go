@@ -3,7 +3,7 @@ package manage
 import (
 	"slices"
 
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

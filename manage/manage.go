@@ -17,11 +17,11 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/access/certs"
-	"github.com/viewline/viewline/internal/access/forward"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/access/certs"
+	"github.com/viewline/viewline/internal/parts/access/forward"
+	"github.com/viewline/viewline/internal/parts/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

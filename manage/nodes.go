@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/parts/roster"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/parts/roster"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/viewline/viewline/internal/access/enroll"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/parts/access/enroll"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/plan/balance"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
+	"github.com/viewline/viewline/internal/parts/plan/balance"
 )
 
 // topCount is the length of the lists of a Profile.

@@ -36,7 +36,7 @@ prepare() { # prepare DIRECTORY SOURCE: SOURCE is a commit, a program, or empty 
     mkdir "$1.source"
     git archive "$2" | tar x -C "$1.source"
     (cd "$1.source" && build "$1/" ./cmd/viewline) # with its own package benchload
-    for package in "$driver" bench/internal/alternate internal/testkit/benchload; do
+    for package in "$driver" bench/internal/alternate internal/measure/benchload; do
       rm -rf "$1.source/$package"
       mkdir -p "$1.source/${package%/*}"
       cp -R "$package" "$1.source/$package"

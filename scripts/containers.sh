@@ -48,7 +48,7 @@ build_current() {
   go run -C packaging . --platforms "$platform" --out "$1/dist"
   cp -r contrib "$1/"
   git ls-files -z --others --ignored --exclude-standard --directory contrib | (cd "$1" && xargs -0r rm -r) # such as .env
-  go test -tags e2e -vet=off -c -o "$1/test" ./internal/testkit/deployment
+  go test -tags e2e -vet=off -c -o "$1/test" ./internal/testing/deployment
 }
 digest() { git hash-object --stdin | cut -c1-12; }
 
@@ -60,7 +60,7 @@ if selects systemd; then once "$cache/debian" install_debian; fi
 if selects 'systemd|compose|kubernetes'; then once "$cache/$previous" build_previous; fi
 once "$current" build_current
 
-cd internal/testkit/deployment
+cd internal/testing/deployment
 failed=()
 for case in "${cases[@]}"; do
   engine=${case%/*} passed=$current/${case/\//-}-$(echo "$*" | digest).passed SECONDS=0

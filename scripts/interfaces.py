@@ -19,7 +19,8 @@ from pathlib import Path
 # The packages whose JSON the commands print. The console's JSON is only for its own page.
 JSON_PACKAGES = re.compile(
     r"cmd/viewline/(?!internal/console/)|manage/|bench/(backends/|sweep/)?\w+\.go"
-    r"|internal/(backup|base/buildinfo|operator|server/config|server/provision|trace)/"
+    r"|internal/(admin/|measure/|parts/)?(backends|backup|base/buildinfo|operator|trace)/"
+    r"|internal/(node|server)/(config|provision)/"
 )
 
 BACKUP = "backup.schedule=@daily,backup.location=s3://bucket"

@@ -74,7 +74,7 @@ work=$(mktemp -d)
 trap 'stop; rm -rf "$work" "${partial:-}"' EXIT
 
 # Package cluster has aliases for types of these packages. apidiff treats an aliased type as opaque, so they are compared separately.
-aliased_packages=(internal/server internal/server/config internal/server/provision internal/operator)
+aliased_packages=(internal/node/server internal/node/config internal/node/provision internal/admin/operator)
 
 export_api() { # export_api SOURCE PREFIX: writes PREFIX.module, and PREFIX.NAME for each of aliased_packages
   local package from
@@ -83,7 +83,7 @@ export_api() { # export_api SOURCE PREFIX: writes PREFIX.module, and PREFIX.NAME
     for package in "${aliased_packages[@]}"; do
       from=$package # where SOURCE has the types of that package
       if [ ! -d "$from" ]; then from=$(dirname "$from"); fi
-      if [ -d internal/survey ]; then from=$(if [ "$package" = internal/operator ]; then echo internal/survey; else echo cluster; fi); fi
+      if [ -d internal/survey ]; then from=$(if [ "$package" = internal/admin/operator ]; then echo internal/survey; else echo cluster; fi); fi
       "$apidiff" -allow-internal -w "$2.${package##*/}" "$module/$from" || exit
     done
   ) 2>"$work/errors" || { cat "$work/errors"; exit 1; }
@@ -113,7 +113,7 @@ api() { # api RELEASE
     for name in "${aliased_packages[@]##*/}"; do
       "$apidiff" -allow-internal -incompatible "$old.$name" "$new.$name" | grep -E "^- (\(\*)?($(exposed_types "$name"))\b" || true
     done
-  } 2>"$work/errors" | sed -E "s#$module/internal/server(/[a-z]+)?\.##g; s#internal/survey\.#internal/operator.#g" |
+  } 2>"$work/errors" | sed -E "s#$module/internal/server(/[a-z]+)?\.##g; s#internal/survey\.#internal/admin/operator.#g" |
     sed -E "$(renamed_types)" | grep -vE ': changed from (.*) to \1$' >"$work/changes" || true # apidiff takes a moved or renamed type for another
   if grep -v '^Ignoring internal package' "$work/errors" || grep . "$work/changes"; then
     echo "incompatible with $1: programs written for it no longer build"
@@ -617,7 +617,7 @@ report() { # report EXIT-CODE
 
 # Go's build cache is keyed by directory, so the source of a release keeps its place between runs.
 unpack() { # unpack RELEASE: links $work/RELEASE to its source, with today's load generator
-  local load=internal/testkit/releases cached
+  local load=internal/testing/releases cached
   cached=${XDG_CACHE_HOME:-$HOME/.cache}/viewline/$1-$(cat "$load"/*.go | git hash-object --stdin)
   if [ ! -d "$cached" ]; then
     mkdir -p "${cached%/*}"
@@ -681,10 +681,10 @@ if [ ${#scenarios[@]} = 0 ]; then
 fi
 
 build() { # build SOURCE BINARY; without debug information, which takes most of the linker's time
-  (cd -P "$1" && go build -ldflags=-w -o "$2" ./cmd/viewline && go build -ldflags=-w -o "$2-load" ./internal/testkit/releases)
+  (cd -P "$1" && go build -ldflags=-w -o "$2" ./cmd/viewline && go build -ldflags=-w -o "$2-load" ./internal/testing/releases)
   if [ -d "$1/table" ]; then (cd -P "$1" && go build -ldflags=-w -o "$2-tables" "$table_load"); fi
 }
-table_load=$PWD/internal/testkit/tableload/main.go
+table_load=$PWD/internal/testing/tableload/main.go
 build . "$work/today"
 for release in "${releases[@]}"; do build "$work/$release" "$work/$release-viewline"; done
 

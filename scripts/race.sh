@@ -9,9 +9,10 @@ cd "$(dirname "$0")/.."
 export CGO_ENABLED=1
 
 # These share no data between goroutines, or test processes that are built without the detector.
-no_races='/(sim/group|replication/vr/(core|force|transfer)|replication/sessions/table|txn|txn/(commit|history|terminate)|coordinator/state'
-no_races+='|check|keys|internal/(access/grants|testutil/archtest|placement|route/gate)|bench/backends'
-no_races+='|txn/internal/(hashindex|packed)|replication/register/internal/core|internal/(dump|text/keytext|testutil/mutants|wire/protofield|strictjson|contention/(turns|waitqueue))'
+no_races='/(sim/group|replication/vr/(core|force|transfer)|txn|txn/(commit|history|terminate)|coordinator/state'
+no_races+='|keys|txn/internal/(hashindex|packed)|replication/(register/internal/core|sessions/internal/table)'
+no_races+='|internal/parts/(access/grants|contention/(turns|waitqueue)|placement|route/gate|wire/protofield)'
+no_races+='|internal/(base/text/keytext|dump|measure/backends|strictjson|testing/(archtest|mutants)|verify/check)'
 # Its scheduler runs one goroutine at a time, which orders all accesses.
 no_races+='|sim/cluster)$'
 
@@ -19,8 +20,8 @@ no_races+='|sim/cluster)$'
 sequential='^Test(SweepFlips|SweepTruncations|EveryCrashOfTheWAL|FailureAtEveryFileOperation)$'
 
 # The end-to-end tests of these packages run their subject in the test's own process.
-with_e2e='/(examples/kvhttp|bench/(report|tpcc)|cmd/viewline/internal/(benchcmd|chaos|demo)'
-with_e2e+='|internal/sys/fastio|internal/testkit/(bank|mixed|namespaces))$'
+with_e2e='/(examples/kvhttp|bench/report|cmd/viewline/internal/(benchcmd|chaos|demo)'
+with_e2e+='|internal/(base/sys/fastio|measure/tpcc|verify/(bank|mixed|namespaces)))$'
 
 # When two processors look at the expired timers of one synctest bubble at the same moment, the detector itself can crash
 # (go.dev/issue/78156), so the tests get one. It still finds races, whose two sides need not run at the same moment.

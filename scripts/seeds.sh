@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # usage: seeds.sh NAME MINUTES [BACKEND...]
 #
-# Runs seeds of a test of internal/server until they have taken MINUTES on each backend. The backends run side by side.
+# Runs seeds of a test of internal/node/server until they have taken MINUTES on each backend. The backends run side by side.
 # bin/NAME records the batches that have passed, so a second run continues the first; delete it to start again.
 # With 0 MINUTES, it runs one seed on each backend, and records nothing.
 set -euo pipefail
@@ -19,7 +19,7 @@ esac
 if [ $# = 0 ]; then set -- vr raft; fi
 results=$PWD/bin/$name batch=10
 mkdir -p "$results"
-go test -vet=off -c -o "$results/test" ./internal/server
+go test -vet=off -c -o "$results/test" ./internal/node/server
 
 if [ "$minutes" = 0 ]; then
   for backend in "$@"; do "$results/test" -test.run "^$test$/^$backend$" -test.timeout 20m -seed 1 -seeds 1; done

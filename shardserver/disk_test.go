@@ -13,13 +13,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/health/diskwatch"
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/rows"
-	"github.com/viewline/viewline/internal/rows/memrows"
-	"github.com/viewline/viewline/internal/rows/rowfiles"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/health/diskwatch"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/rows"
+	"github.com/viewline/viewline/internal/parts/rows/memrows"
+	"github.com/viewline/viewline/internal/parts/rows/rowfiles"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

@@ -10,7 +10,7 @@
 //
 // # Concurrency
 //
-// A Server runs on an event loop (package internal/service). Requests, applied operations, proposal results, view
+// A Server runs on an event loop (package internal/parts/service). Requests, applied operations, proposal results, view
 // changes and timers are steps that run one at a time, so the Server's state needs no lock. Responses and proposals
 // are sent after the step. A step never blocks: a request that must wait leaves a continuation, which a later step calls.
 //

@@ -2,7 +2,7 @@ package shardserver
 
 import (
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/contention/waitqueue"
+	"github.com/viewline/viewline/internal/parts/contention/waitqueue"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/rows/memrows"
-	"github.com/viewline/viewline/internal/rows/rowfiles"
+	"github.com/viewline/viewline/internal/parts/rows/memrows"
+	"github.com/viewline/viewline/internal/parts/rows/rowfiles"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/lineage/era"
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/parts/lineage/era"
+	"github.com/viewline/viewline/internal/parts/rows"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"

@@ -3,7 +3,7 @@ package shardserver
 import (
 	"math"
 
-	"github.com/viewline/viewline/internal/lineage"
+	"github.com/viewline/viewline/internal/parts/lineage"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/txn/history"
 )
 

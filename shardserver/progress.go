@@ -1,8 +1,8 @@
 package shardserver
 
 import (
-	"github.com/viewline/viewline/internal/rows"
-	"github.com/viewline/viewline/internal/service"
+	"github.com/viewline/viewline/internal/parts/rows"
+	"github.com/viewline/viewline/internal/parts/service"
 )
 
 // progressStore is the store as the state reads it. A step that reads more rows than the caches hold can take seconds

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/viewline/viewline/internal/health"
-	"github.com/viewline/viewline/internal/rows/memrows"
-	"github.com/viewline/viewline/internal/rows/rowfiles"
+	"github.com/viewline/viewline/internal/parts/health"
+	"github.com/viewline/viewline/internal/parts/rows/memrows"
+	"github.com/viewline/viewline/internal/parts/rows/rowfiles"
 	"github.com/viewline/viewline/txn/history"
 )
 

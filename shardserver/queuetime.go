@@ -3,7 +3,7 @@ package shardserver
 import (
 	"strings"
 
-	"github.com/viewline/viewline/internal/contention/waitqueue"
+	"github.com/viewline/viewline/internal/parts/contention/waitqueue"
 )
 
 // This file measures the time that transactions spend in the wait queues. A clerk polls during a long wait, so a

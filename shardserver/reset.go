@@ -1,7 +1,7 @@
 package shardserver
 
 import (
-	"github.com/viewline/viewline/internal/lineage/era"
+	"github.com/viewline/viewline/internal/parts/lineage/era"
 	"github.com/viewline/viewline/txn/history"
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/pace"
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

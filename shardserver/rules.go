@@ -1,6 +1,6 @@
 package shardserver
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The safety rules of the server. In the build of `make mutants`, Options.Omit disables them, so that tests can show
 // that each is needed.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"

@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/wire"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"

@@ -3,8 +3,8 @@ package shardserver
 import (
 	"context"
 
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/rows"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 )
 
 // Codec converts rows to and from bytes. Its methods get a pointer to the row's struct, and may be called concurrently.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 	"github.com/viewline/viewline/keys"
 )
 

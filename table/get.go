@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 )
 
 // getFunc is GetMulti or GetMultiForUpdate of a reader.

@@ -1,6 +1,6 @@
 package table
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The safety rules that keep an index equal to its table, and the fields of its rows.
 // Only the mutant build can disable them.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // A program's first write raises the table's version, in a short transaction of its own. If the caller's transaction

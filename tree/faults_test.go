@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // checkStructure reads all keys from one snapshot. Each node must have one entry and a matching record, and be

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // Plot is a section of the page: a question, its answer, and the chart and data behind it.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/testkit/benchmode"
+	"github.com/viewline/viewline/internal/measure/benchmode"
 )
 
 // Indexes into the palette of page.js. A backend or a concurrency mode has the same color in every plot.

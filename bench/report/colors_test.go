@@ -12,7 +12,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/benchmode"
+	"github.com/viewline/viewline/internal/measure/benchmode"
 )
 
 func TestEveryModeHasItsLabelNoteAndColor(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // The knobs that have their own plots. knobSweep distinguishes the two sweeps of a comparison.

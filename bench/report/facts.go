@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // serializable is the verdict of a verified run.

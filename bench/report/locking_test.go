@@ -11,8 +11,8 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/testkit/benchmode"
+	"github.com/viewline/viewline/internal/measure/benchmode"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // backoffSweep measures one mode with each backoff.

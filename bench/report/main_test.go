@@ -5,7 +5,7 @@ package report
 import (
 	"testing"
 
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 func TestMain(m *testing.M) { testutil.Main(m) }

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // ErrDocument means that a document lacks the markers for a sweep's tables.

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/testkit/benchmode"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/benchmode"
+	"github.com/viewline/viewline/internal/measure/ratio"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // modeRank returns a mode's index in the table of modes. An unknown one comes last.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/ratio"
 )
 
 // The series of a plot of ratios. Series 0 and 1 are the settings in which one of the compared values is better.

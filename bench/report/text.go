@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/benchmode"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/benchmode"
+	"github.com/viewline/viewline/internal/measure/ratio"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // describeValue formats a knob's value for a sentence or a legend.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // support is what the calls of a run or a setting allow one to say about a latency.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // CallSummary summarises the bench.CallStats of several runs. Offered and Goodput are rates, and the rest are

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // TimePart summarises the mean latency, or one of the parts of bench.Breakdown.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/ratio"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // FileName is the file of a sweep in its directory.

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // runsMax bounds the runs of a plan: more would take weeks.

@@ -7,8 +7,8 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/ratio"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // Ratio compares two values of a knob, with the other knobs fixed. It divides only runs of the same round, so that

@@ -13,8 +13,8 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/alternate"
-	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/measure/benchcli"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // consecutiveVoidMax is the number of consecutive void runs that ends a sweep.

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // ErrIncompatible means that a directory has results that are not comparable with this sweep's, or that another process

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/measure/benchcli"
+	"github.com/viewline/viewline/internal/measure/hostload"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // Warning returns the reasons to doubt the figures of these runs, separated by "; ", or "" if there are none. They are

@@ -3,7 +3,7 @@ package clerk
 import (
 	"context"
 
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -43,9 +43,9 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/testutil/bubble"
-	"github.com/viewline/viewline/internal/testutil/memnet"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/testing/bubble"
+	"github.com/viewline/viewline/internal/testing/memnet"
+	"github.com/viewline/viewline/internal/testing/tempdir"
 )
 
 // startTimeout limits how long a cluster may take to start.

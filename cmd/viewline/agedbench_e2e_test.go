@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 var clusterAge = flag.Duration("age", 8*time.Minute, "duration of the load that ages a cluster in BenchmarkAged")

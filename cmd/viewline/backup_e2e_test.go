@@ -24,8 +24,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // fullBackupVolume returns a location with some backups, on a volume without a free byte.

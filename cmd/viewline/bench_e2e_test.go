@@ -20,12 +20,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/backends"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/measure/backends"
 )
 
 // TestBenchWithFaults kills one primary and isolates another while transactions run over delayed links. The result must

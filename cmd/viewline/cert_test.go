@@ -10,7 +10,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 const someCluster = "00112233445566778899aabbccddeeff"

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/console"
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/parts/trace"
 )
 
 // awaitEvent reads a stream up to an event that matches.

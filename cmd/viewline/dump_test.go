@@ -18,8 +18,8 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup/bulk"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/admin/backup/bulk"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/chaos"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/verify/bank"
 )
 
 func TestExitCodesOfTools(t *testing.T) {

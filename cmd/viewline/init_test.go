@@ -11,7 +11,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/node/provision"
 )
 
 func TestInitCommand(t *testing.T) {

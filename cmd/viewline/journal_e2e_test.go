@@ -14,7 +14,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/admin/operator"
 )
 
 // A node with four shards of one replica is killed while its newest writes are only in the journal. Once, its directories

@@ -21,7 +21,7 @@
 //     to that package's Commands. List its name in groupByTask, which selects the section of the help.
 //  2. Define flags on the command. Each one can then also be set with the environment variable VIEWLINE_FLAG_NAME.
 //  3. Connect with a.WithClerk to use keys or, in admincmd, with a.withGroups and a.DialOptions to use package
-//     internal/operator. Both apply --coordinators, the credentials and --timeout. Parse and print keys with a.KeyFormat.
+//     internal/admin/operator. Both apply --coordinators, the credentials and --timeout. Parse and print keys with a.KeyFormat.
 //  4. Print the result with a.WriteJSON if a.Output is "json", and otherwise with a.WriteTable or to a.Out. Warnings and
 //     progress go to a.Err. JSON keys, the order of columns, flags and exit codes must stay compatible across releases.
 //  5. Return errors instead of printing them. Use cli.Usagef for a bad command line, and cli.NewError for a failure with
@@ -41,7 +41,7 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/threads"
-	"github.com/viewline/viewline/internal/logging/logqueue"
+	"github.com/viewline/viewline/internal/base/logging/logqueue"
 )
 
 func main() {

@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/backup/bulk"
+	"github.com/viewline/viewline/internal/admin/backup/bulk"
 )
 
 var (

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/admin/backup"
 )
 
 func TestNoOutputOverwritesAnInput(t *testing.T) {

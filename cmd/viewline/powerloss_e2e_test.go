@@ -22,10 +22,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/sys/fastio"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/testutil/loopdisk"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/base/sys/fastio"
+	"github.com/viewline/viewline/internal/testing/loopdisk"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // onEachIOPath runs a test on both backends, with nodes that use these paths.

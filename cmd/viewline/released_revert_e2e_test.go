@@ -11,7 +11,7 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // TestReleasedReverts continues the reverts that each release saved on each backend. A single node (store) has at least

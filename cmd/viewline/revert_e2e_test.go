@@ -18,8 +18,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
-	"github.com/viewline/viewline/internal/backup/bulk"
-	"github.com/viewline/viewline/internal/sys/proc"
+	"github.com/viewline/viewline/internal/admin/backup/bulk"
+	"github.com/viewline/viewline/internal/base/sys/proc"
 )
 
 // A shard with ten times its memory loses half of its keys, and gets wrong values for the others. The revert is killed

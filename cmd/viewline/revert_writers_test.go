@@ -18,8 +18,8 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
-	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
 

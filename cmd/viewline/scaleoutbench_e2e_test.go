@@ -17,10 +17,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/hostload"
+	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 // By default, six nodes leave more than half of two cores to the clerks, the kernel and the resting clusters.

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/testkit/sequential"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/sequential"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // In one process, all shards share the clerk's connection, and only the disk delays their decisions.

@@ -24,7 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/parts/access/certs"
 )
 
 // tlsService is a one-node cluster with TLS, set up by init.

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/sys/proc"
-	"github.com/viewline/viewline/internal/testkit/machines"
+	"github.com/viewline/viewline/internal/base/sys/proc"
+	"github.com/viewline/viewline/internal/verify/machines"
 )
 
 // startedStore is a process of viewline start, and what it has printed.

@@ -14,10 +14,10 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/provision"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/node/server"
+	"github.com/viewline/viewline/internal/testing/tempdir"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 func TestStatusAfterAllNodesHaveLostTheirMemory(t *testing.T) {

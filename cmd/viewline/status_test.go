@@ -19,10 +19,10 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/testing/tempdir"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/manage"
 )
 

@@ -13,11 +13,11 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/provision"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/node/server"
+	"github.com/viewline/viewline/internal/testing/tempdir"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // afterClockStep runs a test on nodes whose clock was set back. Every bubble begins at the same time.

@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/parts/trace"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // traceFor runs viewline trace in the background, and returns once it has connected.

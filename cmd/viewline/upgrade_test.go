@@ -12,9 +12,9 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server/datadir"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/node/datadir"
+	"github.com/viewline/viewline/internal/testing/tempdir"
 )
 
 func TestUpgradeCommand(t *testing.T) { synctest.Test(t, testUpgradeCommand) }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 func TestUsageErrors(t *testing.T) {

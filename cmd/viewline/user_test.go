@@ -14,7 +14,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/node/datadir"
 )
 
 // TestUserCommands covers the life cycle of users, grants and tokens, in a cluster whose coordinator was created by an

@@ -20,8 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/sys/diskspace"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/base/sys/diskspace"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/manage"
 	"github.com/viewline/viewline/txn"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/txn"
 )
 

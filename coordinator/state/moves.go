@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/parts/placement"
 )
 
 // FailureBytesMax limits Moves.Failure.

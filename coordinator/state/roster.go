@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/parts/roster"
 	"github.com/viewline/viewline/txn"
 )
 

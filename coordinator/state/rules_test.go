@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/access/grants"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/access/grants"
+	"github.com/viewline/viewline/internal/parts/roster"
 	"github.com/viewline/viewline/txn"
 )
 

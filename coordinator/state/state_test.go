@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -13,7 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/viewline/viewline/examples/metadata"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft/rafttest"
 	"github.com/viewline/viewline/replication/sessions"

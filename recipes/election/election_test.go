@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/recipes/election"
 	"github.com/viewline/viewline/recipes/lease"
 )

@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/testutil/memnet"
+	"github.com/viewline/viewline/internal/testing/memnet"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/recipes/queue"
 )
 

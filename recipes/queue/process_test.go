@@ -17,8 +17,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/sys/proc"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/base/sys/proc"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/recipes/queue"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/raft/streams"

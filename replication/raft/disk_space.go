@@ -10,8 +10,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/sys/diskspace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
 	"github.com/viewline/viewline/replication"
 )
 

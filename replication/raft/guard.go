@@ -12,8 +12,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/health/diskwatch"
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
+	"github.com/viewline/viewline/internal/parts/health/diskwatch"
 	"github.com/viewline/viewline/replication/internal/boltfile"
 )
 

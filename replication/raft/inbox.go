@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

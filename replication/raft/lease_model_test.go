@@ -10,8 +10,8 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // leaseModel runs leaseState in a model of Raft, in random schedules. The model allows more than the library does: a

@@ -7,7 +7,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/assert"
 
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
 )
 
 // assertLeaseRules runs each schedule on a replica that has just started in term 2, with leases of a second.

@@ -11,7 +11,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/testing/tempdir"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

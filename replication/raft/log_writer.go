@@ -8,7 +8,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 )
 
 // hashicorp/raft writes entries in its main loop, and sends them only afterwards. Here StoreLogs merely queues them,

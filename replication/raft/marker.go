@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
 	"github.com/viewline/viewline/replication"
 )
 

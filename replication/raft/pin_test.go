@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/testutil/pathtest"
+	"github.com/viewline/viewline/internal/testing/pathtest"
 )
 
 func TestStorageStaysInItsDirectory(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/checkpoint/repair"
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
+	"github.com/viewline/viewline/internal/parts/checkpoint/repair"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/wal"
 )

@@ -12,10 +12,10 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/checkpoint/repair"
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/sys/fsutil"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
+	"github.com/viewline/viewline/internal/parts/checkpoint/repair"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/replication/internal/filestore"
 )
 

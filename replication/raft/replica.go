@@ -9,9 +9,9 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/health/diskwatch"
-	"github.com/viewline/viewline/internal/sys/dirpin"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/sys/dirpin"
+	"github.com/viewline/viewline/internal/parts/health/diskwatch"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 )

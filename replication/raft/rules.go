@@ -1,6 +1,6 @@
 package raft
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The rules of the log. Their numbers leave room for the other groups.
 const (

@@ -9,8 +9,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/rows"
-	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/base/sys/diskspace"
+	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/internal/telemetry"

@@ -12,8 +12,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/checkpoint/repair"
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/checkpoint/repair"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/throttle"

@@ -15,8 +15,8 @@ import (
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/viewline/viewline/internal/sys/dirpin"
-	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/base/sys/dirpin"
+	"github.com/viewline/viewline/internal/base/sys/diskspace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/boltfile"
 	"github.com/viewline/viewline/replication/internal/filestore"

@@ -10,7 +10,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/checkpoint/repair"
+	"github.com/viewline/viewline/internal/parts/checkpoint/repair"
 	"github.com/viewline/viewline/replication/internal/wal"
 )
 

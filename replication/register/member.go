@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/register/internal/core"
 	"github.com/viewline/viewline/replication/transport"

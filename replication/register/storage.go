@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/viewline/viewline/internal/sys/dirpin"
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/dirpin"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/boltfile"
 	"github.com/viewline/viewline/replication/register/internal/core"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/testutil/bubble"
+	"github.com/viewline/viewline/internal/testing/bubble"
 	"github.com/viewline/viewline/replication"
 )
 

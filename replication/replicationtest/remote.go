@@ -18,7 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/sys/proc"
+	"github.com/viewline/viewline/internal/base/sys/proc"
 	"github.com/viewline/viewline/replication"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/replication"
-	"github.com/viewline/viewline/replication/sessions/table"
+	"github.com/viewline/viewline/replication/sessions/internal/table"
 )
 
 // echo is a machine that costs nothing.

@@ -7,9 +7,9 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/replication"
-	"github.com/viewline/viewline/replication/sessions/table"
+	"github.com/viewline/viewline/replication/sessions/internal/table"
 )
 
 // Proposer submits an operation to the group, by whatever route it reaches the primary, and returns when the outcome

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/viewline/viewline/replication"
-	"github.com/viewline/viewline/replication/sessions/table"
+	"github.com/viewline/viewline/replication/sessions/internal/table"
 )
 
 // Errors of options and checkpoints.

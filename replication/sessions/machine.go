@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/replication"
-	"github.com/viewline/viewline/replication/sessions/table"
+	"github.com/viewline/viewline/replication/sessions/internal/table"
 )
 
 // Machine is a state machine that executes each request of a session once. It accepts only operations encoded by a

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/replication"
-	"github.com/viewline/viewline/replication/sessions/table"
+	"github.com/viewline/viewline/replication/sessions/internal/table"
 )
 
 func TestMain(m *testing.M) { testutil.Main(m) }

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/viewline/viewline/replication/sessions/table"
+	"github.com/viewline/viewline/replication/sessions/internal/table"
 )
 
 // Defaults for fields of Options that are 0.

@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/viewline/viewline/replication"
-	"github.com/viewline/viewline/replication/sessions/table"
+	"github.com/viewline/viewline/replication/sessions/internal/table"
 )
 
 // Reply is the result of an executed request.

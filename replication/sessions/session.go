@@ -3,7 +3,7 @@ package sessions
 import (
 	"sync"
 
-	"github.com/viewline/viewline/replication/sessions/table"
+	"github.com/viewline/viewline/replication/sessions/internal/table"
 )
 
 // clientSession is the client's state of one session. It is safe for concurrent use.

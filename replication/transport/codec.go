@@ -6,7 +6,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/viewline/viewline/internal/wire/protofield"
+	"github.com/viewline/viewline/internal/parts/wire/protofield"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/parts/access/certs"
 	"github.com/viewline/viewline/replication/transport"
 )
 

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/access"
-	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/parts/access"
+	"github.com/viewline/viewline/internal/parts/access/certs"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

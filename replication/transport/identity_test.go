@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/access/certs"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/parts/access/certs"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/transport"
 )

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/viewline/viewline/internal/testutil/memnet"
+	"github.com/viewline/viewline/internal/testing/memnet"
 	"github.com/viewline/viewline/replication/transport"
 )
 

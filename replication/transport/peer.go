@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver/manual"
 
-	"github.com/viewline/viewline/internal/sys/fastio"
-	"github.com/viewline/viewline/internal/wire/frame"
+	"github.com/viewline/viewline/internal/base/sys/fastio"
+	"github.com/viewline/viewline/internal/parts/wire/frame"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/parts/access/certs"
 	"github.com/viewline/viewline/replication/transport"
 )
 

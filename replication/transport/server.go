@@ -13,7 +13,7 @@ import (
 	peers "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/access"
+	"github.com/viewline/viewline/internal/parts/access"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/testutil/tempdir"
+	"github.com/viewline/viewline/internal/testing/tempdir"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/throttle"
 	"github.com/viewline/viewline/replication/vr/core"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/viewline/viewline/internal/checkpoint/filelink"
+	"github.com/viewline/viewline/internal/parts/checkpoint/filelink"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 	"github.com/viewline/viewline/replication/vr/core"

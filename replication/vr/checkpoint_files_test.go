@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/rows"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/parts/rows"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testjournal"
 	"github.com/viewline/viewline/replication/vr"

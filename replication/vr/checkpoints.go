@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/viewline/viewline/internal/checkpoint/repair"
+	"github.com/viewline/viewline/internal/parts/checkpoint/repair"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 )

@@ -3,7 +3,7 @@ package vr
 import (
 	"time"
 
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 )
 
 // ticker schedules the ticks of an event loop, so that many idle replicas cost a process little. Ticks fall on

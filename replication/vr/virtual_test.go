@@ -8,12 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/verify/sim/virtual"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/storage"
-	"github.com/viewline/viewline/sim/virtual"
 )
 
 // datagrams is a Transport between virtual machines. Checkpoints arrive at once.

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/viewline/viewline/internal/wire/protofield"
+	"github.com/viewline/viewline/internal/parts/wire/protofield"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/vr/core"
 )

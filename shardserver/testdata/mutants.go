@@ -1,6 +1,6 @@
 package shardserver
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 func (s *Server) omits(rule omit.Rule) bool { return s.options.Omit.Has(rule) }
 

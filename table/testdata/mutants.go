@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
 )
 
 // The default mutants refer to exported names.

@@ -3,7 +3,7 @@ package commit
 import (
 	"testing"
 
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 func TestMain(m *testing.M) { testutil.Main(m) }

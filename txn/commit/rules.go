@@ -1,6 +1,6 @@
 package commit
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The safety rules, for Options.Omit. Only the mutant build can disable them.
 const (

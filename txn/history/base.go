@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
 )

@@ -6,8 +6,8 @@ import (
 	"io"
 	"slices"
 
-	"github.com/viewline/viewline/internal/lineage"
-	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/parts/lineage"
+	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
 )

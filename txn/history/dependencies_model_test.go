@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/commit"
 	"github.com/viewline/viewline/txn/terminate"

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
 )

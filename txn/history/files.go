@@ -7,7 +7,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/txn"
 )
 

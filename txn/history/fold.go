@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/opaque"
 )

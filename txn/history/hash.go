@@ -6,7 +6,7 @@ import (
 	"hash"
 	"slices"
 
-	"github.com/viewline/viewline/internal/lineage"
+	"github.com/viewline/viewline/internal/parts/lineage"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/lineage/era"
+	"github.com/viewline/viewline/internal/parts/lineage/era"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/packed"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/parts/placement"
 )
 
 // planned is a shard whose log has a format, without slots.

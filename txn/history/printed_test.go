@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/check"
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/verify/check"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
 )

@@ -1,6 +1,6 @@
 package history
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The safety rules, for Options.Omit and PrimaryOptions.Omit. Only the mutant build can disable them. The numbers in
 // parentheses are those of the checks in validate.go.

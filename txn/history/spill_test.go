@@ -12,10 +12,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/rows"
-	"github.com/viewline/viewline/internal/rows/memrows"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/rows"
+	"github.com/viewline/viewline/internal/parts/rows/memrows"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
 

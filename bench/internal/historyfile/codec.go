@@ -3,7 +3,7 @@ package historyfile
 import (
 	"encoding/binary"
 
-	"github.com/viewline/viewline/check"
+	"github.com/viewline/viewline/internal/verify/check"
 	"github.com/viewline/viewline/txn"
 )
 

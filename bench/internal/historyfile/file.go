@@ -13,7 +13,7 @@ import (
 	"hash/crc32"
 	"io"
 
-	"github.com/viewline/viewline/check"
+	"github.com/viewline/viewline/internal/verify/check"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/check"
+	"github.com/viewline/viewline/internal/verify/check"
 	"github.com/viewline/viewline/txn"
 )
 

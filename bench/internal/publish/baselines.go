@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/report"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/benchmode"
+	"github.com/viewline/viewline/internal/measure/benchmode"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 const (

@@ -18,10 +18,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/ratio"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // loadsOf returns the settings of a sweep whose last flag is its only --vary.

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // These precede the commit, its version and the machine in the comments of a result file.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // generateDocs returns the content of every file that is derived from root/docs/results, by its path relative to root.

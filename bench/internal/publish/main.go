@@ -14,7 +14,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // options are the flags.

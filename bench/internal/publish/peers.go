@@ -3,7 +3,7 @@ package main
 import (
 	"strings"
 
-	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // figureOperations is the throughput in the result files of peers.

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/sys/proc"
+	"github.com/viewline/viewline/internal/base/sys/proc"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // pipeline makes measurements with one build.

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
 )
 
 const (

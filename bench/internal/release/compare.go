@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // The indexes of the two builds.

@@ -17,8 +17,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 func main() {

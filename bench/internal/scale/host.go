@@ -7,10 +7,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/route"
+	"github.com/viewline/viewline/internal/verify/sim/virtual"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/sim/virtual"
 )
 
 // phase is a part of a host's scheduling cycle.

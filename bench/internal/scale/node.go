@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/coordinator"
-	"github.com/viewline/viewline/internal/server/rpc"
-	"github.com/viewline/viewline/internal/wire/frame"
+	"github.com/viewline/viewline/internal/node/rpc"
+	"github.com/viewline/viewline/internal/parts/wire/frame"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"

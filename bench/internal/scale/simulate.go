@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/wire"
+	"github.com/viewline/viewline/internal/verify/sim/virtual"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
-	"github.com/viewline/viewline/sim/virtual"
 )
 
 // startup is the time in which all primaries are elected and published.

@@ -17,9 +17,9 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/sim/virtual"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/verify/sim/virtual"
 )
 
 // workload is a load of transactions that read some counters, and increment some of those.

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/bench/internal/rig"
-	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/ratio"
+	"github.com/viewline/viewline/internal/measure/rig"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 const (

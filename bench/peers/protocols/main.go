@@ -14,10 +14,10 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/viewline/viewline/bench/backends"
-	"github.com/viewline/viewline/bench/internal/rig"
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/peers/internal/etcdraft"
+	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/internal/measure/rig"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // replicaArgument makes the program run one replica.

@@ -7,10 +7,10 @@ import (
 	"io"
 	"time"
 
-	"github.com/viewline/viewline/bench/backends"
-	"github.com/viewline/viewline/bench/internal/rig"
-	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/internal/measure/hostload"
+	"github.com/viewline/viewline/internal/measure/rig"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // voidMax is the number of consecutive void runs that ends the comparison.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/bench/backends"
-	"github.com/viewline/viewline/bench/internal/rig"
-	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/internal/measure/rig"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 func TestMain(m *testing.M) {

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/bench/backends"
-	"github.com/viewline/viewline/bench/internal/rig"
-	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/internal/measure/hostload"
+	"github.com/viewline/viewline/internal/measure/rig"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // The names of figures, besides those in package rig.

@@ -10,12 +10,12 @@ import (
 
 	"github.com/viewline/viewline/clerk/internal/link"
 	"github.com/viewline/viewline/clerk/internal/workset"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/contention/locktable"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/parts/contention/locktable"
+	"github.com/viewline/viewline/internal/parts/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

@@ -1,6 +1,6 @@
 package control
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // firstRule leaves the other numbers to the clerk and its other packages, which share one omit.Set.
 const firstRule = 64

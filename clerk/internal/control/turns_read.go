@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk/internal/link"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/contention/turns"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/parts/contention/turns"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

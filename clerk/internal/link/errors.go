@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/parts/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/contention/turns"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/parts/contention/turns"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/txn"
 )
 

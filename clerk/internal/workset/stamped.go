@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 	"github.com/viewline/viewline/txn"
 )
 

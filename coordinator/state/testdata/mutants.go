@@ -1,6 +1,6 @@
 package state
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 func (s *State) omits(rule omit.Rule) bool     { return s.options.Omit.Has(rule) }
 func (o *Oracle) omits(rule omit.Rule) bool    { return o.options.Omit.Has(rule) }

@@ -3,7 +3,7 @@
 // A context's cause is often the error of another call: errgroup.WithContext cancels a group with its first error. If
 // the cancelled calls wrapped that cause, they would match ErrNotFound for a key that exists, or a program's
 // "insufficient funds" for a payment that has committed. So this module uses Cause instead of context.Cause, which
-// internal/testutil/archtest checks.
+// internal/testing/archtest checks.
 package ctxerr
 
 import (

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	. "github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 func TestRelations(t *testing.T) {

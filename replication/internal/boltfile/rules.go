@@ -1,6 +1,6 @@
 package boltfile
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The rules that keep a database durable. Mutation tests disable them (docs/internals/MUTATIONS.md).
 const (

@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
 )
 
 // FS is one directory. It is safe for concurrent use. A missing file is an fs.ErrNotExist.

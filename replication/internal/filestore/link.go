@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/viewline/viewline/internal/checkpoint/filelink"
+	"github.com/viewline/viewline/internal/parts/checkpoint/filelink"
 	"github.com/viewline/viewline/replication"
 )
 

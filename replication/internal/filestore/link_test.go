@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/checkpoint/filelink"
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/checkpoint/filelink"
 	"github.com/viewline/viewline/replication"
 )
 

@@ -1,6 +1,6 @@
 package filestore
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The rules that keep a checkpoint complete and intact. Tests disable each of them.
 const (

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/viewline/viewline/internal/checkpoint/filelink"
+	"github.com/viewline/viewline/internal/parts/checkpoint/filelink"
 	"github.com/viewline/viewline/replication"
 )
 

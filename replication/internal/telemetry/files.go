@@ -4,7 +4,7 @@ import (
 	"io"
 	"sync/atomic"
 
-	"github.com/viewline/viewline/internal/checkpoint/filelink"
+	"github.com/viewline/viewline/internal/parts/checkpoint/filelink"
 	"github.com/viewline/viewline/replication"
 )
 

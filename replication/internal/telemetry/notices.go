@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/logging/lograte"
+	"github.com/viewline/viewline/internal/base/logging/lograte"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/logging/lograte"
+	"github.com/viewline/viewline/internal/base/logging/lograte"
 )
 
 // inBubble runs a test in virtual time. Each call of lines returns the new log lines.

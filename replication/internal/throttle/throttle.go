@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 )
 
 // sleepMin is the shortest sleep, so that timers cost little.

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/sys/diskspace"
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/diskspace"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
 )
 
 const (

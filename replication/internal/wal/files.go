@@ -6,8 +6,8 @@ import (
 	"io"
 	"os"
 
-	"github.com/viewline/viewline/internal/sys/fastio"
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/fastio"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
 )
 
 // FileSystem abstracts the file operations on segments, so that tests can inject faults.

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/internal/sys/dirpin"
+	"github.com/viewline/viewline/internal/base/sys/dirpin"
 )
 
 // Defaults and limits of a log.

@@ -1,6 +1,6 @@
 package wal
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The rules of the journal and the archive. Mutation tests disable them (docs/internals/MUTATIONS.md).
 const (

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
 )
 
 // MembersMax bounds the size of a group.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
 )
 
 // recovering1 is replica 1 of three, a backup of view 1, after a crash that left it a part of its log.

@@ -1,6 +1,6 @@
 package core
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The safety rules that protect committed operations. A mutation test disables one of them through Config.Omit and
 // checks that the resulting failure is detected (docs/internals/MUTATIONS.md).

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // Scenarios with a whole group, in addition to the scripts. TestCommitWithQuorum is in normal_test.go; the driver has

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
 )
 
 // The new primary chooses the longest of the logs with the largest last-normal view (VRR 4.2, step 3).

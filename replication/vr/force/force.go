@@ -10,7 +10,7 @@
 package force
 
 import (
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 

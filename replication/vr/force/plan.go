@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/viewline/viewline/internal/lineage/era"
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/lineage/era"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 

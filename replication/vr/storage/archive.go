@@ -4,7 +4,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/base/sys/diskspace"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 

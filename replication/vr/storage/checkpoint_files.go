@@ -7,7 +7,7 @@ import (
 	"io"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/sys/dirpin"
+	"github.com/viewline/viewline/internal/base/sys/dirpin"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"

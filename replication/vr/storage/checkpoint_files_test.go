@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/checkpoint/repair"
+	"github.com/viewline/viewline/internal/parts/checkpoint/repair"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/viewline/viewline/internal/sys/dirpin"
+	"github.com/viewline/viewline/internal/base/sys/dirpin"
 	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"

@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
 	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"

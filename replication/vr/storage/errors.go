@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/base/sys/diskspace"
 	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/checkpoint/filelink"
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
+	"github.com/viewline/viewline/internal/parts/checkpoint/filelink"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/force"

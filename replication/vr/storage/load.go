@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/viewline/viewline/internal/checkpoint/repair"
+	"github.com/viewline/viewline/internal/parts/checkpoint/repair"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )

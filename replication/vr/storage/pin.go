@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 
-	"github.com/viewline/viewline/internal/sys/dirpin"
+	"github.com/viewline/viewline/internal/base/sys/dirpin"
 	"github.com/viewline/viewline/replication/internal/filestore"
 )
 

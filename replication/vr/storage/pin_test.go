@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/testutil/pathtest"
+	"github.com/viewline/viewline/internal/testing/pathtest"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 

@@ -1,6 +1,6 @@
 package storage
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The rules for removing the files of checkpoints. Mutation tests disable them (docs/internals/MUTATIONS.md).
 const (

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/replication/internal/boltfile"
 	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"

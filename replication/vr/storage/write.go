@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/viewline/viewline/internal/health/diskwatch"
+	"github.com/viewline/viewline/internal/parts/health/diskwatch"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )

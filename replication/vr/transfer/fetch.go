@@ -3,7 +3,7 @@ package transfer
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 

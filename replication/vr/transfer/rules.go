@@ -1,6 +1,6 @@
 package transfer
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The safety rules of a checkpoint transfer. Mutation tests disable them (docs/internals/MUTATIONS.md), through the
 // omit.Set parameters of this package, which have no effect in a normal build.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 )
 
 // config describes the cluster and its load.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
 	"github.com/viewline/viewline/recipes/lease"
 )
 

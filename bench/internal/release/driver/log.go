@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
 )
 
 func main() {

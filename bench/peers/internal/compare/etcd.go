@@ -20,9 +20,9 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/sys/proc"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/sys/proc"
+	"github.com/viewline/viewline/internal/measure/benchload"
 )
 
 // members is the size of a peer's cluster, the same as that of a viewline group.

@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
 )
 
 // watchable is a store with a benchload.Watch.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/sys/proc"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/base/sys/proc"
+	"github.com/viewline/viewline/internal/measure/benchload"
 )
 
 // gateway is a store whose puts and gets use the system's HTTP gateway. Both systems get the same client: HTTP/1.1, with

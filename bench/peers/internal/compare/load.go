@@ -13,9 +13,9 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/hostload"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 )
 
 func treeOf(r benchload.Row) metadata.Tree {

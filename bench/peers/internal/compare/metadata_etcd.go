@@ -6,7 +6,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
+	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 )
 
 // runMetadata works like etcd's STM, which cannot scan. Unlike that, it sends no commit if there is nothing to write.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 )
 
 func TestEtcdPreventsWriteSkew(t *testing.T)     { requireNoWriteSkew(t, &Etcd{program: "etcd"}) }

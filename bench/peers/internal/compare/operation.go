@@ -3,7 +3,7 @@ package compare
 import (
 	"context"
 
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
 )
 
 // keysPerOperation returns how many keys to draw for an operation. If it is 0, fill is not needed.

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/alternate"
-	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/hostload"
+	"github.com/viewline/viewline/internal/measure/ratio"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // summary returns the figures of each load on both systems and their ratios, with a note for each run that had failed operations.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 func TestInsertInto(t *testing.T) {

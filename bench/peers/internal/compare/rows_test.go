@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
 )
 
 // The release comparison shares these rows. If one changes, its figures in docs/results must be measured again.

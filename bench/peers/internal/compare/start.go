@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/hostload"
 )
 
 // start starts a new cluster, writes all keys and connects the clients. It must not run concurrently with itself,

@@ -7,9 +7,9 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload/metadata"
+	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/recipes/queue"
 	"github.com/viewline/viewline/txn"
 )

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/viewline/viewline/bench/internal/runner"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // pairKey identifies a pair within a comparison.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/alternate"
-	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/hostload"
 )
 
 // suitsTurns reports whether a row can be measured in short turns. On hot keys, the peers retry a transaction until it

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/internal/testkit/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload"
 )
 
 func TestRowsWithRetriesOnHotKeysKeepWholeRuns(t *testing.T) {

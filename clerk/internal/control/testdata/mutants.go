@@ -1,6 +1,6 @@
 package control
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 type ruleSet = omit.Set
 

@@ -1,7 +1,7 @@
 package workset
 
 import (
-	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/txn"
 )
 

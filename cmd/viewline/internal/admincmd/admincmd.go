@@ -1,7 +1,7 @@
 // Package admincmd implements the commands that inspect and manage a cluster: status, health, nodes, plan, shard, txns,
 // hot, trace, member, transfer, upgrade, user, cert, backup, restore and revert. Each has a file of its name. They
-// parse flags and print results; the work is in internal/operator, internal/access/certs, internal/backup and package
-// revert.
+// parse flags and print results; the work is in internal/admin/operator, internal/parts/access/certs,
+// internal/admin/backup and package revert.
 package admincmd
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/admin/operator"
 )
 
 // app adds this package's commands to the shared state.

@@ -16,10 +16,10 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/backup/bucket"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/sys/diskspace"
+	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/admin/backup/bucket"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/base/sys/diskspace"
 )
 
 // locationHelp is the help text for the LOCATION argument.

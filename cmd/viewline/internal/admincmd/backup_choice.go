@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/admin/backup"
 	"github.com/viewline/viewline/txn"
 )
 

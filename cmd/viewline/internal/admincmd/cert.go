@@ -16,9 +16,9 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/access/certs"
-	"github.com/viewline/viewline/internal/access/enroll"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/node/server"
+	"github.com/viewline/viewline/internal/parts/access/certs"
+	"github.com/viewline/viewline/internal/parts/access/enroll"
 )
 
 // certFlags are the flags of the subcommands that create certificates.

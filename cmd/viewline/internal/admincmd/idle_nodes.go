@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/manage"
 )
 

@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/operator/storelayout"
-	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/server/provision"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/admin/operator/storelayout"
+	"github.com/viewline/viewline/internal/base/text/keytext"
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/node/provision"
 )
 
 // layoutForBackup returns the cluster's layout, or nil after a warning: a backup without it is better than none.

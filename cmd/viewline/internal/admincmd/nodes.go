@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/plan/planwire"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/parts/plan/planwire"
 	"github.com/viewline/viewline/manage"
 )
 

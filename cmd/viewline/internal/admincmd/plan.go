@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/text/groupname"
+	"github.com/viewline/viewline/internal/base/text/groupname"
 	"github.com/viewline/viewline/manage"
 )
 

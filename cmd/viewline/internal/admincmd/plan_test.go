@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/text/groupname"
+	"github.com/viewline/viewline/internal/base/text/groupname"
 	"github.com/viewline/viewline/manage"
 )
 

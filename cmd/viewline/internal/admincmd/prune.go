@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/admin/backup"
 )
 
 // retention has the flags that say which backups to keep.

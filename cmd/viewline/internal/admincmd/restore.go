@@ -15,13 +15,13 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/operator/storelayout"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/datadir"
-	"github.com/viewline/viewline/internal/server/provision"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/admin/operator/storelayout"
+	"github.com/viewline/viewline/internal/base/text/keytext"
+	"github.com/viewline/viewline/internal/node/datadir"
+	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/node/server"
 	"github.com/viewline/viewline/txn"
 )
 

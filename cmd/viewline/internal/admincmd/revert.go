@@ -20,8 +20,8 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/gateway"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
-	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 	"github.com/viewline/viewline/txn"
 )
 

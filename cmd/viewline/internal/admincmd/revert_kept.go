@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 )
 
 // listKept prints the keys that --only-missing leaves different from the old state.

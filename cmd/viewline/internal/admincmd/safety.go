@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/plan"
+	"github.com/viewline/viewline/internal/parts/plan"
 	"github.com/viewline/viewline/manage"
 )
 

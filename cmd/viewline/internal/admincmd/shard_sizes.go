@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/health/counters"
+	"github.com/viewline/viewline/internal/parts/health/counters"
 	"github.com/viewline/viewline/manage"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/admin/operator"
 )
 
 func TestStatusShowsCheckpointFetchProgress(t *testing.T) {

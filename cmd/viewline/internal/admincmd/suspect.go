@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/admin/backup"
 )
 
 const allowSuspectFlag = "allow-suspect"

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/operator/tracer"
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/admin/operator/tracer"
+	"github.com/viewline/viewline/internal/parts/trace"
 )
 
 var (

@@ -17,10 +17,10 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/parts/access/grants"
+	"github.com/viewline/viewline/internal/parts/route"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/ratio"
 )
 
 // The loads of `viewline bench backends`, as values of loadKnob. They differ in their callers.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/ratio"
 )
 
 // backendFigure is a row of the comparison.

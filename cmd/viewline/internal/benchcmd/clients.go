@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/bench/report"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/measure/benchcli"
 )
 
 // clientsExample shows the commands that benchmark an existing cluster from several processes.

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/ratio"
 )
 
 // conclusion says what the ratios of a sweep show. Its sentences choose among all of them, so their intervals are wider

@@ -11,9 +11,9 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/health/counters"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testkit/benchmode"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/measure/benchmode"
+	"github.com/viewline/viewline/internal/parts/health/counters"
 )
 
 // temporaryFlags configure a temporary cluster.

@@ -4,12 +4,12 @@ import (
 	"errors"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/backends"
 	"github.com/viewline/viewline/bench/report"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/testkit/benchcli"
+	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/internal/measure/benchcli"
 )
 
 // toolErrors returns the exit codes of the benchmarks' errors.

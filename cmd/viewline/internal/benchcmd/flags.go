@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/testkit/benchmode"
+	"github.com/viewline/viewline/internal/measure/benchmode"
 )
 
 // addSingle registers the flags of a single run: those of add, and one value each for --callers and --theta.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // lockingNote returns the terms and the stale reads of the runs with locks, or "" if there are none.

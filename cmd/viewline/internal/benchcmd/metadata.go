@@ -8,8 +8,8 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/testkit/benchload"
-	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
+	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 )
 
 const metadataKind = bench.Kind(benchload.Metadata)

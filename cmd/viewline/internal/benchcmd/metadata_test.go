@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // parseLoad returns the options that the flags of a run select.

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/backends"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/measure/backends"
 )
 
 // replicationFlags are the flags of `viewline bench replication`.

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/bench/backends"
-	"github.com/viewline/viewline/internal/hostload"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/internal/measure/hostload"
+	"github.com/viewline/viewline/internal/measure/ratio"
 )
 
 // writeReplication prints a warning if the machine was busy, and then a table and a sentence for each scenario.

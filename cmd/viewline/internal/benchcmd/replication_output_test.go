@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/bench/backends"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/measure/backends"
 )
 
 func replicationRuns(backend string, proposers int, rates ...float64) (records []backends.Record) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/ratio"
 )
 
 // openEndedRepeats is the default of --repeats with --precision or --budget.

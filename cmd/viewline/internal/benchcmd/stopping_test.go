@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/internal/testkit/ratio"
+	"github.com/viewline/viewline/internal/measure/ratio"
 )
 
 func parseStopping(arguments ...string) (*sweepFlags, error) {

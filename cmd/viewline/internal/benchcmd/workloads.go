@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/smallbank"
-	"github.com/viewline/viewline/bench/tpcc"
-	"github.com/viewline/viewline/internal/testkit/benchload/metadata"
+	"github.com/viewline/viewline/internal/measure/benchload/metadata"
+	"github.com/viewline/viewline/internal/measure/smallbank"
+	"github.com/viewline/viewline/internal/measure/tpcc"
 )
 
 // applyStandardWorkload selects a workload that is not built into package bench, and rejects the flags that it would

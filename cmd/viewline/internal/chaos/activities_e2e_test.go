@@ -17,11 +17,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/sys/fastio"
-	"github.com/viewline/viewline/internal/testkit/blocker"
-	"github.com/viewline/viewline/internal/testkit/progress"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/sys/fastio"
+	"github.com/viewline/viewline/internal/testing/blocker"
+	"github.com/viewline/viewline/internal/testing/progress"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/health/counters"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/parts/health/counters"
+	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 // The sizes of Options.Spill. Half of the memory is for the history, within which watchers must resume after a fault.

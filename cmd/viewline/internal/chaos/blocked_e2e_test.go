@@ -22,8 +22,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/testkit/blocker"
-	"github.com/viewline/viewline/internal/testkit/progress"
+	"github.com/viewline/viewline/internal/testing/blocker"
+	"github.com/viewline/viewline/internal/testing/progress"
 )
 
 var (
@@ -47,7 +47,7 @@ var (
 	numbersInPath = regexp.MustCompile(`[0-9a-f]{16,}|[0-9]+`)
 	closureSuffix = regexp.MustCompile(`(\.(func|deferwrap|gowrap)[0-9.]+|-range[0-9]+|-fm)+$`)
 	// taskStarters run the tasks of many others.
-	taskStarters = regexp.MustCompile(`internal/env\.|\(\*tasks\)\.start|guardedRegistrar|cli\.Run`)
+	taskStarters = regexp.MustCompile(`internal/base/env\.|\(\*tasks\)\.start|guardedRegistrar|cli\.Run`)
 )
 
 func kindOf(call blocker.Call) callKind {

@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/testkit/blocker"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/blocker"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // loadProgram returns the program of -binary, or builds one.

@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/mixed"
-	"github.com/viewline/viewline/internal/testkit/registers"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/verify/bank"
+	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/process"
+	"github.com/viewline/viewline/internal/verify/registers"
+	"github.com/viewline/viewline/internal/verify/workload"
 	"github.com/viewline/viewline/manage"
 )
 

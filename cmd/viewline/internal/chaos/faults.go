@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testkit/faultproxy"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/verify/faultproxy"
+	"github.com/viewline/viewline/internal/verify/process"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -15,9 +15,9 @@ import (
 	"syscall"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/testkit/machines"
+	"github.com/viewline/viewline/internal/verify/machines"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 const (

@@ -18,9 +18,9 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server/provision"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/verify/workload"
 	"github.com/viewline/viewline/manage"
 )
 

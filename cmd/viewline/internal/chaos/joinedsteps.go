@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/manage"
 )
 

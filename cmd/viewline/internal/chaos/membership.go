@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/text/groupname"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/text/groupname"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 // replaceFault replaces the member that pick returns, and injects a fault into the new replica or a remaining member.

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/verify/bank"
+	"github.com/viewline/viewline/internal/verify/workload"
 	"github.com/viewline/viewline/manage"
 )
 

@@ -17,9 +17,9 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/testkit/faultproxy"
-	"github.com/viewline/viewline/internal/testkit/namespaces"
+	"github.com/viewline/viewline/internal/verify/faultproxy"
+	"github.com/viewline/viewline/internal/verify/namespaces"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 // nodePort is the port of every node that has its own namespace.

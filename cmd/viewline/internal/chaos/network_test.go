@@ -14,9 +14,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/testkit/blocker"
-	"github.com/viewline/viewline/internal/testkit/faultproxy"
+	"github.com/viewline/viewline/internal/testing/blocker"
+	"github.com/viewline/viewline/internal/verify/faultproxy"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 func TestMain(m *testing.M) {

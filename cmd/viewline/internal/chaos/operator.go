@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/sys/proc"
-	"github.com/viewline/viewline/internal/text/groupname"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/base/sys/proc"
+	"github.com/viewline/viewline/internal/base/text/groupname"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 // commandTimeout is the --timeout of the commands.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 const testTimeout = 30 * time.Second

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 // The fault that makes a whole shard unavailable. It needs three shards, because a transaction on the healthy shards

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/verify/process"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

@@ -24,7 +24,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 var (

@@ -7,9 +7,9 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/mixed"
+	"github.com/viewline/viewline/internal/verify/bank"
+	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/process"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/verify/bank"
 )
 
 // Each shard has a share of the accounts, and the keys of the mixed workload lie on both sides of each boundary.

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/sys/proc"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/base/sys/proc"
 )
 
 // A kind of sick disk is "sick-OPERATIONS-SYMPTOM", such as sick-fsyncs-slow. strace injects it into the system calls

@@ -22,14 +22,14 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/health/counters"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testkit/model"
-	"github.com/viewline/viewline/internal/testkit/oldformat"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/health/counters"
+	"github.com/viewline/viewline/internal/testing/model"
+	"github.com/viewline/viewline/internal/testing/oldformat"
+	"github.com/viewline/viewline/internal/verify/process"
+	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 var (

@@ -22,11 +22,11 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/access/enroll"
-	"github.com/viewline/viewline/internal/access/forward"
-	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/logging/logqueue"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/base/logging/logqueue"
+	"github.com/viewline/viewline/internal/node/server"
+	"github.com/viewline/viewline/internal/parts/access/enroll"
+	"github.com/viewline/viewline/internal/parts/access/forward"
+	"github.com/viewline/viewline/internal/parts/access/grants"
 )
 
 // DefaultCoordinators returns the default of --coordinators: the addresses in examples/cluster.toml. `viewline start`

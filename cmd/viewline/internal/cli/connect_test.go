@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/testutil/memnet"
+	"github.com/viewline/viewline/internal/node/server"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/testing/memnet"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

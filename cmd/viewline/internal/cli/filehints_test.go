@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/node/config"
 )
 
 func TestHintsForAnUnwritableDirectory(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/node/config"
 )
 
 // EnvName returns the name of a flag's environment variable: VIEWLINE_ and the flag's name.

@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
+	"github.com/viewline/viewline/internal/parts/access/grants"
 	"github.com/viewline/viewline/keys"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/viewline/viewline/internal/operator/storelayout"
-	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/admin/operator/storelayout"
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/node/provision"
 )
 
 // AddLayoutFlags adds the flags that describe a new store, and returns their names.

@@ -13,7 +13,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
 
-	"github.com/viewline/viewline/internal/backup/listing"
+	"github.com/viewline/viewline/internal/admin/backup/listing"
 )
 
 // WriteJSON prints a value as indented JSON.

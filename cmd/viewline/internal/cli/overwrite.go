@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/access/certs"
+	"github.com/viewline/viewline/internal/parts/access/certs"
 )
 
 // RefuseOverwrite fails if an output path, which may be empty, is the same file as one of the command's inputs, also

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/parts/route"
 )
 
 // placementListMax is the maximum number of ranges, and of pins, that Placement.Text lists.

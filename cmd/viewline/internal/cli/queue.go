@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/viewline/viewline/internal/logging/logqueue"
+	"github.com/viewline/viewline/internal/base/logging/logqueue"
 )
 
 // queuedOutput is standard output behind a queue.

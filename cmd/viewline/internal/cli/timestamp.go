@@ -12,7 +12,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
-	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/admin/backup"
 	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/txn"
 )

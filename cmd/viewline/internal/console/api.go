@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/viewline/viewline/internal/trace"
-	"github.com/viewline/viewline/sim/cluster"
+	"github.com/viewline/viewline/internal/parts/trace"
+	"github.com/viewline/viewline/internal/verify/sim/cluster"
 )
 
 const (

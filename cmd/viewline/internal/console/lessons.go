@@ -3,7 +3,7 @@ package console
 import (
 	"time"
 
-	"github.com/viewline/viewline/sim/cluster"
+	"github.com/viewline/viewline/internal/verify/sim/cluster"
 )
 
 // Lesson is a guided run of the playground. The script of a step has the lesson's Shards and Replicas, the actions of

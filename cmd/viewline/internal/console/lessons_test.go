@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/trace"
-	"github.com/viewline/viewline/sim/cluster"
+	"github.com/viewline/viewline/internal/parts/trace"
+	"github.com/viewline/viewline/internal/verify/sim/cluster"
 )
 
 // played is the result of a lesson's step.

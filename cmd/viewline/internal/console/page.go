@@ -9,7 +9,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/parts/trace"
 )
 
 //go:embed page

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
-	"github.com/viewline/viewline/internal/sys/httplimit"
+	"github.com/viewline/viewline/internal/base/sys/httplimit"
 )
 
 const (

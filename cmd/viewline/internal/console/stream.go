@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/console/live"
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/parts/trace"
 )
 
 // faultsMax is the number of the demo's faults that a new stream receives.

@@ -16,8 +16,8 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/console"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/trace"
-	"github.com/viewline/viewline/sim/cluster"
+	"github.com/viewline/viewline/internal/parts/trace"
+	"github.com/viewline/viewline/internal/verify/sim/cluster"
 )
 
 const help = `Serve a web console that shows health, replication, transactions and hot keys. It has four sources:

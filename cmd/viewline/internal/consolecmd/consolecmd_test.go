@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/trace"
-	"github.com/viewline/viewline/sim/cluster"
+	"github.com/viewline/viewline/internal/parts/trace"
+	"github.com/viewline/viewline/internal/verify/sim/cluster"
 )
 
 func TestALongSeedIsReplayedUpToTheLimit(t *testing.T) {

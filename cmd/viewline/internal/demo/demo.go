@@ -12,11 +12,11 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/backup/listing"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/admin/backup/listing"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/verify/bank"
+	"github.com/viewline/viewline/internal/verify/process"
+	"github.com/viewline/viewline/internal/verify/workload"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -12,12 +12,12 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/cmd/viewline/internal/console"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/workload"
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/trace"
+	"github.com/viewline/viewline/internal/verify/bank"
+	"github.com/viewline/viewline/internal/verify/process"
+	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 // The load of an interactive demo.

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/backup/listing"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/admin/backup/listing"
+	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 // mover is a workload that renames directories of a Mirror back and forth. Each client has its own share of the moves.

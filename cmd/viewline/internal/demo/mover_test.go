@@ -12,8 +12,8 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/backup/listing"
-	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/internal/admin/backup/listing"
+	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 func TestMover(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/backup/listing"
-	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/admin/backup/listing"
+	"github.com/viewline/viewline/internal/verify/bank"
 )
 
 // Options configure a demo.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/verify/process"
 )
 
 var benchLines = flag.String("lines", "100000 1000000", "the file sizes of BenchmarkImport")

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/viewline/viewline/internal/text/textfile"
+	"github.com/viewline/viewline/internal/base/text/textfile"
 )
 
 const (

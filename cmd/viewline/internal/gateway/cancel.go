@@ -3,7 +3,7 @@ package gateway
 import (
 	"net/http"
 
-	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // A refusal, such as an overload or a missing grant, is not recorded, because clients retry it with the same

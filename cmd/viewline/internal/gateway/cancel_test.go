@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

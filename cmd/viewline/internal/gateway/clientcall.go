@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 const (

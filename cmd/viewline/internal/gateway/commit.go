@@ -12,8 +12,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/text/script"
+	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/parts/script"
 	"github.com/viewline/viewline/txn"
 )
 

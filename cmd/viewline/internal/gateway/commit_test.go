@@ -14,8 +14,8 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testkit/oldformat"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/oldformat"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/testkit/failcall"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/testing/failcall"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // A page is complete or an error, and the same request then continues the scan at its timestamp.

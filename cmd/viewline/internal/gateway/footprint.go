@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/callopt"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // footprint has the keys and ranges whose shards a request needs.

@@ -33,10 +33,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/logging/lograte"
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/base/logging/lograte"
+	"github.com/viewline/viewline/internal/parts/access/grants"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // The defaults of Options.

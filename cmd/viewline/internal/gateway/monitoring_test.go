@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/console/live"
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/parts/trace"
 )
 
 // sumMetric returns the sum of all series of a metric.

@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/access/certs"
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/parts/access/certs"
 )
 
 // readyTimeout limits a readiness check. It is below the default timeout of a Kubernetes probe.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testutil/memnet"
+	"github.com/viewline/viewline/internal/testing/memnet"
 )
 
 func TestAGatewayIsReadyWhileItReachesANode(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/sys/httplimit"
+	"github.com/viewline/viewline/internal/base/sys/httplimit"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/text/script"
+	"github.com/viewline/viewline/internal/parts/script"
 	"github.com/viewline/viewline/txn"
 )
 

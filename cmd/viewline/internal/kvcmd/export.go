@@ -15,9 +15,9 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
-	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/sys/dirpin"
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/base/sys/dirpin"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
 	"github.com/viewline/viewline/txn"
 )
 

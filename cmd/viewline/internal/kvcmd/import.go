@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
 	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/cmd/viewline/internal/staged"
-	"github.com/viewline/viewline/internal/backup/bulk"
+	"github.com/viewline/viewline/internal/admin/backup/bulk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/txn"
 )

@@ -12,8 +12,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/backup/listing"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/admin/backup/listing"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 )
 
 // hintResumeLoad is the hint after an interrupted load or verify.

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/timeouts"
-	"github.com/viewline/viewline/internal/health/counters"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/parts/health/counters"
+	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/txn"
 )
 

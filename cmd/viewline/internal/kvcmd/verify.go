@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/viewline/viewline/internal/backup/listing"
+	"github.com/viewline/viewline/internal/admin/backup/listing"
 )
 
 func (a *app) verifyCommand() *cobra.Command {

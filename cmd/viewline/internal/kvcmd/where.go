@@ -8,7 +8,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/text/groupname"
+	"github.com/viewline/viewline/internal/base/text/groupname"
 )
 
 func (a *app) whereCommand() *cobra.Command {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/callopt"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/txn"
 )
 

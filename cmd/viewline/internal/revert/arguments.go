@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 )
 
 // PrefixArguments returns the shell words that select the range of a prefix in viewline revert.

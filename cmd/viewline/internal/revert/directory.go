@@ -12,8 +12,8 @@ import (
 	"path/filepath"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/sys/dirpin"
-	"github.com/viewline/viewline/internal/sys/fsutil"
+	"github.com/viewline/viewline/internal/base/sys/dirpin"
+	"github.com/viewline/viewline/internal/base/sys/fsutil"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/admin/backup"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/txn"
 )

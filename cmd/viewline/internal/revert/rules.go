@@ -1,6 +1,6 @@
 package revert
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The rules of a revert. A test disables each to show that it is necessary.
 const (

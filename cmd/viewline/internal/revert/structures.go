@@ -11,7 +11,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/linked"
-	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/admin/backup"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/txn"
 )

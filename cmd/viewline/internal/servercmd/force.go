@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/server/provision"
-	"github.com/viewline/viewline/internal/text/groupname"
+	"github.com/viewline/viewline/internal/base/text/groupname"
+	"github.com/viewline/viewline/internal/node/provision"
 )
 
 // errNotForced means that force is needed, but --accept-loss was not given.

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/gateway"
 	"github.com/viewline/viewline/cmd/viewline/internal/threads"
-	"github.com/viewline/viewline/internal/server/budget"
+	"github.com/viewline/viewline/internal/node/budget"
 )
 
 // idempotencyPrefixMax leaves room in a key for the user and the idempotency key.

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/viewline/viewline/internal/operator/storelayout"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/admin/operator/storelayout"
+	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/node/server"
 )
 
 // warnOfIgnoredFlags compares the explicit layout flags with a store that they have not created. That takes a cluster

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/node/server"
 )
 
 // waitingGrace is how long a starting node waits for others before it says why.

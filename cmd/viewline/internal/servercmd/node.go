@@ -19,9 +19,9 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/threads"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/budget"
-	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/node/budget"
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/node/server"
 )
 
 // nodeFlags are the flags that override the node.toml files of a node's replicas.

@@ -1,6 +1,6 @@
 // Package servercmd implements the commands that create and run nodes: start, init, force, gateway, and node with
 // its single-replica forms coordinator and shardserver. They parse flags and print instructions; the work is in
-// internal/server and cmd/viewline/internal/gateway. This file builds the command lines that those instructions
+// internal/node/server and cmd/viewline/internal/gateway. This file builds the command lines that those instructions
 // contain.
 package servercmd
 
@@ -12,8 +12,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
+	"github.com/viewline/viewline/internal/node/config"
 )
 
 // app adds this package's commands to the shared state.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/consolecmd"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/node/server"
 )
 
 // storeConsole is the --console of start.

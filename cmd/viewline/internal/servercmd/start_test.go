@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/admin/operator"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/node/server"
 )
 
 func TestStartListensOnTheDefaultCoordinatorAddress(t *testing.T) {

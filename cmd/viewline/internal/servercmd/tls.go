@@ -8,11 +8,11 @@ import (
 	"runtime"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/access/certs"
-	"github.com/viewline/viewline/internal/access/enroll"
-	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/server/provision"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
+	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/node/server"
+	"github.com/viewline/viewline/internal/parts/access/certs"
+	"github.com/viewline/viewline/internal/parts/access/enroll"
 )
 
 // withTLS adds --token-file or --identity to the options of the node. A user's identity may be in the environment for other

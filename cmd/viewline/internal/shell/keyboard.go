@@ -8,7 +8,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/base/env"
 )
 
 const (

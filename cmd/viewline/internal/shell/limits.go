@@ -3,7 +3,7 @@ package shell
 import (
 	"errors"
 
-	"github.com/viewline/viewline/internal/text/script"
+	"github.com/viewline/viewline/internal/parts/script"
 	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
 )

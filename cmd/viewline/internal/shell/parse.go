@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/text/script"
+	"github.com/viewline/viewline/internal/parts/script"
 )
 
 // mode selects the verbs. Keys and trees need separate modes, because `get word` is valid for one and malformed for

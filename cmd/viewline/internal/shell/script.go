@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/text/script"
+	"github.com/viewline/viewline/internal/parts/script"
 )
 
 // Limits of all scripts and the file of --expect together, which are held in memory.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/sorter"
-	"github.com/viewline/viewline/internal/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/keytext"
 	"github.com/viewline/viewline/keys"
 )
 

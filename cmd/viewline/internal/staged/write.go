@@ -12,8 +12,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/linked"
-	"github.com/viewline/viewline/internal/backup"
-	"github.com/viewline/viewline/internal/backup/bulk"
+	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/admin/backup/bulk"
 	"github.com/viewline/viewline/txn"
 )
 

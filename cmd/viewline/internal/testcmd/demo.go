@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/consolecmd"
 	"github.com/viewline/viewline/cmd/viewline/internal/demo"
-	"github.com/viewline/viewline/internal/backup/listing"
+	"github.com/viewline/viewline/internal/admin/backup/listing"
 )
 
 func (a *app) demoCommand() *cobra.Command {

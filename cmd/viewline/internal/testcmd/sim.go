@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/sim/cluster"
-	"github.com/viewline/viewline/sim/group"
+	"github.com/viewline/viewline/internal/verify/sim/cluster"
+	"github.com/viewline/viewline/internal/verify/sim/group"
 )
 
 // errSimulation means that a simulation violated a guarantee, or committed nothing that could be checked.

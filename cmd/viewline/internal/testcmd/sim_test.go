@@ -7,11 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/testutil"
+	"github.com/viewline/viewline/internal/verify/sim/cluster"
+	"github.com/viewline/viewline/internal/verify/sim/group"
 	"github.com/viewline/viewline/replication/vr/core"
-	"github.com/viewline/viewline/sim/cluster"
-	"github.com/viewline/viewline/sim/group"
 	"github.com/viewline/viewline/txn/terminate"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/chaos"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/demo"
-	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/mixed"
-	"github.com/viewline/viewline/internal/testkit/registers"
+	"github.com/viewline/viewline/internal/verify/bank"
+	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/registers"
 )
 
 // app adds this package's commands to the shared state.

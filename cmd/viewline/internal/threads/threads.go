@@ -13,7 +13,7 @@ import (
 	"runtime/metrics"
 	"time"
 
-	"github.com/viewline/viewline/internal/sys/platform"
+	"github.com/viewline/viewline/internal/base/sys/platform"
 )
 
 const (

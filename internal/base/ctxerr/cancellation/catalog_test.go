@@ -118,12 +118,12 @@ func namesOf(errs ...error) (names []string) {
 }
 
 // isExempt reports whether a call belongs to a tool that starts processes or a simulator, or needs real sockets. For
-// those, only TestCausesAreFiltered in internal/testutil/archtest checks the rule.
+// those, only TestCausesAreFiltered in internal/testing/archtest checks the rule.
 func isExempt(call string) bool {
 	if call == "clerk.CanRetry" { // it returns no error
 		return true
 	}
-	return regexp.MustCompile(`^(sim/|cluster/process\.|bench/|replication/replicationtest\.|bench\.(Start|Echo))`).MatchString(call)
+	return regexp.MustCompile(`^(bench/|replication/replicationtest\.|bench\.(Start|Echo))`).MatchString(call)
 }
 
 // publicCalls returns the exported functions and methods that take a context and have a result, as api/*.txt names them.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/placement"
-	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"

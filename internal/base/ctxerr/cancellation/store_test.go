@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testutil/memnet"
+	"github.com/viewline/viewline/internal/testing/memnet"
 	"github.com/viewline/viewline/recipes/counter"
 	"github.com/viewline/viewline/recipes/election"
 	"github.com/viewline/viewline/recipes/lease"

@@ -1,6 +1,6 @@
 package core
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 // The rules that make the register linearizable and live. Tests disable each of them.
 const (

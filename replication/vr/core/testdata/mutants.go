@@ -1,6 +1,6 @@
 package core
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 func (r *Replica) omits(rule omit.Rule) bool { return r != nil && r.config.Omit.Has(rule) }
 

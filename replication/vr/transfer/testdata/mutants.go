@@ -1,6 +1,6 @@
 package transfer
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 func (f *Fetch) omits(rule omit.Rule) bool { return f.omitted.Has(rule) }
 

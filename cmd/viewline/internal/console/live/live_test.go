@@ -14,10 +14,10 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/access/certs"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/parts/access/certs"
+	"github.com/viewline/viewline/internal/parts/trace"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/keys"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/manage"
 )
 

@@ -14,11 +14,11 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/admin/operator/tracer"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/operator/tracer"
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/trace"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/health/counters"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/parts/health/counters"
+	"github.com/viewline/viewline/internal/parts/trace"
 )
 
 // Summary is the state of a cluster at one poll. It is immutable.

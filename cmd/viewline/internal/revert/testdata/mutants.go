@@ -1,6 +1,6 @@
 package revert
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 func (o *Options) SetOmitted(rules omit.Set) { o.omitted = rules }
 

@@ -1,6 +1,6 @@
 package core
 
-import "github.com/viewline/viewline/internal/omit"
+import "github.com/viewline/viewline/internal/base/omit"
 
 func (m *Member) SetOmitted(set omit.Set) { m.omitted = set }
 

@@ -1,9 +1,0 @@
-package check
-
-import (
-	"testing"
-
-	"github.com/viewline/viewline/internal/testutil"
-)
-
-func TestMain(m *testing.M) { testutil.Main(m) }

@@ -1,0 +1,169 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/parts/lineage"
+	"github.com/viewline/viewline/internal/parts/route"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+const (
+	// termsTimeout limits one request for terms, so that the next one uses a newer map.
+	termsTimeout = 5 * time.Second
+	// The pause between these requests doubles from termsPauseMin to termsPauseMax.
+	termsPauseMin = 10 * time.Millisecond
+	termsPauseMax = 200 * time.Millisecond
+)
+
+// ErrRolledBack means that a shard has returned to an earlier state, or cannot show that it has not.
+var ErrRolledBack = errors.New("backup: a shard may have lost writes")
+
+var (
+	// errUnidentified is the ErrRolledBack of a history that has no identity.
+	errUnidentified = fmt.Errorf("%w", ErrRolledBack)
+	errUnresolved   = errors.New("backup: the timestamp is not resolved yet")
+)
+
+// anchor identifies the history of all keys up to a timestamp, by the terms that have resolved it; see package lineage.
+// Whatever is read up to that timestamp, between taking an anchor and verifying it, belongs to that history.
+type anchor struct {
+	at txn.Timestamp
+	// terms are hexadecimal IDs, ascending. Without any, the history is not identified, and the anchor verifies nothing.
+	terms []string
+}
+
+// firstAnchor returns the anchor of a timestamp, which has no terms if a shard does not record them.
+func firstAnchor(ctx context.Context, c *clerk.Clerk, at txn.Timestamp) (anchor, error) {
+	terms, err := awaitTerms(ctx, c, at, 0)
+	if errors.Is(err, errUnidentified) {
+		err = nil
+	}
+	return anchor{at: at, terms: terms}, err
+}
+
+// verify returns an ErrRolledBack unless the cluster still has the anchor's history.
+func (a anchor) verify(ctx context.Context, c *clerk.Clerk) error {
+	if len(a.terms) == 0 {
+		return nil
+	}
+	terms, err := awaitTerms(ctx, c, a.at, a.at)
+	if err == nil && !slices.Equal(terms, a.terms) {
+		return fmt.Errorf("%w: the history up to %s has changed", ErrRolledBack, timeOf(a.at).Format(TimeLayout))
+	}
+	return err
+}
+
+// advance returns the anchor of a later timestamp in the same history. It verifies the old anchor last, so that no
+// loss can fall between the two.
+func (a anchor) advance(ctx context.Context, c *clerk.Clerk, to txn.Timestamp) (anchor, error) {
+	if len(a.terms) == 0 || to == a.at {
+		return anchor{at: to, terms: a.terms}, nil
+	}
+	terms, err := awaitTerms(ctx, c, to, a.at)
+	if err == nil {
+		err = a.verify(ctx, c)
+	}
+	if err != nil {
+		return a, err
+	}
+	return anchor{at: to, terms: terms}, nil
+}
+
+// awaitTerms returns the terms of a timestamp, once all shards have resolved it. issued is a timestamp that the
+// coordinator is known to have issued.
+func awaitTerms(ctx context.Context, c *clerk.Clerk, at, issued txn.Timestamp) ([]string, error) {
+	began := time.Now()
+	for pause := termsPauseMin; ; pause = min(2*pause, termsPauseMax) {
+		terms, failure := askTerms(ctx, route.Of(c), at)
+		if failure == nil {
+			return terms, nil
+		}
+		if _, err := timestampAbove(ctx, c, issued); err != nil { // also if the clerk cannot work any more
+			return nil, err
+		}
+		if errors.Is(failure, errUnidentified) {
+			return nil, failure
+		}
+		if time.Since(began) > stallTimeout {
+			return nil, fmt.Errorf("%w: %s", errStalled, failure.Error())
+		}
+		if err := env.Sleep(ctx, env.Machine(), pause); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// timestampAbove returns a new timestamp, or an ErrRolledBack if that is not above one that was issued before.
+func timestampAbove(ctx context.Context, c *clerk.Clerk, issued txn.Timestamp) (txn.Timestamp, error) {
+	now, err := timestamp(ctx, c)
+	if err == nil && now <= issued {
+		return 0, fmt.Errorf("%w: the timestamps have gone back from %s to %s",
+			ErrRolledBack, timeOf(issued).Format(TimeLayout), timeOf(now).Format(TimeLayout))
+	}
+	return now, err
+}
+
+// askTerms asks all serving shards of one map, whose shares ensure that they answer for every key.
+func askTerms(ctx context.Context, router *route.Router, at txn.Timestamp) ([]string, error) {
+	current := router.Map()
+	shards := current.Serving()
+	terms, failures := make([][]string, len(shards)), make([]error, len(shards))
+	var asking sync.WaitGroup
+	for i, shard := range shards {
+		request := &pb.TermsRequest{Timestamp: uint64(at), Share: current.Share(shard)}
+		asking.Go(func() { terms[i], failures[i] = askShard(ctx, router, shard, request) })
+	}
+	asking.Wait()
+	for _, failure := range failures {
+		if errors.Is(failure, errUnidentified) {
+			return nil, failure
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(terms...)))), errors.Join(failures...)
+}
+
+func askShard(ctx context.Context, router *route.Router, shard txn.ShardID, request *pb.TermsRequest) ([]string, error) {
+	response, err := router.Do(ctx, route.Call{
+		Group: uint32(shard), Request: &pb.Request{Body: &pb.Request_Terms{Terms: request}},
+		Deadline: time.Now().Add(termsTimeout), Resend: true,
+	})
+	ids := response.GetTerms().GetIds()
+	switch {
+	case lacksTerms(err):
+		return nil, fmt.Errorf("%w: shard %d does not record its history until you upgrade its nodes and run "+
+			"`viewline upgrade`", errUnidentified, shard)
+	case err != nil:
+		return nil, err
+	case !response.GetTerms().GetResolved():
+		return nil, errUnresolved
+	case len(ids) == 0 || slices.Contains(ids, lineage.Unknown):
+		return nil, fmt.Errorf("%w: shard %d has no record of its history at %s",
+			errUnidentified, shard, timeOf(txn.Timestamp(request.GetTimestamp())).Format(TimeLayout))
+	}
+	terms := make([]string, len(ids))
+	for i, id := range ids {
+		terms[i] = fmt.Sprintf("%016x", id)
+	}
+	return terms, nil
+}
+
+// lacksTerms reports whether a shard's error means that it records no terms. Releases before 1.2.0 call the request
+// invalid or, with TLS, deny it. A node of any release may not know a new token yet.
+func lacksTerms(err error) bool {
+	if refusal, ok := errors.AsType[*route.Error](err); ok && refusal.Unauthenticated {
+		return false
+	}
+	return errors.Is(err, route.ErrVersion) || errors.Is(err, route.ErrInvalidArgument) ||
+		errors.Is(err, route.ErrDenied)
+}
+
+func timeOf(ts txn.Timestamp) time.Time { return time.UnixMilli(int64(ts.Millis())).UTC() }

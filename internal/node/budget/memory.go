@@ -1,0 +1,205 @@
+// Package budget divides the memory and the free disk space of a node among its replicas. Each replica opens an account
+// with Memory, and each durable shard one with Disk. All types are safe for concurrent use, and call no other code while
+// they hold a lock.
+package budget
+
+import (
+	"cmp"
+	"log/slog"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/parts/health/counters"
+)
+
+// MemoryInterval is how often the limits follow the process's memory and the shards' data.
+const MemoryInterval = time.Second
+
+const (
+	// The logs take a further 1/logShare of the budget, in equal parts of at least logBytesMin.
+	logShare, logBytesMin = 4, 2 << 20
+	// programBytes is the resident memory of the program's code, which Go's limit does not cover.
+	programBytes = 32 << 20
+	// workingBytesMin is the memory for the program, requests in flight, checkpoints in progress and garbage. Most of
+	// that does not shrink with the machine.
+	workingBytesMin = 128 << 20
+)
+
+// MemoryOptions are the arguments of NewMemory. The zero value is valid.
+type MemoryOptions struct {
+	// Budget replaces the shards' part of the process's memory, in tests.
+	Budget int64
+	// SetGoLimit, if set, receives Go's soft memory limit whenever that should change.
+	SetGoLimit func(int64) int64
+	// LimitsNewShards is set if the node may get shards later, and they would have a memory limit.
+	LimitsNewShards bool
+}
+
+// Memory is the memory of a node.
+type Memory struct {
+	options MemoryOptions
+	// process and goLimit are as of the last Measure, and warnedShards as of the last WarnOfTooManyShards.
+	process, goLimit, warnedShards atomic.Int64
+
+	mu       sync.Mutex
+	accounts []*MemoryAccount // replaced, but never modified
+}
+
+// MemoryAccount is the part of one replica, whether or not that is open.
+type MemoryAccount struct {
+	memory  *Memory
+	setting config.Size
+	// isShard is false for the coordinator and for a witness.
+	isShard bool
+	// dataBytes is the live data in memory, as last seen by Divide or LoadShare.
+	dataBytes atomic.Int64
+}
+
+// NewMemory returns a Memory without accounts. Its size is unknown until Measure.
+func NewMemory(options MemoryOptions) *Memory { return &Memory{options: options} }
+
+// Open adds a replica.
+func (m *Memory) Open(cfg *config.NodeConfig) *MemoryAccount {
+	a := &MemoryAccount{memory: m, setting: cfg.Memory}
+	a.isShard = cfg.Group != config.CoordinatorGroup && !config.IsWitness(cfg)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.accounts = append(slices.Clone(m.accounts), a)
+	return a
+}
+
+// Close removes the replica.
+func (a *MemoryAccount) Close() {
+	m := a.memory
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.accounts = slices.DeleteFunc(slices.Clone(m.accounts), func(other *MemoryAccount) bool { return other == a })
+}
+
+func (m *Memory) all() []*MemoryAccount {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.accounts
+}
+
+// Measure reads the process's memory, and adjusts Go's limit.
+func (m *Memory) Measure() {
+	measureMemory(&m.process)
+	if m.options.SetGoLimit == nil {
+		return
+	}
+	limit := int64(math.MaxInt64)
+	if memory := m.Limit(); memory > 0 {
+		limit = max(memory/5*4-programBytes, memory/2)
+	}
+	if m.goLimit.Swap(limit) != limit { // a change stops the world
+		m.options.SetGoLimit(limit)
+	}
+}
+
+// total returns the process's memory, or 0 if that is unknown.
+func (m *Memory) total() int64 { return cmp.Or(2*m.options.Budget, m.process.Load()) }
+
+// Limit returns the memory to which the node keeps, or 0. A node whose replicas have no memory limit keeps to none:
+// they may need more, and would only be slowed down. A node without a shard counts the one that it would get.
+func (m *Memory) Limit() int64 {
+	hasLimit := func(a *MemoryAccount) bool { return a.setting != 0 }
+	if slices.ContainsFunc(m.all(), hasLimit) || (m.options.LimitsNewShards && m.Shards() == 0) {
+		return m.total()
+	}
+	return 0
+}
+
+// Budget returns what the shards with config.MemoryAuto share, or 0 if the memory is unknown.
+func (m *Memory) Budget() int64 { return cmp.Or(m.options.Budget, budgetOf(m.process.Load())) }
+
+// budgetOf returns the shards' part of the memory: a half, or down to a quarter if that would leave less than
+// workingBytesMin. The logs and the caches together take half as much as the shards.
+func budgetOf(memory int64) int64 {
+	return max(min(memory/2, (memory-workingBytesMin)*2/3), memory/4)
+}
+
+// Shards returns the number of replicas that have the state of a shard.
+func (m *Memory) Shards() (shards int64) {
+	for _, a := range m.all() {
+		if a.isShard {
+			shards++
+		}
+	}
+	return shards
+}
+
+// EqualShare returns an equal part of the budget for each shard.
+func (m *Memory) EqualShare() int64 { return m.Budget() / max(m.Shards(), 1) }
+
+// LogBytesMax returns the memory for the log of each shard, or 0 if the budget is unknown.
+func (m *Memory) LogBytesMax() int64 {
+	if share := m.EqualShare(); share > 0 {
+		return max(share/logShare, logBytesMin)
+	}
+	return 0
+}
+
+// OfShards returns the sum of the shards' memory limits, from which the caches of spilled shards are sized.
+func (m *Memory) OfShards() int64 {
+	var fixed, shared int64
+	for _, a := range m.all() {
+		switch {
+		case !a.isShard:
+		case a.setting > 0:
+			fixed += int64(a.setting)
+		default:
+			shared = m.Budget()
+		}
+	}
+	return minLimit(fixed+shared, m.Budget())
+}
+
+// WarnOfTooManyShards warns, once for each number of shards, if their logs cannot keep to the budget.
+func (m *Memory) WarnOfTooManyShards(logger *slog.Logger) {
+	shards := m.Shards()
+	memory := m.total()
+	needed := shards * 2 * logShare * logBytesMin
+	if m.warnedShards.Swap(shards) != shards && memory > 0 && memory < needed {
+		logger.Warn("this node has too little memory for its shards, and may exceed it under load",
+			"shards", shards, "memory", config.Size(memory>>20<<20), "needed", config.Size(needed))
+	}
+}
+
+// LoadShare records the live data of a replica that is loading a checkpoint, and returns what the others leave of the
+// budget. They may be loading too. Like a spilled shard, each gets at least half of an equal part.
+func (a *MemoryAccount) LoadShare(dataBytes int64) int64 {
+	a.dataBytes.Store(dataBytes)
+	free := a.memory.Budget()
+	for _, other := range a.memory.all() {
+		if other != a {
+			free -= other.dataBytes.Load()
+		}
+	}
+	return max(free, a.memory.EqualShare()/2)
+}
+
+// OpenShard is a shard's input to Divide.
+type OpenShard struct {
+	Account  *MemoryAccount
+	Counters counters.Shard
+	// SetShare receives the result.
+	SetShare func(bytes int64)
+}
+
+// Divide gives each open shard its share of the budget; see divideMemory.
+func (m *Memory) Divide(shards []OpenShard) {
+	uses := make([]memoryUse, len(shards))
+	for i := range shards {
+		account := shards[i].Account
+		uses[i] = memoryUseOf(account.setting, shards[i].Counters)
+		account.dataBytes.Store(uses[i].data)
+	}
+	for i, share := range divideMemory(m.Budget(), uses) {
+		shards[i].SetShare(share)
+	}
+}

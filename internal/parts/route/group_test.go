@@ -1,0 +1,376 @@
+package route
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/base/timeouts"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+func members() group { return group{members: []string{"a", "b", "c"}} }
+
+func primaryAt(epoch, view uint64, address string) Primary {
+	return Primary{Group: 1, Epoch: epoch, View: view, Replica: 9, Address: address}
+}
+
+func TestGroupChoosesThePrimaryElseRoundRobin(t *testing.T) {
+	g := members()
+	require.Equal(t, "a", g.choose())
+	g.failed("b")
+	require.Equal(t, "a", g.choose(), "no request was sent to b, so its failure changes nothing")
+	g.failed("a")
+	g.failed("a")
+	require.Equal(t, "b", g.choose(), "repeated failures of one address advance by only one member")
+	g.failed("b")
+	g.failed("c")
+	require.Equal(t, "a", g.choose(), "the choice wraps around")
+	require.True(t, g.learn(primaryAt(0, 4, "b")))
+	require.Equal(t, "b", g.choose())
+	g.failed("b")
+	require.Equal(t, "a", g.choose(), "a failed primary is not retried immediately")
+	g.served("c")
+	require.Equal(t, "c", g.choose())
+}
+
+func TestGroupNewestViewWins(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		known     Primary
+		announced Primary
+		update    bool
+		asked     string
+	}{
+		{"first", Primary{}, primaryAt(0, 0, "b"), true, "b"},
+		{"later view", primaryAt(1, 4, "a"), primaryAt(1, 5, "b"), true, "b"},
+		{"earlier view", primaryAt(1, 4, "a"), primaryAt(1, 3, "b"), false, "a"},
+		{"later epoch", primaryAt(1, 4, "a"), primaryAt(2, 1, "b"), true, "b"},
+		{"earlier epoch", primaryAt(2, 1, "a"), primaryAt(1, 9, "b"), false, "a"},
+		{"the same", primaryAt(1, 4, "a"), primaryAt(1, 4, "a"), false, "a"},
+		{"without an address", primaryAt(1, 4, "a"), primaryAt(1, 5, ""), false, "a"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			g := members()
+			g.primary = c.known
+			require.Equal(t, c.update, g.learn(c.announced))
+			require.Equal(t, c.asked, g.choose())
+		})
+	}
+}
+
+func TestGroupStaleUpdateDoesNotClearASuspicion(t *testing.T) {
+	g := members()
+	g.learn(primaryAt(1, 4, "b"))
+	g.failed("b")
+	require.False(t, g.learn(primaryAt(1, 4, "b")))
+	require.Equal(t, "a", g.choose())
+	require.True(t, g.learn(primaryAt(1, 5, "b")))
+	require.Equal(t, "b", g.choose())
+}
+
+func TestGroupRedirects(t *testing.T) {
+	to := func(epoch, view uint64, address string) Primary {
+		return Primary{Epoch: epoch, View: view, Address: address}
+	}
+	for _, c := range []struct {
+		name      string
+		known     Primary
+		suspect   bool
+		from      string
+		announced Primary
+		follow    string
+		update    bool
+		asked     string
+	}{
+		{"to the first primary known", Primary{}, false, "a", to(0, 3, "b"), "b", true, "b"},
+		{"into a newer view", primaryAt(1, 3, "a"), false, "a", to(1, 4, "b"), "b", true, "b"},
+		{"into an older view", primaryAt(1, 3, "a"), false, "b", to(1, 2, "c"), "", false, "a"},
+		{"in the same view, known already", primaryAt(1, 3, "c"), false, "a", to(1, 3, "c"), "c", false, "c"},
+		{"in the same view, suspected", primaryAt(1, 3, "c"), true, "a", to(1, 3, "c"), "c", false, "c"},
+		{"to itself", primaryAt(1, 3, "a"), false, "b", to(1, 4, "b"), "", false, "a"},
+		{"the primary knows no successor", primaryAt(1, 3, "c"), false, "c", to(1, 3, ""), "", false, "a"},
+		{"the primary redirects to an older view", primaryAt(1, 3, "c"), false, "c", to(1, 2, "b"), "", false, "a"},
+		{"to a new member in a later epoch", primaryAt(1, 3, "a"), false, "a", to(2, 4, "d"), "d", true, "d"},
+		{"a later epoch takes precedence over the view", primaryAt(1, 9, "a"), false, "b", to(2, 4, "d"), "d", true, "d"},
+		{"into an earlier epoch", primaryAt(2, 4, "c"), false, "a", to(1, 9, "b"), "", false, "c"},
+		{"into an epoch that the map has superseded", Primary{Epoch: 0, View: 9}, false, "a", to(0, 10, "b"), "", false, "b"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			g := members()
+			g.epoch = 1
+			if c.announced.Epoch == 0 && c.known == (Primary{}) {
+				g.epoch = 0
+			}
+			g.primary, g.suspected = c.known, c.suspect
+			follow, update := g.observe(event{kind: eventRejected, address: c.from, refusal: &Error{
+				Code: pb.Code_CODE_NOT_PRIMARY, Epoch: c.announced.Epoch, View: c.announced.View,
+				PrimaryAddress: c.announced.Address,
+			}})
+			require.Equal(t, c.follow, follow)
+			require.Equal(t, c.update, update)
+			require.Equal(t, c.asked, g.choose())
+			require.GreaterOrEqual(t, g.compare(c.known.Epoch, c.known.View), 0, "(epoch, view) never decreases")
+			if c.update {
+				require.False(t, g.learn(primaryAt(c.announced.Epoch, c.announced.View-1, "z")), "an update older than a redirect does not undo it")
+				require.Equal(t, c.asked, g.choose())
+			}
+		})
+	}
+}
+
+func TestGroupMembersOfEpochs(t *testing.T) {
+	of := func(addresses ...string) (all []Member) {
+		for i, address := range addresses {
+			all = append(all, Member{Replica: uint32(i + 1), Address: address})
+		}
+		return all
+	}
+	for _, c := range []struct {
+		name    string
+		primary Primary
+		epoch   uint64
+		members []Member
+		changed bool
+		want    []string
+		asked   string
+	}{
+		{"the same again", primaryAt(1, 3, "b"), 1, of("a", "b", "c"), false, []string{"a", "b", "c"}, "b"},
+		{"from a past epoch", primaryAt(1, 3, "b"), 0, of("x"), false, []string{"a", "b", "c"}, "b"},
+		{"the primary is still a member", primaryAt(1, 3, "b"), 2, of("b", "c", "d"), true, []string{"b", "c", "d"}, "b"},
+		{"the primary has left", primaryAt(1, 3, "b"), 2, of("c", "d"), true, []string{"c", "d"}, "c"},
+		{"the primary is known from that epoch already", primaryAt(2, 4, "e"), 2, of("c", "d"), true, []string{"c", "d"}, "e"},
+		{"or from a later one", primaryAt(3, 9, "e"), 2, of("c", "d"), true, []string{"c", "d"}, "e"},
+		{"a witness is never chosen", primaryAt(1, 3, "a"), 2, []Member{{Replica: 1, Address: "a", Witness: true}, {Replica: 2, Address: "b"}}, true, []string{"b"}, "b"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			g := members()
+			g.epoch, g.primary, g.cursor = 1, c.primary, 2
+			require.Equal(t, c.changed, g.setMembers(c.epoch, c.members))
+			require.Equal(t, c.want, g.members)
+			require.Equal(t, c.asked, g.choose())
+			for range 4 { // whichever node fails, only members are chosen
+				g.failed(g.choose())
+				require.Contains(t, c.want, g.choose())
+			}
+		})
+	}
+}
+
+// TestGroupForgetsEpochs: an update from a past epoch does not restore an old member, in any view.
+func TestGroupForgetsEpochs(t *testing.T) {
+	g := members()
+	g.learn(primaryAt(0, 9, "a"))
+	require.True(t, g.setMembers(1, []Member{{Replica: 4, Address: "d"}}))
+	require.False(t, g.learn(primaryAt(0, 10, "a")))
+	require.Equal(t, "d", g.choose())
+	require.True(t, g.learn(primaryAt(1, 10, "d")))
+}
+
+// TestGroupIgnoresResponsesOlderThanAnUpdate: a response from the old primary that arrives after the update about the
+// new one does not restore the old one.
+func TestGroupIgnoresResponsesOlderThanAnUpdate(t *testing.T) {
+	g := members()
+	g.learn(primaryAt(1, 3, "a"))
+	g.learn(primaryAt(1, 4, "b"))
+	g.observe(event{kind: eventResponse, address: "a"})
+	require.Equal(t, "b", g.choose())
+}
+
+func TestGroupSuspects(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		event   event
+		suspect bool
+	}{
+		{"broken", event{kind: eventBroken}, true},
+		{"client limit reached", event{kind: eventNoStream}, true},
+		{"silent", event{kind: eventDeadline, silent: true}, true},
+		{"expired, not silent", event{kind: eventDeadline}, false},
+		{"late and silent", event{kind: eventTimeout, silent: true}, true},
+		{"late, not silent", event{kind: eventTimeout}, false},
+		{"not serving yet", denied(pb.Code_CODE_UNAVAILABLE), true},
+		{"no such group there", denied(pb.Code_CODE_UNKNOWN_GROUP), true},
+		{"overloaded", denied(pb.Code_CODE_OVERLOADED), false},
+		{"rejected because of the request itself", denied(pb.Code_CODE_LIMIT), false},
+		{"answered", event{kind: eventResponse}, false},
+		{"closed", event{kind: eventClosed}, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			g := members()
+			g.learn(primaryAt(1, 3, "a"))
+			c.event.address = "a"
+			g.observe(c.event)
+			require.Equal(t, c.suspect, g.choose() != "a")
+		})
+	}
+}
+
+func TestSilence(t *testing.T) {
+	require.False(t, silent(timeouts.Suspect-1, time.Hour), "the request is too recent")
+	require.False(t, silent(time.Second, time.Second-1), "the node has sent something since")
+	require.True(t, silent(time.Second, time.Second))
+}
+
+func TestStall(t *testing.T) {
+	require.EqualValues(t, 13, stalledAt(10, 2, 3), "an idle stream gets the full timeout")
+	require.EqualValues(t, 15, stalledAt(10, 12, 3), "any received data shows that the node is alive")
+}
+
+func TestGroupWithoutMembersKeepsItsPrimary(t *testing.T) {
+	g := group{}
+	require.Equal(t, "", g.choose())
+	g.learn(primaryAt(1, 3, "a"))
+	g.failed("a")
+	require.Equal(t, "a", g.choose())
+	require.True(t, g.setMembers(0, []Member{{Replica: 1, Address: "b"}}))
+	require.Equal(t, "b", g.choose())
+}
+
+func readOfHot(priority uint64) *request {
+	read := &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{[]byte("hot")}}}
+	return newRequest(Call{Request: &pb.Request{Priority: priority, Body: read}}, never, nil)
+}
+
+// occupy counts some copies of a request as in flight.
+func occupy(g *group, n *node, q *request, copies int) {
+	q.group = g
+	n.inLane(g, lane{}) // begins the counting
+	n.count(q, copies)
+}
+
+func TestHeldReadsAreReleasedOldestFirst(t *testing.T) {
+	g, n := &group{}, &node{}
+	occupy(g, n, readOfHot(5), 1)
+	for _, priority := range []uint64{50, 30, 70, 10, 60, 20, 55} {
+		g.others.push(readOfHot(priority))
+	}
+	require.Nil(t, g.pick(n, 1, 1, 0))
+	for range 4 {
+		g.release(readOfHot(5))
+	}
+	var order []uint64
+	for q := g.others.first; q != nil; q = q.next {
+		order = append(order, q.body.GetPriority())
+	}
+	require.Equal(t, []uint64{10, 20, 30, 50, 55, 60, 70}, order)
+}
+
+func TestAReadWithoutAPriorityWaitsOnlyForItsOwnKind(t *testing.T) {
+	g, n, first, second := &group{}, &node{}, readOfHot(0), readOfHot(0)
+	occupy(g, n, readOfHot(5), 1)
+	g.others.push(readOfHot(10))
+	g.others.push(first)
+	g.others.push(second)
+	require.Same(t, first, g.pick(n, 1, 1, 0))
+	g.others.remove(first)
+	occupy(g, n, first, 1)
+	require.Nil(t, g.pick(n, 1, 1, 0))
+	g.release(first)
+	require.Same(t, second, g.others.first)
+	require.Equal(t, 1, g.others.length)
+}
+
+// Two reads of a key are in flight, and two slots are open.
+func TestLaneRules(t *testing.T) {
+	holdsReadWithoutPriority := func(inFlight uint64, omitted omit.Set) bool {
+		g, n := &group{}, &node{}
+		omitted.Apply(g)
+		read := func(priority uint64) *request {
+			q := readOfHot(priority)
+			q.group = g
+			return q
+		}
+		occupy(g, n, read(inFlight), 2)
+		g.others.push(read(0))
+		return g.pick(n, 2, 2, 0) == nil
+	}
+	require.False(t, holdsReadWithoutPriority(5, 0))
+	require.True(t, holdsReadWithoutPriority(0, 0))
+	if omit.Enabled {
+		require.True(t, holdsReadWithoutPriority(5, omit.Of(RuleLanes)))
+		require.False(t, holdsReadWithoutPriority(0, omit.Of(RuleLaneWithoutPriorityIsLimited)))
+	}
+}
+
+func TestWaitsForReservationsLeaveSlotsForOtherRequests(t *testing.T) {
+	reserve := func(action pb.ReserveAction) *request {
+		return newRequest(Call{Request: &pb.Request{Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Action: action}}}}, never, nil)
+	}
+	g, n, renew := &group{}, &node{}, reserve(pb.ReserveAction_RESERVE_ACTION_RENEW)
+	occupy(g, n, reserve(pb.ReserveAction_RESERVE_ACTION_WAIT), 1)
+	g.others.push(reserve(pb.ReserveAction_RESERVE_ACTION_WAIT))
+	g.others.push(renew)
+	require.Same(t, renew, g.pick(n, 1, 1, 0))
+}
+
+func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
+	for _, c := range []struct {
+		priority uint64
+		open     int
+		held     bool
+	}{{10, 3, false}, {25, 3, false}, {35, 3, true}, {0, 3, false}, {10, 1, true}, {50, 4, false}} {
+		g, n := &group{}, &node{sent: map[uint64]*request{}}
+		read := func(priority uint64) *request {
+			q := newRequest(Call{Request: &pb.Request{Priority: priority, Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{{'k'}}}}}}, never, nil)
+			q.group = g
+			return q
+		}
+		for _, priority := range []uint64{20, 30, 40} {
+			q := read(priority)
+			q.id = priority
+			n.addInFlight(q)
+		}
+		g.others.push(read(c.priority))
+		require.Equal(t, c.held, g.pick(n, c.open, c.open, 0) == nil, "%+v", c)
+	}
+}
+
+func TestLanesAreCountedFromAnyMoment(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	groups := []*group{{}, {}}
+	keys := []string{"a", "b", "c"}
+	n := &node{sent: map[uint64]*request{}}
+	for range 20_000 {
+		id := random.Uint64N(6)
+		if q := n.sent[id]; q != nil {
+			delete(n.sent, id)
+			n.count(q, -1)
+		} else {
+			n.addInFlight(&request{
+				id: id, group: groups[random.IntN(2)], keys: keys[random.IntN(3):], endsTxn: random.IntN(4) == 0,
+			})
+		}
+		if random.IntN(10) > 0 {
+			continue
+		}
+		g := groups[random.IntN(2)]
+		key := keys[random.IntN(3)]
+		expected := 0
+		for _, q := range n.sent {
+			if q.group == g && slices.Contains(q.keys, key) {
+				expected++
+			}
+		}
+		require.Equal(t, expected, n.inLane(g, lane{key: key}))
+	}
+}
+
+func TestLanesAreCountedOnlyWhileANodeIsBusy(t *testing.T) {
+	g := &group{}
+	n := &node{sent: map[uint64]*request{}}
+	first := readOfHot(5)
+	first.group = g
+	n.addInFlight(first)
+	g.others.push(readOfHot(10))
+	require.NotNil(t, g.pick(n, 2, 2, 0))
+	require.Nil(t, n.lanes)
+	require.Nil(t, g.pick(n, 1, 1, 0))
+	require.Len(t, n.lanes, 1)
+	n.count(first, -1)
+	require.Nil(t, n.lanes)
+}

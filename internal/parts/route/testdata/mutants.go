@@ -1,0 +1,27 @@
+package route
+
+import "github.com/viewline/viewline/internal/base/omit"
+
+type ruleSet = omit.Set
+
+// SetOmitted disables the rules of lanes.
+func (g *group) SetOmitted(rules omit.Set) { g.omitted = rules }
+
+// SetOmitted disables the other rules.
+func (r *Router) SetOmitted(rules omit.Set) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.omitted = rules
+}
+
+func (r *Router) omits(rule omit.Rule) bool  { return r.omitted.Has(rule) }
+func (g *group) omits(rule omit.Rule) bool   { return g.omitted.Has(rule) }
+func (r *request) omits(rule omit.Rule) bool { return r.group.omits(rule) }
+
+// mutated returns the mutant's value if a rule is omitted.
+func mutated[T any](omitted bool, mutant, correct T) T {
+	if omitted {
+		return mutant
+	}
+	return correct
+}

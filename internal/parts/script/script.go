@@ -1,0 +1,225 @@
+// Package script parses the language of `viewline txn`. Each line is one step, such as `get KEY` or `put KEY VALUE`.
+// Words with special characters are written as Go string literals, and `#` starts a comment.
+//
+// `viewline shell` adds its own verbs with EachLine and Split. The package does no I/O of its own.
+package script
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/viewline/viewline/internal/base/text/keytext"
+	"github.com/viewline/viewline/internal/base/text/textfile"
+	"github.com/viewline/viewline/txn"
+)
+
+// Limits of a script.
+const (
+	// StepsMax is the largest number of steps in a script.
+	StepsMax = txn.TxnKeysMax
+	// LineBytesMax is the maximum line length. It fits a quoted value of 1 MiB in which every byte is escaped.
+	LineBytesMax = 5 << 20
+)
+
+// ErrSyntax matches every SyntaxError.
+var ErrSyntax = errors.New("script: syntax error")
+
+// SyntaxError describes an invalid line.
+type SyntaxError struct {
+	Line int // from 1
+	What string
+}
+
+// Error includes the line and the reason.
+func (e *SyntaxError) Error() string {
+	return fmt.Sprintf("%v: line %d: %s", ErrSyntax, e.Line, e.What)
+}
+
+// Is reports that every SyntaxError is an ErrSyntax.
+func (e *SyntaxError) Is(target error) bool { return target == ErrSyntax }
+
+// Verb is what a step does.
+type Verb string
+
+// The verbs.
+const (
+	Get    Verb = "get"
+	Scan   Verb = "scan"
+	Put    Verb = "put"
+	Add    Verb = "add"
+	Append Verb = "append"
+	Delete Verb = "delete"
+)
+
+// arguments returns the number of required arguments of a verb, or 0 for an unknown verb.
+func (v Verb) arguments() int {
+	switch v {
+	case Get, Scan, Delete:
+		return 1
+	case Put, Add, Append:
+		return 2
+	default:
+		return 0
+	}
+}
+
+// Step is one line of a script.
+type Step struct {
+	Line   int // from 1
+	Verb   Verb
+	OID    string      // the key, or the prefix of a scan
+	Tuple  bool        // OID was written as a tuple
+	Value  string      // for put and append
+	Number int64       // for add
+	Bounds *txn.Bounds // for add; nil if it has none
+}
+
+// Range returns the keys that a scan reads.
+func (s Step) Range() txn.Range {
+	if s.Tuple {
+		return keytext.TuplePrefix(s.OID)
+	}
+	return txn.Prefix(s.OID)
+}
+
+// Script is the result of Parse. Warnings describe input that is valid but probably a mistake.
+type Script struct {
+	Steps    []Step
+	Warnings []string
+}
+
+// Parse parses a whole script, in UTF-8, or in UTF-16 with a byte-order mark. It returns a *SyntaxError or the reader's
+// error.
+func Parse(r io.Reader) (Script, error) { return parse(r, false) }
+
+// ParseTextKeys is Parse for a script whose keys are in the text form of package keytext.
+func ParseTextKeys(r io.Reader) (Script, error) { return parse(r, true) }
+
+func parse(r io.Reader, textKeys bool) (Script, error) {
+	var s Script
+	if err := EachLine(r, func(number int, text string) error { return s.add(number, text, textKeys) }); err != nil {
+		return Script{}, err
+	}
+	return s, nil
+}
+
+// EachLine calls visit for each line of a script, in the encodings of Parse. It returns an error of visit as a
+// *SyntaxError.
+func EachLine(r io.Reader, visit func(number int, text string) error) error {
+	lines := textfile.NewScanner(r)
+	lines.Buffer(nil, LineBytesMax)
+	number := 0
+	for lines.Scan() {
+		number++
+		if err := visit(number, lines.Text()); err != nil {
+			return &SyntaxError{Line: number, What: err.Error()}
+		}
+	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return &SyntaxError{Line: number + 1, What: fmt.Sprintf("longer than %d bytes", LineBytesMax)}
+	}
+	return lines.Err()
+}
+
+func (s *Script) add(number int, text string, textKeys bool) error {
+	line, err := Split(text, textKeys)
+	if err != nil || len(line.words) == 0 {
+		return err
+	}
+	step, err := line.Step()
+	if err != nil {
+		return err
+	}
+	if len(s.Steps) == StepsMax {
+		return fmt.Errorf("more than %d steps", StepsMax)
+	}
+	step.Line = number
+	s.Steps = append(s.Steps, step)
+	s.Warnings = append(s.Warnings, line.Warnings(number)...)
+	return nil
+}
+
+func parseStep(words []word) (Step, error) {
+	verb := Verb(strings.ToLower(words[0].text))
+	want := verb.arguments()
+	if want == 0 {
+		return Step{}, fmt.Errorf("%.40q is not get, scan, put, add, append or delete%s", words[0].text, encodingHint(words[0].text))
+	}
+	if verb == Add {
+		return parseAdd(words)
+	}
+	if len(words)-1 != want {
+		noun := "arguments"
+		if want == 1 {
+			noun = "argument"
+		}
+		return Step{}, fmt.Errorf("%s takes %d %s, not %d%s", verb, want, noun, len(words)-1, quotingHint(words))
+	}
+	step := Step{Verb: verb, OID: words[1].text, Tuple: words[1].tuple}
+	if verb == Put || verb == Append {
+		step.Value = words[2].text
+	}
+	return step, nil
+}
+
+// NoBound is the word for a bound that is omitted.
+const NoBound = "-"
+
+func parseAdd(words []word) (step Step, err error) {
+	if len(words) < 3 || len(words) > 5 {
+		return Step{}, fmt.Errorf("add takes 2 to 4 arguments, not %d%s", len(words)-1, quotingHint(words))
+	}
+	step = Step{Verb: Add, OID: words[1].text, Tuple: words[1].tuple}
+	if step.Number, err = parseInteger(words[2].text); err != nil {
+		return Step{}, err
+	}
+	bounds := [2]string{NoBound, NoBound}
+	for i, w := range words[3:] {
+		bounds[i] = w.text
+	}
+	step.Bounds, err = ParseBounds(bounds[0], bounds[1])
+	return step, err
+}
+
+// ParseBounds parses the inclusive bounds of an add. It returns nil if both are NoBound.
+func ParseBounds(lower, upper string) (bounds *txn.Bounds, err error) {
+	if lower == NoBound && upper == NoBound {
+		return nil, nil
+	}
+	bounds = &txn.Bounds{Lower: math.MinInt64, Upper: math.MaxInt64}
+	if lower != NoBound {
+		if bounds.Lower, err = parseInteger(lower); err != nil {
+			return nil, fmt.Errorf("the lower bound %w", err)
+		}
+	}
+	if upper != NoBound {
+		if bounds.Upper, err = parseInteger(upper); err != nil {
+			return nil, fmt.Errorf("the upper bound %w", err)
+		}
+	}
+	if bounds.Lower > bounds.Upper {
+		return nil, fmt.Errorf("the lower bound %d is above the upper bound %d", bounds.Lower, bounds.Upper)
+	}
+	return bounds, nil
+}
+
+func parseInteger(text string) (int64, error) {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%.40q is not an integer from -2^63 to 2^63-1", text)
+	}
+	return n, nil
+}
+
+// encodingHint returns a hint if a word is invalid because the script is in UTF-16 without a byte-order mark.
+func encodingHint(text string) string {
+	if strings.ContainsRune(text, 0) {
+		return ": save the script as UTF-8"
+	}
+	return ""
+}

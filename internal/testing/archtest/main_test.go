@@ -1,0 +1,9 @@
+package archtest
+
+import (
+	"testing"
+
+	"github.com/viewline/viewline/internal/testing/testutil"
+)
+
+func TestMain(m *testing.M) { testutil.Main(m) }

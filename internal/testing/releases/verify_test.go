@@ -1,0 +1,40 @@
+//go:build e2e
+
+package main
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/verify/check"
+)
+
+// The check accepts the histories of two concurrent loads, and fails if one history is missing.
+func TestCheckNeedsAllHistories(t *testing.T) {
+	started := clustertest.Start(t, cluster.Options{})
+	coordinators := strings.Join(started.Endpoints(), ",")
+	t.Setenv("VIEWLINE_COORDINATORS", coordinators)
+	directory := t.TempDir()
+	first, second := filepath.Join(directory, "first"), filepath.Join(directory, "second")
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
+	errs := make(chan error, 2)
+	for _, history := range []string{first, second} {
+		go func() { errs <- run(ctx, []string{"load", filepath.Base(history), history}) }()
+	}
+	require.NoError(t, <-errs)
+	require.NoError(t, <-errs)
+	require.NoError(t, run(t.Context(), []string{"check", coordinators, first, second}))
+
+	var found *check.Counterexample
+	require.ErrorAs(t, run(t.Context(), []string{"check", coordinators, first}), &found)
+	require.ErrorIs(t, run(t.Context(), []string{"check"}), errUsage)
+	require.ErrorIs(t, compareSum(t.Context(), 1), errSum)
+}

@@ -1,0 +1,113 @@
+package cluster
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testing/testutil"
+	"github.com/viewline/viewline/txn/history"
+)
+
+// The flags select other seeds than the default ones.
+var (
+	seedCount = flag.Uint64("seeds", testutil.Size[uint64](30, 300), "number of seeds that TestSeeds runs")
+	start     = flag.Uint64("start", 1, "first seed")
+	seed      = flag.Uint64("seed", 1, "the seed that TestReplay runs; -v prints its trace")
+)
+
+func TestMain(m *testing.M) { testutil.Main(m) }
+
+// describeFailure describes a failed seed, with the commands that replay it.
+func describeFailure(report Report, profile string) string {
+	return fmt.Sprintf("seed %d: %q\nreplay: go run ./cmd/viewline sim cluster %[3]s --trace\nview: go run ./cmd/viewline console %[3]s",
+		report.Seed, report.Problems, ReplayFlags(report.Seed, profile))
+}
+
+// TestEveryProfileCanBeReplayed: the name that a failure prints selects the same parameters.
+func TestEveryProfileCanBeReplayed(t *testing.T) {
+	for _, r := range mutants() {
+		params, err := Profile(nameOf(r.profile))
+		require.NoError(t, err)
+		require.Equal(t, (&mutant{profile: r.profile}).params(7), params(7))
+	}
+	require.Contains(t, describeFailure(Report{Seed: 7}, "chains"), "viewline console --seed 7 --profile chains")
+}
+
+// TestReplay runs one seed twice and requires identical results.
+func TestReplay(t *testing.T) {
+	params := DrawParams(*seed)
+	if *without != "" {
+		r := findMutant(*without)
+		require.NotEmpty(t, r.name, "there is no rule %s", *without)
+		params = r.params(*seed)
+	}
+	trace := io.Discard
+	if testing.Verbose() {
+		trace = os.Stderr
+	}
+	report := Run(*seed, params, trace)
+	require.Empty(t, report.Problems)
+	require.Equal(t, report, Run(*seed, params, nil))
+}
+
+// TestOldFormats runs the first seeds of the profile oldFormats that start in each earlier log format, with and without
+// an upgrade.
+func TestOldFormats(t *testing.T) {
+	params, err := Profile("oldFormats")
+	require.NoError(t, err)
+	for format := uint32(1); format < history.FormatNewest; format++ {
+		for _, upgrade := range []bool{false, true} {
+			t.Run(fmt.Sprintf("format %d, upgrade %t", format, upgrade), func(t *testing.T) {
+				t.Parallel()
+				var coverage Coverage
+				// A seed with few calls may commit nothing, or end before its upgrade.
+				for seed, left := *start, int(max(1, *seedCount/25)); left > 0 || coverage[EventCommitted] == 0; seed++ {
+					require.Less(t, seed, *start+1000**seedCount, "the profile has no such seeds that commit")
+					if p := params(seed); p.Format == format && (p.Upgrade > 0) == upgrade {
+						report := Run(seed, p, nil)
+						require.Empty(t, report.Problems, describeFailure(report, "oldFormats"))
+						if report.Lasted > p.Upgrade {
+							coverage.Add(&report.Coverage)
+							left--
+						}
+					}
+				}
+				require.Equal(t, upgrade, coverage[EventUpgrade] > 0)
+			})
+		}
+	}
+}
+
+func TestSeeds(t *testing.T) {
+	totals := Batch{Start: *start, Count: *seedCount}.Run(t.Context())
+	require.Empty(t, totals.TwoWays, "these seeds are not deterministic")
+	for _, failure := range totals.Failures {
+		t.Error(describeFailure(failure, ""))
+	}
+	require.Zero(t, totals.Coverage[EventUpgrade], "a new cluster has the newest format")
+	// Some events happen in few seeds.
+	incomplete := func() bool {
+		expected := slices.Concat(totals.Coverage[:EventUpgrade], totals.Coverage[EventUpgrade+1:])
+		return slices.Contains(expected, 0) || min(totals.Chains.Cascaded, totals.Chains.TimedOut, totals.Chains.Inherited, totals.DamagedFiles) == 0
+	}
+	for next := *start + *seedCount; totals.Seeds >= 200 && incomplete(); next += *seedCount {
+		require.Less(t, next, *start+4000, "an event never occurred: %v %+v", totals.Coverage, totals.Chains)
+		more := Batch{Start: next, Count: *seedCount}.Run(t.Context())
+		for _, failure := range more.Failures {
+			t.Fatal(describeFailure(failure, ""))
+		}
+		totals.Coverage.Add(&more.Coverage)
+		totals.Chains.add(more.Chains)
+		totals.DamagedFiles += more.DamagedFiles
+	}
+	if testing.Verbose() {
+		require.NoError(t, totals.Coverage.WriteTable(os.Stderr, totals.Seeds))
+		t.Logf("%+v", totals.Chains)
+	}
+}

@@ -1,0 +1,268 @@
+package group
+
+import (
+	"flag"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/verify/sim/internal/seeds"
+	"github.com/viewline/viewline/replication/vr/core"
+	"github.com/viewline/viewline/replication/vr/force"
+	"github.com/viewline/viewline/replication/vr/transfer"
+)
+
+var searchFlag = flag.String("search", "", "run TestSearchForMutants, with its hints in this directory of the module")
+
+// mutant is a core without one of its rules.
+type mutant struct {
+	name string
+	rule omit.Rule
+	// lossy: search with DurabilityAsync and DurabilityMemory instead of DurabilitySync.
+	lossy bool
+	// leases: search with leases, which are otherwise off.
+	leases bool
+	// stale: search with stale reads, which are otherwise off, and with or without leases.
+	stale bool
+	// witness: search with witnesses, which are otherwise off.
+	witness bool
+	// behind: search with deferred writes, which are otherwise off.
+	behind bool
+	// archive: search with archives, which are otherwise off.
+	archive bool
+	// directed names the core's test that detects the mutant, if random seeds do not within the budget.
+	directed string
+}
+
+// mutants lists all rules of the core, in the core's order.
+func mutants() []mutant { return append(protocolMutants(), archiveMutants()...) }
+
+func protocolMutants() []mutant {
+	return []mutant{
+		{name: "RulePrepareOKDurable", rule: core.RulePrepareOKDurable},
+		{name: "RuleViewDurable", rule: core.RuleViewDurable},
+		{name: "RuleNeverResume", rule: core.RuleNeverResume},
+		{name: "RuleLink", rule: core.RuleLink},
+		{name: "RuleLogChoice", rule: core.RuleLogChoice},
+		{name: "RuleStartViewOnce", rule: core.RuleStartViewOnce},
+		{name: "RuleOneDoViewChange", rule: core.RuleOneDoViewChange},
+		{name: "RuleNoGap", rule: core.RuleNoGap},
+		{name: "RuleKeepBeforeTransfer", rule: core.RuleKeepBeforeTransfer},
+		{name: "RuleNewStateAsked", rule: core.RuleNewStateAsked},
+		{name: "RulePrepareOKView", rule: core.RulePrepareOKView, directed: "TestPrepareOKCountsInItsOwnView"},
+		{name: "RulePrepareView", rule: core.RulePrepareView, directed: "TestPrepareOfALaterViewIsNotAppended"},
+		{name: "RuleWholeInherited", rule: core.RuleWholeInherited},
+		{name: "RuleReadRound", rule: core.RuleReadRound},
+		{name: "RuleInheritedLogCommitted", rule: core.RuleInheritedLogCommitted},
+		{name: "RuleCheckQuorum", rule: core.RuleCheckQuorum},
+		{name: "RuleProbe", rule: core.RuleProbe},
+		{name: "RuleRecover", rule: core.RuleRecover, lossy: true},
+		{name: "RuleRecoveringTakesNoPart", rule: core.RuleRecoveringTakesNoPart, lossy: true},
+		{name: "RuleRecoveryQuorum", rule: core.RuleRecoveryQuorum, lossy: true, directed: "TestRecoveryNeedsAQuorumOfResponses"},
+		{name: "RuleRecoveryPrimary", rule: core.RuleRecoveryPrimary, lossy: true},
+		{name: "RuleRecoveryLeastView", rule: core.RuleRecoveryLeastView, lossy: true, directed: "TestRecoveryNamesTheLeastView"},
+		{name: "RuleRecoveryNonce", rule: core.RuleRecoveryNonce, lossy: true, directed: "TestRecoveryIgnoresResponsesToEarlierAttempts"},
+		{name: "RuleRecoveryHash", rule: core.RuleRecoveryHash, lossy: true, directed: "TestRecoveredLogIsThePrimarys"},
+		{name: "RuleHandoverFinished", rule: core.RuleHandoverFinished},
+		{name: "RuleRepair", rule: core.RuleRepair},
+		{name: "RuleLeaseGrant", rule: core.RuleLeaseGrant, leases: true},
+		{name: "RuleLeaseAfterStart", rule: core.RuleLeaseAfterStart, leases: true},
+		{name: "RuleLeaseQuorum", rule: core.RuleLeaseQuorum, leases: true, directed: "TestLeaseNeedsAQuorum"},
+		{name: "RuleLeaseFromSending", rule: core.RuleLeaseFromSending, leases: true},
+		{name: "RuleLeaseMargin", rule: core.RuleLeaseMargin, leases: true},
+		{name: "RuleLeaseLeads", rule: core.RuleLeaseLeads, leases: true, directed: "TestLeaseOnlyWhenLeading"},
+		{name: "RuleLeaseDropped", rule: core.RuleLeaseDropped, leases: true},
+		{name: "RuleLeaseClock", rule: core.RuleLeaseClock, leases: true},
+		{name: "RuleReconfigurationIsLast", rule: core.RuleReconfigurationIsLast},
+		{name: "RuleOneReconfiguration", rule: core.RuleOneReconfiguration},
+		{name: "RuleEpochIsCommitted", rule: core.RuleEpochIsCommitted},
+		{name: "RuleLearnersReady", rule: core.RuleLearnersReady, directed: "TestLearnersMustCatchUpFirst"},
+		{name: "RuleNextQuorum", rule: core.RuleNextQuorum, directed: "TestTheNextEpochHasAQuorum"},
+		{name: "RuleEpochOfMessage", rule: core.RuleEpochOfMessage},
+		{name: "RuleEpochDurable", rule: core.RuleEpochDurable},
+		{name: "RuleOldMembersStay", rule: core.RuleOldMembersStay},
+		{name: "RuleLearnCommitted", rule: core.RuleLearnCommitted},
+		{name: "RuleIDsAreNew", rule: core.RuleIDsAreNew, directed: "TestNoIDIsUsedTwice"},
+		{name: "RuleIncarnation", rule: core.RuleIncarnation, directed: "TestEarlierIncarnationIsRefused"},
+		{name: "RuleWipedNeedsIncarnation", rule: core.RuleWipedNeedsIncarnation},
+		{name: "RuleStaleConfirmed", rule: core.RuleStaleConfirmed, stale: true},
+		{name: "RuleStaleRound", rule: core.RuleStaleRound, stale: true, directed: "TestRoundConfirmsOnlyEarlierReadings"},
+		{name: "RuleStaleLeads", rule: core.RuleStaleLeads, stale: true, directed: "TestOnlyALeadingPrimaryConfirmsReadings"},
+		{name: "RuleStaleClock", rule: core.RuleStaleClock, stale: true, directed: "TestReadingsOfAnotherClockAreIgnored"},
+		{name: "RuleStaleFromStamp", rule: core.RuleStaleFromStamp, stale: true},
+		{name: "RuleStaleApplied", rule: core.RuleStaleApplied, stale: true},
+		{name: "RuleStaleMargin", rule: core.RuleStaleMargin, stale: true},
+		{name: "RuleWitnessNeverLeads", rule: core.RuleWitnessNeverLeads, witness: true},
+		{name: "RuleWitnessKeeps", rule: core.RuleWitnessKeeps, witness: true, directed: "TestWitnessKeepsEntriesAboveTheFloor"},
+		{name: "RuleWitnessBase", rule: core.RuleWitnessBase, witness: true, lossy: true, directed: "TestRecoveringWitnessRefetchesFromTheFloor"},
+		{name: "RuleActivesKeep", rule: core.RuleActivesKeep, witness: true, lossy: true, directed: "TestActiveMembersKeepTheirLogsForAWitness"},
+		{name: "RuleActivesBegin", rule: core.RuleActivesBegin, witness: true, directed: "TestRemovedMemberWaitsForActiveMembers"},
+		{name: "RuleActivesReady", rule: core.RuleActivesReady, witness: true, directed: "TestAWitnessJoins"},
+		{name: "RuleFloorStands", rule: core.RuleFloorStands, witness: true, directed: "TestFloorIsFrozenDuringReconfiguration"},
+		{name: "RuleOwnLogDurable", rule: core.RuleOwnLogDurable, behind: true},
+		{name: "RuleWitnessOwn", rule: core.RuleWitnessOwn, witness: true, directed: "TestWitnessKeepsEntriesBelowTheSourceLog"},
+		{name: "RuleOldStorageStops", rule: core.RuleOldStorageStops, directed: "TestRolledBackReplicaStops"},
+	}
+}
+
+func archiveMutants() []mutant {
+	return []mutant{
+		{name: "RuleArchiveCommitted", rule: core.RuleArchiveCommitted, archive: true, directed: "TestArchiveRead"},
+		{name: "RuleArchiveBelowLog", rule: core.RuleArchiveBelowLog, archive: true},
+		{name: "RuleAdoptCommitted", rule: core.RuleAdoptCommitted, archive: true},
+		{name: "RuleAdoptKeepsSuffix", rule: core.RuleAdoptKeepsSuffix, archive: true},
+		{name: "RuleAdoptInView", rule: core.RuleAdoptInView, archive: true, directed: "TestLongTransferIgnoresOldLogs"},
+	}
+}
+
+func TestEveryRuleIsAMutant(t *testing.T) {
+	parsed, err := parser.ParseFile(token.NewFileSet(), "../../../../replication/vr/core/rules.go", nil, 0)
+	require.NoError(t, err)
+	var rules, listed []string
+	ast.Inspect(parsed, func(node ast.Node) bool {
+		if spec, ok := node.(*ast.ValueSpec); ok && strings.HasPrefix(spec.Names[0].Name, "Rule") {
+			rules = append(rules, spec.Names[0].Name)
+		}
+		return true
+	})
+	for i, m := range mutants() {
+		listed = append(listed, m.name)
+		require.EqualValues(t, i, m.rule, "the table is in the core's order")
+	}
+	require.NotEmpty(t, rules)
+	require.Equal(t, rules, listed)
+	tests := testsOfTheCore(t)
+	for _, m := range mutants() {
+		require.True(t, m.directed == "" || strings.Contains(tests, "func "+m.directed+"("), "%s: no %s", m.name, m.directed)
+	}
+}
+
+func testsOfTheCore(t *testing.T) string {
+	t.Helper()
+	files, err := filepath.Glob("../../../../replication/vr/core/*_test.go")
+	require.NoError(t, err)
+	var text strings.Builder
+	for _, file := range files {
+		read, err := os.ReadFile(file)
+		require.NoError(t, err)
+		text.Write(read)
+	}
+	return text.String()
+}
+
+// options enables only the features that the rule concerns, which shortens the search.
+func (m *mutant) options(t *testing.T) Options {
+	options := Options{Omit: omit.Of(m.rule), Durability: ChoiceSync, Leases: LeasesOff}
+	features := map[string]bool{"stale": m.stale, "witnesses": m.witness, "behind": m.behind, "archive": m.archive}
+	for feature, needed := range features {
+		if !needed {
+			options.Calm |= without(t, feature)
+		}
+	}
+	if m.leases {
+		options.Leases = LeasesOn
+	}
+	if m.stale {
+		options.Leases = LeasesDrawn
+	}
+	if m.lossy {
+		options.Durability = ChoiceLossy
+	}
+	return options
+}
+
+// searchCase is a defect that some seed must detect.
+type searchCase struct {
+	name    string
+	options Options
+	// needsAllChecks exempts the case from the second search, which has only the checks that a user could make.
+	needsAllChecks bool
+	claim          string // the invariant to violate; "" for any
+}
+
+func searchCases(t *testing.T) (cases []searchCase) {
+	for _, m := range mutants() {
+		if m.directed == "" {
+			cases = append(cases, searchCase{name: "core." + m.name, options: m.options(t)})
+		}
+	}
+	ofTransfer := func(rule omit.Rule) Options {
+		return Options{OmitTransfer: omit.Of(rule), Calm: without(t, "archive")}
+	}
+	ofForce := func(rule omit.Rule) Options {
+		return Options{OmitForce: omit.Of(rule), Durability: ChoiceLossy, BeyondF: true, Calm: without(t, "archive")}
+	}
+	drift := func(name, claim string, leases LeaseChoice, calm string) searchCase {
+		options := Options{Leases: leases, Durability: ChoiceSync, ClocksApart: true, Calm: without(t, calm)}
+		return searchCase{name: name, options: options, needsAllChecks: true, claim: claim}
+	}
+	return append(cases, []searchCase{
+		{name: "transfer.RuleChunkChecksum", options: ofTransfer(transfer.RuleChunkChecksum)},
+		{name: "transfer.RuleSameCheckpoint", options: ofTransfer(transfer.RuleSameCheckpoint)},
+		{name: "force.RuleExactlyAQuorum", options: ofForce(force.RuleExactlyAQuorum)},
+		{name: "force.RuleWitnessJoins", options: ofForce(force.RuleWitnessJoins)},
+		// A user would see only extra transfers, or a loss that is permitted.
+		{name: "transfer.RuleHeldLog", options: ofTransfer(transfer.RuleHeldLog), needsAllChecks: true},
+		{name: "force.RuleLogView", options: ofForce(force.RuleLogView), needsAllChecks: true},
+		// Reads become too stale if clock rates differ by more than the margin.
+		drift("DriftWithLeases", claimReads, LeasesOn, "stale,witnesses,behind,archive"),
+		drift("DriftWithStaleReads", claimStale, LeasesOff, "behind,archive"),
+	}...)
+}
+
+// detect returns a seed of a range that detects the defect, or 0.
+func (c *searchCase) detect(t *testing.T, start, count uint64) uint64 {
+	totals := Batch{Options: c.options, Start: start, Count: count, FailuresMax: 1}.Run(t.Context())
+	require.Empty(t, totals.TwoWays, "these seeds are not deterministic")
+	if len(totals.Failures) == 0 {
+		return 0
+	}
+	failure := totals.Failures[0]
+	t.Logf("seed %d, outcomes only %t: %s", failure.Seed, c.options.OutcomesOnly, failure.Violation.Claim)
+	if c.claim != "" {
+		require.Equal(t, c.claim, failure.Violation.Claim)
+	}
+	return failure.Seed
+}
+
+// mutantSeedsMax is far above the few thousand seeds that the rarest mutants need.
+const mutantSeedsMax = 100_000
+
+// TestSearchForMutants tests the simulator: its faults and checks must be strong enough to detect each mutant.
+func TestSearchForMutants(t *testing.T) {
+	if *searchFlag == "" {
+		t.Skip("run `make mutant-search`")
+	}
+	require.True(t, omit.Enabled, "the search needs the overlay of the mutants")
+	hints := filepath.Join(*searchFlag, "group")
+	if !filepath.IsAbs(hints) {
+		hints = filepath.Join("../../../..", hints)
+	}
+	for _, c := range searchCases(t) {
+		t.Run(c.name, func(t *testing.T) {
+			detect := func(start, count uint64) uint64 { return c.detect(t, start, count) }
+			_, err := seeds.Find(filepath.Join(hints, c.name), mutantSeedsMax, detect)
+			require.NoError(t, err, "with all checks")
+			if !c.needsAllChecks {
+				c.options.OutcomesOnly = true
+				_, err = seeds.Find(filepath.Join(hints, c.name+".outcomes"), mutantSeedsMax, detect)
+				require.NoError(t, err, "with the checks that a user could make")
+			}
+		})
+	}
+}
+
+// without returns the Calm that disables the named features.
+func without(t *testing.T, names string) Calm {
+	t.Helper()
+	calm, err := ParseCalm(names)
+	require.NoError(t, err)
+	return calm
+}

@@ -1,0 +1,73 @@
+package servers_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testing/sequential"
+	"github.com/viewline/viewline/internal/testing/testutil"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// The quick suite has one size of groups for each placement.
+func TestOnlyCallerHasNoConflicts(t *testing.T) {
+	placements := []string{"hash", "hashtag", "range"}
+	for i := range uint64(*seeds * testutil.Size(3, 6)) {
+		seed := *firstSeed + i
+		placement := placements[seed%3]
+		replicas := []uint32{3, 1}[seed%2]
+		t.Run(fmt.Sprintf("%d,%s,replicas=%d", seed, placement, replicas), func(t *testing.T) {
+			forEachBackend(t, seed, 3, func(t *testing.T, w *world) {
+				w.setReplicas(replicas)
+				w.placeForOnlyCaller(placement)
+				runOnlyCaller(t, w, seed)
+			})
+		})
+	}
+}
+
+func (w *world) placeForOnlyCaller(placement string) {
+	switch placement {
+	case "hashtag":
+		w.layout.Technique = pb.Technique_TECHNIQUE_TAGS
+		w.layout.Placement = &pb.Placement{Tags: true}
+	case "range":
+		w.layout.Technique = pb.Technique_TECHNIQUE_NAMES
+		w.layout.Placement = &pb.Placement{}
+		for _, split := range sequential.Splits() {
+			w.layout.Placement.Splits = append(w.layout.Placement.Splits, []byte(split))
+		}
+		for slot := range w.layout.Slots {
+			w.layout.Slots[slot] = uint32(min(slot+1, w.shards))
+		}
+	}
+}
+
+func runOnlyCaller(t *testing.T, w *world, seed uint64) {
+	w.slow = map[uint32]time.Duration{}
+	w.slow[uint32(w.below(w.shards+1))] = w.between(0, 100*time.Millisecond)
+	w.leases = time.Duration(-w.below(2))
+	cacheBytes := w.below(2) << 20
+	distance := time.Duration(w.below(2)) * w.between(time.Millisecond, 30*time.Millisecond)
+	t.Logf("slow groups %v, leases %t, cache %d, distance %v", w.slow, w.leases == 0, cacheBytes, distance)
+	w.start()
+	defer w.close()
+	time.Sleep(time.Second)
+	c := w.clerk(t, "only", func(o *clerk.Options) {
+		o.CacheBytes = cacheBytes
+		o.ConsistentReads = seed%4 >= 2
+		if distance > 0 {
+			w.withLink(distance, 0)(o)
+		}
+	})
+	defer c.Close()
+	counts, err := sequential.Check(limit(t, time.Hour), c, seed, testutil.Size(50, 400))
+	require.NoError(t, err)
+	t.Log(counts)
+	require.Positive(t, counts["ok"])
+	require.Greater(t, len(counts), 2, "kinds of outcomes")
+}

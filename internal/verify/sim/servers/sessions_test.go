@@ -1,0 +1,85 @@
+package servers_test
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/viewline/viewline/internal/parts/service"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/shardserver"
+)
+
+// sessions is a node's service, without its bounds.
+type sessions struct {
+	pb.UnimplementedSessionServiceServer
+	node    *node
+	group   uint32
+	serving handler
+	count   atomic.Uint64 // of the sessions so far
+}
+
+func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb.SessionResponse]) error {
+	if time.Now().Before(s.node.w.until(s.node.w.full, s.node.address)) {
+		return status.Error(codes.ResourceExhausted, "reached its limit of")
+	}
+	out, ended := make(chan *pb.Response, 1<<12), make(chan struct{})
+	handle := s.serving.Handle
+	if shard, ok := s.serving.(*shardserver.Server); ok {
+		caller := service.Caller{Session: s.count.Add(1)}
+		defer shard.EndSession(caller.Session)
+		handle = func(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
+			shard.HandleFrom(caller, request, deadline, respond)
+		}
+	}
+	var writing sync.WaitGroup
+	for first := true; ; first = false {
+		frame, err := stream.Recv()
+		if err != nil {
+			close(ended)
+			writing.Wait()
+			return nil // the client has gone
+		}
+		if first {
+			if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: clusterID[:], WatchesMax: 1 << 16}); err != nil {
+				close(ended)
+				return err
+			}
+			writing.Go(func() {
+				for {
+					select {
+					case response := <-out:
+						if stream.Send(&pb.SessionResponse{Responses: []*pb.Response{response}}) != nil {
+							return
+						}
+					case <-ended:
+						return
+					}
+				}
+			})
+		}
+		now := time.Now()
+		for _, request := range frame.GetRequests() {
+			id, deadline := request.GetId(), time.Time{}
+			if millis := request.GetRemainingMillis(); millis > 0 {
+				deadline = now.Add(time.Duration(millis) * time.Millisecond)
+			}
+			respond := func(response *pb.Response) {
+				response.Id = id
+				select {
+				case out <- response:
+				case <-ended:
+				}
+			}
+			if request.GetGroup() != s.group {
+				respond(&pb.Response{Body: &pb.Response_Error{Error: &pb.Error{Code: pb.Code_CODE_UNKNOWN_GROUP}}})
+				continue
+			}
+			handle(request, deadline, respond)
+		}
+	}
+}

@@ -1,5 +1,0 @@
-package table
-
-import "github.com/viewline/viewline/internal/omit"
-
-func (t *Table) omits(rule omit.Rule) bool { return t.options.Omit.Has(rule) }

@@ -1,9 +1,0 @@
-package group
-
-import (
-	"testing"
-
-	"github.com/viewline/viewline/internal/testutil"
-)
-
-func TestMain(m *testing.M) { testutil.Main(m) }
