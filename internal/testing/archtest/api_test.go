@@ -90,7 +90,7 @@ func TestExportedAPI(t *testing.T) {
 		delete(removed, name)
 	}
 	assert.Empty(t, added, "if users need these names, run: go test ./internal/testing/archtest -run TestExportedAPI -update")
-	assert.Empty(t, slices.Sorted(maps.Keys(removed)), "a released name must stay: keep it in deprecated.go")
+	assert.Empty(t, slices.Sorted(maps.Keys(removed)), "if the manual of the latest release does not show these names, run the same command")
 }
 
 // exportedNames returns the sorted names of all public packages, by their file in api/: one for each top-level folder.

@@ -47,7 +47,7 @@ func readRequests() (context.Context, <-chan alternate.Request) {
 
 func serve(c config) (err error) {
 	ctx, requests := readRequests()
-	cluster, err := bench.StartOwn(ctx, c.program, c.cluster) //nolint:staticcheck // 9fa2822 has no StartCluster
+	cluster, err := bench.StartCluster(ctx, c.program, c.cluster)
 	if err != nil {
 		return err
 	}
