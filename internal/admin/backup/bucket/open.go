@@ -91,8 +91,9 @@ func Open(address string, options Options) (*Bucket, error) {
 	return b, nil
 }
 
-// credentialsOf returns a source of credentials. There is no chain of fallbacks: only "role" contacts another service than the store.
+// credentialsOf returns a source of credentials. There is no chain of fallbacks: only "role" contacts a metadata service.
 func credentialsOf(source string, transport http.RoundTripper) (*credentials.Credentials, error) {
+	client := &http.Client{Transport: transport, Timeout: requestTimeout}
 	switch source {
 	case "", "env":
 		key, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
@@ -101,17 +102,13 @@ func credentialsOf(source string, transport http.RoundTripper) (*credentials.Cre
 		}
 		return credentials.NewStaticV4(key, secret, os.Getenv("AWS_SESSION_TOKEN")), nil
 	case "profile":
-		profile := credentials.NewFileAWSCredentials("", profileName())
-		value, err := profile.GetWithContext(nil)
-		if err == nil && value.AccessKeyID == "" {
-			err = errors.New("the profile has no aws_access_key_id")
+		source := credentials.New(&profileProvider{client: client})
+		if _, err := source.GetWithContext(nil); err != nil {
+			return nil, fmt.Errorf("%w: profile %q: %w", ErrAddress, profileName(), err)
 		}
-		if err != nil {
-			return nil, fmt.Errorf("%w: credentials=profile, with AWS_PROFILE and AWS_SHARED_CREDENTIALS_FILE: %w", ErrAddress, err)
-		}
-		return profile, nil
+		return source, nil
 	case "role":
-		role := &credentials.IAM{Client: &http.Client{Transport: transport, Timeout: requestTimeout}}
+		role := &credentials.IAM{Client: client}
 		switch {
 		case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
 			role.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")

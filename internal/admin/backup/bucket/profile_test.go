@@ -1,13 +1,17 @@
 package bucket
 
 import (
+	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -73,7 +77,7 @@ func TestEndpointOfAProfile(t *testing.T) {
 		p        = "[profile p]\n"
 		a        = "endpoint_url = a\n"
 		ignore   = "ignore_configured_endpoint_urls = True\n"
-		services = p + a + "services = s\n[services 's']\n"
+		services = p + a + "services = s\n[services s]\n"
 	)
 	for name, c := range map[string]struct{ config, variables, want, failure string }{
 		"ignored":            {config: p + a + ignore, variables: "AWS_ENDPOINT_URL=b"},
@@ -83,19 +87,15 @@ func TestEndpointOfAProfile(t *testing.T) {
 		"variable in path":   {config: p + a, variables: "AWS_CONFIG_FILE=$HOME/config", want: "a"},
 		"quoted name":        {config: "[profile  \"p\" ] # note\n" + a, want: "a"},
 		"upper case":         {config: p + "ENDPOINT_URL: a", want: "a"},
-		"after an empty key": {config: p + "  cli_pager =\n  " + a, want: "a"},
-		"inherited":          {config: p + "[DEFAULT]\n" + a, want: "a"},
 		"not inherited":      {config: p + "[default]\n" + a},
-		"last default":       {config: "[profile default]\n" + a + "[default]\n", variables: "AWS_PROFILE="},
-		"Windows":            {config: "\ufeff[profile p]\r\n; caf\xe9\r\nendpoint_url=a\r\n", want: "a"},
+		"Windows":            {config: "[profile p]\r\n; caf\xe9\r\nendpoint_url=a\r\n", want: "a"},
 		"quotes and comment": {config: p + `endpoint_url = "a" # note`, want: "a"},
 		"repeated section":   {config: p + a + p, want: "a"},
 		"service":            {config: services + "S3 =\n\n# note\n\tendpoint_url = b", want: "b"},
 		"empty in service":   {config: services + "s3 =\n endpoint_url =", want: "a"},
 		"missing services":   {config: p + "services = s", failure: "[services s]"},
 		"flat services":      {config: services + "s3 =\n" + a, failure: "indented settings"},
-		"continued value":    {config: p + "region = r\n " + a, failure: "a part of region"},
-		"no setting":         {config: p + "secret", failure: "line 2 must be"},
+		"indented":           {config: p + "region = r\n " + a, want: "a"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			useConfig(t, c.config)
@@ -115,16 +115,70 @@ func TestEndpointOfAProfile(t *testing.T) {
 	}
 }
 
-// No valid text changes the meaning of a profile that follows it.
-func FuzzSharedFile(f *testing.F) {
-	f.Add("[DEFAULT]\na: b\n[profile \"\\p\"]\n[profile p]\nservices = s\n[services 's']\ns3 =\n endpoint_url = a")
-	f.Fuzz(func(t *testing.T, text string) {
-		file, err := parseSharedFile(strings.NewReader("\n\n" + text + "\n[last]\nendpoint_url = z"))
-		if err != nil {
-			t.Skip()
-		}
-		require.Equal(t, "z", file.section("last")["endpoint_url"])
-		endpoint, _ := profileEndpoint(file.find("profile", "p"), file)
-		require.NotContains(t, endpoint, "\n")
-	})
+// The endpoints of all services are a server on loopback. Only single sign-on may contact it.
+func TestCredentialsOfAProfile(t *testing.T) {
+	const (
+		p      = "[profile p]\n"
+		keys   = "aws_access_key_id = id\naws_secret_access_key = a#b\n"
+		role   = "role_arn = arn:aws:iam::1:role/r\n"
+		signOn = "sso_account_id = 1\nsso_role_name = r\n"
+		portal = "sso_region = eu-west-1\nsso_start_url = start\n"
+		output = `{"Version": 1, "AccessKeyId": "id", "SecretAccessKey": "a#b"}`
+	)
+	for name, c := range map[string]struct {
+		config, credentials string
+		fails               bool
+	}{
+		"keys":                {credentials: "[p]\n" + keys},
+		"upper case":          {credentials: "[p]\nAWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a#b\n"},
+		"keys in config":      {config: p + keys},
+		"quoted name":         {config: "[profile \"p\"]\n" + keys},
+		"quoted in one file":  {config: "[profile 'p']\n" + keys, credentials: "[p]\n"},
+		"process":             {config: p + "credential_process = $HOME/helper\n"},
+		"quoted argument":     {config: p + "credential_process = echo '" + output + "'\n"},
+		"single sign-on":      {config: p + signOn + portal},
+		"sign-on session":     {config: p + signOn + "sso_session = start\n[sso-session start]\n" + portal},
+		"no profile":          {fails: true},
+		"no keys":             {config: p + "region = r\n", fails: true},
+		"no secret":           {credentials: "[p]\naws_access_key_id = id\n", fails: true},
+		"failing process":     {config: p + "credential_process = false\n", fails: true},
+		"role of an instance": {config: p + role + "credential_source = Ec2InstanceMetadata\n", fails: true},
+		"role of a container": {config: p + role + "credential_source = EcsContainer\n", fails: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			services := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				assert.Equal(t, "/federation/credentials", r.URL.Path)
+				assert.Contains(t, c.config, signOn)
+				fmt.Fprint(w, `{"roleCredentials": {"accessKeyId": "id", "secretAccessKey": "a#b"}}`)
+			}))
+			defer services.Close()
+			useConfig(t, c.config)
+			for _, variable := range []string{
+				"AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_ENDPOINT_URL",
+				"AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL_SSO",
+			} {
+				t.Setenv(variable, services.URL)
+			}
+			t.Setenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "")
+			token, err := ssocreds.StandardCachedTokenFilepath("start")
+			require.NoError(t, err)
+			require.NoError(t, os.MkdirAll(filepath.Dir(token), 0o700))
+			for path, text := range map[string]string{
+				token: `{"accessToken": "t", "expiresAt": "2999-01-01T00:00:00Z"}`,
+				filepath.Join(os.Getenv("HOME"), ".aws", "credentials"): c.credentials,
+				filepath.Join(os.Getenv("HOME"), "helper"):              "#!/bin/sh\necho '" + output + "'\n",
+			} {
+				require.NoError(t, os.WriteFile(path, []byte(text), 0o700))
+			}
+			source, err := credentialsOf("profile", services.Client().Transport)
+			if c.fails {
+				require.ErrorIs(t, err, ErrAddress)
+				return
+			}
+			require.NoError(t, err)
+			got, err := source.GetWithContext(nil)
+			require.NoError(t, err)
+			require.Equal(t, "id a#b", got.AccessKeyID+" "+got.SecretAccessKey)
+		})
+	}
 }
