@@ -18,8 +18,8 @@ func testTree(t *testing.T) {
 	require.Equal(t, cli.ExitNotFound, execute(t, "", "verify", directory).code)
 	got := execute(t, "", "load", directory)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Contains(t, got.out, `as "things", with each file's SHA-256 (not its bytes): 2 directories, 1 files, 0 links; hashed 4 bytes in`)
-	require.Contains(t, got.out, "4 write transactions")
+	require.Contains(t, got.out, `as "things" in the tree "default", with each file's SHA-256 (not its bytes): 2 directories, 1 files, 0 links; hashed 4 bytes in`)
+	require.Contains(t, got.out, "3 write transactions")
 	got = execute(t, "", "load", directory, "-o", "json")
 	require.Contains(t, got.out, `"transactions": 0`)
 	require.Empty(t, got.err)
@@ -30,9 +30,25 @@ func testTree(t *testing.T) {
 	require.Equal(t, cli.ExitVerification, got.code)
 	require.Contains(t, got.err, `"in/file"`)
 	require.Empty(t, got.out)
+	verifyPagedListing(t)
 }
 
-// testLoadIntoTree: a listing in a metadata tree is separate from a plain one, even if they share their key prefix.
+// verifyPagedListing checks that verify reads a listing of 1.4.0, until load has stored a newer one.
+func verifyPagedListing(t *testing.T) {
+	const id = "0123456789abcdef0123456789abcdef"
+	directory := filepath.Join(t.TempDir(), "paged")
+	require.NoError(t, os.Mkdir(directory, 0o755))
+	succeed(t, "", "put", "tree/paged", "root "+id+"\n")
+	succeed(t, "", "put", "tree/paged/"+id, "directory 1\n")
+	succeed(t, "", "verify", directory)
+	require.Equal(t, cli.ExitNotFound, execute(t, "", "verify", directory, "--tree", "default").code)
+	require.NoError(t, os.Mkdir(filepath.Join(directory, "new"), 0o755))
+	require.Equal(t, cli.ExitVerification, execute(t, "", "verify", directory).code)
+	succeed(t, "", "load", directory)
+	succeed(t, "", "verify", directory)
+}
+
+// testLoadIntoTree: listings of one name in two trees are separate.
 func testLoadIntoTree(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "both")
 	require.NoError(t, os.MkdirAll(filepath.Join(directory, "in"), 0o755))

@@ -116,6 +116,9 @@ func (a *App) PromptStdin(what string) {
 // barWidth is the width of a full bar in characters.
 const barWidth = 30
 
+// DefaultTree is the metadata tree of a command that needs one and has no --tree.
+const DefaultTree = "default"
+
 // ShowTree shows a progress bar for loading or verifying a directory tree with total entries.
 func (p Progress) ShowTree(done listing.Report, total int) {
 	// The directory may have grown since it was counted.

@@ -27,15 +27,15 @@ func (a *app) loadCommand() *cobra.Command {
 and SHA-256 of each file. File contents are hashed but not stored, so this is not a backup; the
 listing is for viewline verify.
 
-Each directory is stored in one transaction. The command can be interrupted and rerun: unchanged
-entries are not rewritten, and entries that no longer exist are removed.
+The command can be interrupted and rerun: unchanged entries are not rewritten, and entries that no
+longer exist are removed.
 
 The listing is stored under the directory's base name. Another directory with the same base name
 needs --name, which either keeps both listings or replaces the first. DIR defaults to the source
 tree of the Go installation.
 
-With --tree, the listing is stored in that metadata tree instead, with a node for each entry below
-the node /NAME. Programs can read it with package tree. The tree's other nodes are not changed.`,
+The listing is a part of the metadata tree that --tree names, with a node for each entry below the
+node /NAME. Programs can read it with package tree. The tree's other nodes are not changed.`,
 		Example: `  viewline load ./docs
   viewline load ./old/docs --name old-docs
   viewline load ./docs --tree files`,
@@ -68,7 +68,8 @@ type listingFlags struct{ name, tree string }
 func (f *listingFlags) register(command *cobra.Command) {
 	command.Flags().StringVar(&f.name, "name", "", "name of the listing (default: the directory's base name)")
 	cli.CommandLineOnly(command.Flags(), "name")
-	command.Flags().StringVar(&f.tree, "tree", "", "metadata tree that holds the listing, as a node for each entry (VIEWLINE_TREE)")
+	command.Flags().StringVar(&f.tree, "tree", "",
+		`metadata tree that holds the listing (VIEWLINE_TREE) (default "`+cli.DefaultTree+`")`)
 }
 
 // errNameTaken means that a load would replace the listing of a different directory with the same base name.
@@ -87,21 +88,14 @@ func (j *treeJob) checkOrigin(ctx context.Context) error {
 // treeJob is a load or a verification in progress.
 type treeJob struct {
 	directory, name string
-	explicitName    bool   // --name was set
-	tree            string // --tree
-	stored          listing.Store
+	explicitName    bool // --name was set
+	tree            string
+	clerk           *clerk.Clerk
+	stored          *listing.Mirror
 	source          *listing.Source
 	total           int // number of entries in the directory
 	line            cli.Progress
 	began           time.Time
-}
-
-// open returns the stored listing, in the format that the flags select.
-func (j *treeJob) open(c *clerk.Clerk) (listing.Store, error) {
-	if j.tree != "" {
-		return listing.NewMirror(c, j.tree, j.name)
-	}
-	return listing.New(c, j.name)
 }
 
 // withTree runs a load or a verification. These may take long, so --timeout limits them only if it was set
@@ -114,7 +108,7 @@ func (a *app) withTree(cmd *cobra.Command, arguments []string, place listingFlag
 		defer cancel()
 		ctx = limited
 	}
-	job := &treeJob{explicitName: place.name != "", tree: place.tree}
+	job := &treeJob{explicitName: place.name != "", tree: cmp.Or(place.tree, cli.DefaultTree)}
 	if job.directory, err = cli.TreeDirectory(ctx, arguments); err != nil {
 		return err
 	}
@@ -122,15 +116,14 @@ func (a *app) withTree(cmd *cobra.Command, arguments []string, place listingFlag
 		return err
 	}
 	job.name = cmp.Or(place.name, filepath.Base(job.directory))
-	if _, err = job.open(nil); err != nil { // a bad name needs no connection
+	if _, err = listing.NewMirror(nil, job.tree, job.name); err != nil { // a bad name needs no connection
 		return err
 	}
-	c, err := a.Dial(ctx)
-	if err != nil {
+	if job.clerk, err = a.Dial(ctx); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	if job.stored, err = job.open(c); err != nil {
+	defer func() { err = errors.Join(err, job.clerk.Close()) }()
+	if job.stored, err = listing.NewMirror(job.clerk, job.tree, job.name); err != nil {
 		return err
 	}
 	if job.total, err = job.source.Count(); err != nil {

@@ -28,7 +28,12 @@ With -o json, the result has the fields same, different (the number of differenc
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			return a.withTree(cmd, arguments, place, func(ctx context.Context, job *treeJob) error {
-				report, err := job.stored.Verify(ctx, job.source, listing.VerifyOptions{Progress: job.progress})
+				options := listing.VerifyOptions{Progress: job.progress}
+				report, err := job.stored.Verify(ctx, job.source, options)
+				if errors.Is(err, listing.ErrNoTree) && place.tree == "" {
+					job.tree = ""
+					report, err = listing.VerifyPaged(ctx, job.clerk, job.name, job.source, options)
+				}
 				job.line.Clear()
 				var differs *listing.DifferenceError
 				if err != nil && !errors.As(err, &differs) {

@@ -17,9 +17,6 @@ import (
 	"github.com/viewline/viewline/tree"
 )
 
-// defaultTree is the tree of a .tst script without --tree.
-const defaultTree = "default"
-
 type options struct{ tree, expect, historyFile string }
 
 // Command returns the shell command.
@@ -64,7 +61,7 @@ differs from the file.`,
 			return withSession(cmd.Context(), a, o, func(s *session) error { return batch.run(cmd.Context(), s) })
 		},
 	}
-	command.Flags().StringVar(&o.tree, "tree", "", `use this metadata tree instead of keys; *.tst scripts use "`+defaultTree+`" without it (VIEWLINE_TREE)`)
+	command.Flags().StringVar(&o.tree, "tree", "", `use this metadata tree instead of keys; *.tst scripts use "`+cli.DefaultTree+`" without it (VIEWLINE_TREE)`)
 	command.Flags().StringVar(&o.expect, "expect", "", "compare the output of the scripts with this file")
 	cli.CommandLineOnly(command.Flags(), "expect")
 	command.Flags().StringVar(&o.historyFile, "history-file", defaultHistoryFile,
@@ -74,7 +71,7 @@ differs from the file.`,
 
 // withSession connects, calls use, and aborts the transaction that it has left open.
 func withSession(ctx context.Context, a *cli.App, o options, use func(*session) error) (err error) {
-	s := &session{App: a, treeName: cmp.Or(o.tree, defaultTree)}
+	s := &session{App: a, treeName: cmp.Or(o.tree, cli.DefaultTree)}
 	if s.clerk, err = a.Dial(ctx); err != nil {
 		return cli.Interrupted(ctx, err, cli.NoHint)
 	}

@@ -137,7 +137,7 @@ func TestConsoleEditing(t *testing.T) {
 func TestCompletion(t *testing.T) {
 	withCluster(t, cluster.BackendVR, func(t *testing.T, f fixture) {
 		require.Zero(t, f.shell(t, "put user/ann 1\nput user/bob 1\nput \"x\\x1b y\" 1\nput é 1\nput è 1").code)
-		require.Zero(t, f.shell(t, "create /db 1\ncreate /db/a 1\ncreate /db/main 1\ncreate /db/mail 1\ncreate /db/z 1", "--tree", defaultTree).code)
+		require.Zero(t, f.shell(t, "create /db 1\ncreate /db/a 1\ncreate /db/main 1\ncreate /db/mail 1\ncreate /db/z 1", "--tree", cli.DefaultTree).code)
 		a := &cli.App{Streams: f.streams, Coordinators: f.Endpoints()}
 		require.NoError(t, withSession(t.Context(), a, options{}, func(s *session) error {
 			for _, c := range []struct {

@@ -39,11 +39,6 @@ func (k Kind) String() string {
 // idBytes is the number of random bytes in an entry's ID.
 const idBytes = 16
 
-// pageEntriesMax is the number of entries in one page of a directory. A name has up to 255 bytes, which quoting can
-// make four times as long, and a link's target has up to 4,095. So a page stays below the 1 MiB limit of a value,
-// and a page of links with their targets below the 16 MiB limit of a transaction.
-const pageEntriesMax = 900
-
 // entry is one line of a stored directory.
 type entry struct {
 	name string
@@ -61,20 +56,7 @@ func (p *page) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(p.entries, name, func(e entry, name string) int { return strings.Compare(e.name, name) })
 }
 
-func (p *page) add(e entry) {
-	at, _ := p.find(e.name)
-	p.entries = slices.Insert(p.entries, at, e)
-}
-
-// encode returns "directory PAGES" and a line for each entry: kind, id, quoted name.
-func (p *page) encode() []byte {
-	text := fmt.Appendf(nil, "directory %d\n", p.pages)
-	for _, e := range p.entries {
-		text = fmt.Appendf(text, "%c %s %s\n", byte(e.kind), e.id, strconv.Quote(e.name))
-	}
-	return text
-}
-
+// decodePage parses "directory PAGES" and a line for each entry: kind, id, quoted name.
 func decodePage(text []byte) (*page, error) {
 	lines := strings.Split(string(text), "\n")
 	if len(lines) < 2 || lines[len(lines)-1] != "" {
@@ -119,9 +101,7 @@ func fileText(size int64, mode uint32, sum string) []byte {
 // linkText returns the stored form of a symbolic link.
 func linkText(target string) []byte { return fmt.Appendf(nil, "link %s\n", strconv.Quote(target)) }
 
-// rootText returns the stored form of a tree's root: the id of its top directory.
-func rootText(id string) []byte { return fmt.Appendf(nil, "root %s\n", id) }
-
+// decodeRoot returns the id of a paged listing's top directory.
 func decodeRoot(text []byte) (string, error) {
 	id, ok := strings.CutPrefix(strings.TrimSuffix(string(text), "\n"), "root ")
 	if raw, err := hex.DecodeString(id); !ok || err != nil || len(raw) != idBytes {

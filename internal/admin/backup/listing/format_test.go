@@ -11,15 +11,10 @@ func id(n byte) string {
 	return strings.Repeat("0", 30) + string("0123456789abcdef"[n/16]) + string("0123456789abcdef"[n%16])
 }
 
-func TestPageRoundTrip(t *testing.T) {
-	p := &page{pages: 3}
-	p.add(entry{name: "b c", kind: File, id: id(1)})
-	p.add(entry{name: "a\n\"é", kind: Directory, id: id(2)})
-	p.add(entry{name: "z", kind: Link, id: id(3)})
-	decoded, err := decodePage(p.encode())
+func TestDecodePage(t *testing.T) {
+	decoded, err := decodePage([]byte("directory 3\nd " + id(2) + ` "a\n\"é"` + "\nf " + id(1) + " \"b c\"\n"))
 	require.NoError(t, err)
-	require.Equal(t, p, decoded)
-	require.Equal(t, "a\n\"é", decoded.entries[0].name)
+	require.Equal(t, &page{3, []entry{{"a\n\"é", Directory, id(2)}, {"b c", File, id(1)}}}, decoded)
 }
 
 func TestDecodePageRefuses(t *testing.T) {
@@ -45,7 +40,7 @@ func TestDecodePageRefuses(t *testing.T) {
 }
 
 func TestDecodeRoot(t *testing.T) {
-	got, err := decodeRoot(rootText(id(7)))
+	got, err := decodeRoot([]byte("root " + id(7) + "\n"))
 	require.NoError(t, err)
 	require.Equal(t, id(7), got)
 	for _, text := range []string{"", "root", "root 12\n", "directory 1\n"} {
@@ -54,7 +49,7 @@ func TestDecodeRoot(t *testing.T) {
 	}
 }
 
-// FuzzDecodePage: every valid page is the same after encoding and decoding.
+// FuzzDecodePage: each entry of a valid page can be found.
 func FuzzDecodePage(f *testing.F) {
 	f.Add([]byte("directory 2\nd " + id(1) + " \"a\"\nf " + id(2) + " \"b\"\nl " + id(3) + " \"c\"\n"))
 	f.Add([]byte("directory 0\n"))
@@ -64,8 +59,9 @@ func FuzzDecodePage(f *testing.F) {
 			require.ErrorIs(t, err, ErrFormat)
 			return
 		}
-		again, err := decodePage(p.encode())
-		require.NoError(t, err)
-		require.Equal(t, p, again)
+		for _, e := range p.entries {
+			found, _ := lookup([]*page{p}, e.name)
+			require.Equal(t, e, found)
+		}
 	})
 }

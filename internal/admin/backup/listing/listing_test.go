@@ -58,14 +58,6 @@ type suite struct {
 	trees int
 }
 
-func (s *suite) tree(t *testing.T) *Tree {
-	t.Helper()
-	s.trees++
-	tree, err := New(s.clerk, fmt.Sprintf("tree%d", s.trees))
-	require.NoError(t, err)
-	return tree
-}
-
 func TestOnACluster(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testOnACluster)
 }
@@ -80,10 +72,8 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		{"load again", testLoadAgain},
 		{"changes are detected and stored", testChanges},
 		{"interrupted", testInterrupted},
-		{"pages", testPages},
-		{"pages shrink", testPagesShrink},
 		{"more entries than a transaction has keys", testVeryLarge},
-		{"content gone", testContentGone},
+		{"paged", testPaged},
 		{"mirror", testMirror},
 		{"mirror of any name and depth", testMirrorOfAnyNameAndDepth},
 		{"mirror among other nodes", testMirrorAmongOtherNodes},
@@ -101,14 +91,14 @@ func open(t *testing.T, root string) *Source {
 	return source
 }
 
-func load(t *testing.T, tree Store, root string) Report {
+func load(t *testing.T, tree *Mirror, root string) Report {
 	t.Helper()
 	report, err := tree.Load(t.Context(), open(t, root), LoadOptions{})
 	require.NoError(t, err)
 	return report
 }
 
-func verify(t *testing.T, tree Store, source *Source) Report {
+func verify(t *testing.T, tree *Mirror, source *Source) Report {
 	t.Helper()
 	var last Report
 	report, err := tree.Verify(t.Context(), source, VerifyOptions{Progress: func(r Report) { last = r }})
@@ -123,7 +113,7 @@ func verify(t *testing.T, tree Store, source *Source) Report {
 }
 
 func testLoadAndVerify(t *testing.T, s *suite) {
-	tree, root := s.tree(t), small(t)
+	tree, root := s.mirror(t), small(t)
 	_, err := tree.Verify(t.Context(), open(t, root), VerifyOptions{})
 	require.ErrorIs(t, err, ErrNoTree)
 	require.NoError(t, syscall.Mkfifo(filepath.Join(root, "pipe"), 0o600))
@@ -137,7 +127,7 @@ func testLoadAndVerify(t *testing.T, s *suite) {
 }
 
 func testLoadAgain(t *testing.T, s *suite) {
-	tree, root := s.tree(t), small(t)
+	tree, root := s.mirror(t), small(t)
 	load(t, tree, root)
 	again := load(t, tree, root)
 	require.Zero(t, again.Transactions)
@@ -162,13 +152,13 @@ func testChanges(t *testing.T, s *suite) {
 		"an empty directory":   {remove("empty"), `"empty" is stored but does not exist`, 1},
 		"a tree gone":          {remove("f"), `"f" is stored but does not exist`, 1},
 		"a link's target":      {func(t *testing.T, root string) { remove("b/d/link")(t, root); write(t, root, "b/d/link", "->e.txt") }, `"b/d/link"`, 0},
-		"a file for a tree":    {func(t *testing.T, root string) { remove("b")(t, root); write(t, root, "b", "text") }, `"b" is stored as a directory but is a file`, 0},
+		"a file for a tree":    {func(t *testing.T, root string) { remove("b")(t, root); write(t, root, "b", "text") }, `"b" is stored as "directory"`, 0},
 		"a tree for a file":    {func(t *testing.T, root string) { remove("a.txt")(t, root); write(t, root, "a.txt/in", "text") }, `"a.txt"`, 0},
 		"a link for a file":    {func(t *testing.T, root string) { remove("a.txt")(t, root); write(t, root, "a.txt", "->b") }, `"a.txt"`, 0},
 		"a link for directory": {func(t *testing.T, root string) { remove("f")(t, root); write(t, root, "f", "->b") }, `"f"`, 0},
 	} {
 		testutil.Step(t, name, func(t *testing.T) {
-			tree, root := s.tree(t), small(t)
+			tree, root := s.mirror(t), small(t)
 			load(t, tree, root)
 			c.change(t, root)
 			_, err := tree.Verify(t.Context(), open(t, root), VerifyOptions{})
@@ -184,55 +174,18 @@ func testChanges(t *testing.T, s *suite) {
 	}
 }
 
-// requireNothingElse loads an empty directory over the tree. After that, only the root and its top directory may
-// remain in the store.
-func requireNothingElse(t *testing.T, tree *Tree) {
+// requireNothingElse loads an empty directory over the listing. After that, the tree may have only its top node.
+func requireNothingElse(t *testing.T, m *Mirror) {
 	t.Helper()
-	before := reach(t, tree)
-	load(t, tree, t.TempDir())
-	after := reach(t, tree)
-	require.Len(t, after, 2)
-	for oid := range before {
-		if !after[oid] {
-			_, err := tree.clerk.Get(t.Context(), oid)
-			require.ErrorIs(t, err, clerk.ErrNotFound, oid)
-		}
+	load(t, m, t.TempDir())
+	for node, err := range m.tree.Walk(t.Context(), m.top) {
+		require.NoError(t, err)
+		require.Equal(t, m.top, node.Path)
 	}
 }
 
-// reach returns all keys that are reachable from the root.
-func reach(t *testing.T, tree *Tree) map[string]bool {
-	t.Helper()
-	all := map[string]bool{tree.rootOID(): true}
-	require.NoError(t, tree.clerk.View(t.Context(), func(s *clerk.Snapshot) error {
-		root, err := tree.root(t.Context(), s)
-		if err != nil {
-			return err
-		}
-		for level := []string{root}; len(level) > 0; {
-			id := level[0]
-			level = level[1:]
-			pages, err := tree.pages(t.Context(), s, id)
-			if err != nil {
-				return err
-			}
-			for number, p := range pages {
-				all[tree.pageOID(id, number)] = true
-				for _, e := range p.entries {
-					all[tree.oid(e.id)] = true
-					if e.kind == Directory {
-						level = append(level, e.id)
-					}
-				}
-			}
-		}
-		return nil
-	}))
-	return all
-}
-
 func testInterrupted(t *testing.T, s *suite) {
-	tree, root := s.tree(t), files(t, map[string]string{"x": ""})
+	tree, root := s.mirror(t), files(t, map[string]string{"x": ""})
 	for n := range 60 {
 		write(t, root, fmt.Sprintf("d%d/e/f", n), "text")
 	}
@@ -252,87 +205,60 @@ func testInterrupted(t *testing.T, s *suite) {
 	require.Zero(t, load(t, tree, root).Transactions)
 }
 
-func testPages(t *testing.T, s *suite) {
-	tree := s.tree(t)
-	tree.pageEntries = 7
-	root := t.TempDir()
-	for n := range 50 {
-		write(t, root, fmt.Sprintf("big/%02d", n), fmt.Sprint(n))
-		write(t, root, fmt.Sprintf("big/dir%02d/file", n), fmt.Sprint(n))
-	}
-	report := load(t, tree, root)
-	require.Equal(t, 100, report.Files)
-	verify(t, tree, open(t, root))
-	require.Zero(t, load(t, tree, root).Transactions)
-
-	for n := range 20 {
-		require.NoError(t, os.Remove(filepath.Join(root, fmt.Sprintf("big/%02d", 2*n))))
-		write(t, root, fmt.Sprintf("big/new%02d", n), "new")
-	}
-	require.Equal(t, 20, load(t, tree, root).Removed)
-	verify(t, tree, open(t, root))
-	require.Zero(t, load(t, tree, root).Transactions)
-}
-
-func testPagesShrink(t *testing.T, s *suite) {
-	tree := s.tree(t)
-	tree.pageEntries = 3
-	root := t.TempDir()
-	for n := range 20 {
-		write(t, root, fmt.Sprintf("big/%02d", n), fmt.Sprint(n))
-		write(t, root, fmt.Sprintf("keep/%02d/x", n), fmt.Sprint(n))
-	}
-	load(t, tree, root)
-	require.NoError(t, os.RemoveAll(filepath.Join(root, "big")))
-	load(t, tree, root)
-	verify(t, tree, open(t, root))
-	requireNothingElse(t, tree)
-}
-
-// testVeryLarge: each page is a transaction that reads and writes only that page, however large the directory is.
 func testVeryLarge(t *testing.T, s *suite) {
 	if !testutil.Full() {
 		return // it takes seconds, and Skip would end the other steps too
 	}
-	tree, root := s.tree(t), t.TempDir()
-	count := txn.TxnKeysMax + pageEntriesMax
+	tree, root := s.mirror(t), t.TempDir()
+	count := txn.TxnKeysMax + writesMax
 	for n := range count {
 		require.NoError(t, os.Symlink("x", filepath.Join(root, fmt.Sprintf("%05d", n))))
 	}
-	// The root, and each page.
-	require.Equal(t, 1+(count+pageEntriesMax-1)/pageEntriesMax, load(t, tree, root).Transactions)
+	require.Equal(t, 1+(count+writesMax-1)/writesMax, load(t, tree, root).Transactions)
 	require.Equal(t, count, verify(t, tree, open(t, root)).Links)
 	write(t, root, "added", "text")
 	require.NoError(t, os.Remove(filepath.Join(root, "05000")))
-	require.Equal(t, Report{Directories: 1, Files: 1, Links: count - 1, Bytes: 4, Removed: 1, Transactions: 1}, load(t, tree, root))
+	want := Report{Directories: 1, Files: 1, Links: count - 1, Bytes: 4, Removed: 1, Transactions: 2}
+	require.Equal(t, want, load(t, tree, root))
 	verify(t, tree, open(t, root))
-	for n := range count / 2 {
-		_ = os.Remove(filepath.Join(root, fmt.Sprintf("%05d", 2*n)))
-	}
-	require.Equal(t, count/2-1, load(t, tree, root).Removed)
-	verify(t, tree, open(t, root))
-	require.Zero(t, load(t, tree, root).Transactions)
 }
 
-func testContentGone(t *testing.T, s *suite) {
-	tree, root := s.tree(t), small(t)
-	load(t, tree, root)
-	require.NoError(t, tree.clerk.Update(t.Context(), func(tx *clerk.Txn) error {
-		id, err := tree.root(t.Context(), tx)
-		require.NoError(t, err)
-		for _, name := range []string{"b", "c.txt"} {
-			pages, err := tree.pages(t.Context(), tx, id)
-			require.NoError(t, err)
-			_, e, _ := lookup(pages, name)
-			id = e.id
-		}
-		return tx.Delete(tree.oid(id))
-	}))
-	_, err := tree.Verify(t.Context(), open(t, root), VerifyOptions{})
-	require.ErrorIs(t, err, ErrDiffers)
-	require.ErrorContains(t, err, `"b/c.txt" has a directory entry but no stored content`)
-	require.Equal(t, 1, load(t, tree, root).Transactions)
-	verify(t, tree, open(t, root))
+// testPaged verifies a listing in the format of 1.4.0, whose top directory has two pages.
+func testPaged(t *testing.T, s *suite) {
+	root := files(t, map[string]string{"a": "", "d/link": "->../a"})
+	require.NoError(t, os.Chmod(filepath.Join(root, "a"), 0o644))
+	check := func() (Report, error) {
+		return VerifyPaged(t.Context(), s.clerk, "old", open(t, root), VerifyOptions{})
+	}
+	_, err := check()
+	require.ErrorIs(t, err, ErrNoTree)
+	for key, value := range map[string]string{
+		"":                 "root " + id(1) + "\n",
+		"/" + id(1):        "directory 2\nd " + id(2) + " \"d\"\n",
+		"/" + id(1) + "/1": "directory 0\nf " + id(3) + " \"a\"\n",
+		"/" + id(2):        "directory 1\nl " + id(4) + " \"link\"\n",
+		"/" + id(3):        "file 0 0644 e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\n",
+		"/" + id(4):        "link \"../a\"\n",
+	} {
+		require.NoError(t, s.clerk.Put(t.Context(), "tree/old"+key, []byte(value)))
+	}
+	report, err := check()
+	require.NoError(t, err)
+	require.Equal(t, Report{Directories: 2, Files: 1, Links: 1, Snapshots: 1}, report)
+
+	write(t, root, "a", "text")
+	write(t, root, "new", "")
+	require.NoError(t, os.Remove(filepath.Join(root, "d/link")))
+	_, err = check()
+	for _, want := range []string{`"a" is stored as "file 0`, `"new" is not stored`, `"d/link" is stored but`} {
+		require.ErrorContains(t, err, want)
+	}
+	require.NoError(t, s.clerk.Delete(t.Context(), "tree/old/"+id(3)))
+	_, err = check()
+	require.ErrorContains(t, err, `"a" has a directory entry but no stored content`)
+	require.NoError(t, s.clerk.Delete(t.Context(), "tree/old/"+id(1)+"/1"))
+	_, err = check()
+	require.ErrorIs(t, err, ErrFormat)
 }
 
 func testPlannedMoves(t *testing.T, s *suite) {
@@ -360,7 +286,7 @@ func testPlannedMoves(t *testing.T, s *suite) {
 }
 
 func testConcurrentLoads(t *testing.T, s *suite) {
-	tree, root := s.tree(t), small(t)
+	tree, root := s.mirror(t), small(t)
 	results := make(chan error, 4)
 	for range cap(results) {
 		go func() {
@@ -380,8 +306,8 @@ func testConcurrentLoads(t *testing.T, s *suite) {
 }
 
 func TestNamesAndSources(t *testing.T) {
-	for _, name := range []string{"", "a/b", strings.Repeat("x", 101)} {
-		_, err := New(nil, name)
+	for _, name := range []string{"", "a/b", ".."} {
+		_, err := NewMirror(nil, "tree", name)
 		require.ErrorIs(t, err, ErrName)
 	}
 	_, err := Open(filepath.Join(t.TempDir(), "nothing"))
@@ -391,17 +317,4 @@ func TestNamesAndSources(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	_, err = Open(file)
 	require.Error(t, err)
-}
-
-// TestPageFits: the largest possible page fits into a value, and a page of links, together with its links, into a
-// transaction.
-func TestPageFits(t *testing.T) {
-	p := &page{pages: pageEntriesMax}
-	bytes := 0
-	for n := range pageEntriesMax {
-		p.add(entry{name: strings.Repeat("\x01", 251) + fmt.Sprintf("%04d", n), kind: Link, id: id(1)})
-		bytes += len(linkText(strings.Repeat("\x01", 4095))) + txn.OIDBytesMax/16
-	}
-	require.LessOrEqual(t, len(p.encode()), txn.ValueBytesMax)
-	require.LessOrEqual(t, bytes+len(p.encode()), txn.TxnBytesMax)
 }

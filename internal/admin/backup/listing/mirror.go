@@ -156,7 +156,8 @@ func (m *Mirror) diff(ctx context.Context, r *tree.Reader, directory sourceDirec
 	return d, nil
 }
 
-// Load is Tree.Load for a Mirror. It changes nothing outside the top node, and returns ErrName if that is a node of
+// Load makes the listing equal to the directory: it writes only what differs, and removes what no longer exists. It may
+// be interrupted and run again. It changes nothing outside the top node, and returns ErrName if that is a node of
 // another kind.
 func (m *Mirror) Load(ctx context.Context, source *Source, options LoadOptions) (Report, error) {
 	var report Report
@@ -173,10 +174,10 @@ func (m *Mirror) Load(ctx context.Context, source *Source, options LoadOptions) 
 	if err != nil {
 		return Report{}, err
 	}
-	return runLoader(ctx, m.storeDirectory, source, m.top, report, options)
+	return m.runLoader(ctx, source, report, options)
 }
 
-// Origin is Tree.Origin for a Mirror.
+// Origin returns the stored LoadOptions.Origin, or "" if there is none.
 func (m *Mirror) Origin(ctx context.Context) (string, error) {
 	origin, err := m.readTop(ctx, &m.tree.Reader)
 	if errors.Is(err, ErrNoTree) {
@@ -258,7 +259,14 @@ func (m *Mirror) storeDirectory(ctx context.Context, source *Source, at director
 	return d.below, d.report, nil
 }
 
-// Verify is Tree.Verify for a Mirror. It does not look for nodes below those of files and links.
+// Verify compares a whole tree with the stored one. If they differ, the error is a *DifferenceError, which matches
+// ErrDiffers and has the first differences. It does not look for nodes below those of files and links.
+//
+// It reads everything from one snapshot, as long as the shards keep that, often only two minutes. If it takes
+// longer, it continues with a newer one; Report.Snapshots is their number. So a tree that is not changed meanwhile
+// is compared as a whole. If it is changed, each directory is compared with its files at one moment, but different
+// directories may be compared at different moments. Entries that were moved or stored in between can then be
+// reported as differences, or missed.
 func (m *Mirror) Verify(ctx context.Context, source *Source, options VerifyOptions) (Report, error) {
 	v := &verification{list: source.listNodes, compare: m.compare, progress: options.Progress}
 	v.root = func(ctx context.Context, s *clerk.Snapshot) (string, error) {

@@ -31,22 +31,18 @@ type VerifyOptions struct {
 	Progress func(Report)
 }
 
-// Verify compares a whole tree with the stored one. If they differ, the error is a *DifferenceError, which matches
-// ErrDiffers and has the first differences.
-//
-// It reads everything from one snapshot, as long as the shards keep that, often only two minutes. If it takes
-// longer, it continues with a newer one; Report.Snapshots is their number. So a tree that is not changed meanwhile
-// is compared as a whole. If it is changed, each directory is compared with its files at one moment, but different
-// directories may be compared at different moments. Entries that were moved or stored in between can then be
-// reported as differences, or missed.
-func (t *Tree) Verify(ctx context.Context, source *Source, options VerifyOptions) (Report, error) {
+// VerifyPaged is Mirror.Verify for the paged listing with a name.
+func VerifyPaged(
+	ctx context.Context, c *clerk.Clerk, name string, source *Source, options VerifyOptions,
+) (Report, error) {
+	t := pagedListing(name)
 	v := &verification{list: source.list, progress: options.Progress}
-	v.root = func(ctx context.Context, s *clerk.Snapshot) (string, error) { return t.root(ctx, s) }
+	v.root = t.root
 	v.compare = func(ctx context.Context, s *clerk.Snapshot, directories []sourceDirectory) (*comparison, error) {
 		c := &comparison{tree: t, snapshot: s}
 		return c, c.compare(ctx, directories)
 	}
-	return v.run(ctx, t.clerk)
+	return v.run(ctx, c)
 }
 
 func (v *verification) run(ctx context.Context, c *clerk.Clerk) (Report, error) {
@@ -177,7 +173,7 @@ const batchMax = 500
 
 // comparison compares some directories with a snapshot.
 type comparison struct {
-	tree     *Tree
+	tree     pagedListing
 	snapshot *clerk.Snapshot
 
 	expected    []expectation  // for files and links
@@ -227,7 +223,7 @@ func (c *comparison) directory(pages []*page, real sourceDirectory) {
 	wanted := make(map[string]bool, len(real.entries))
 	for _, want := range real.entries {
 		wanted[want.name] = true
-		_, e, ok := lookup(pages, want.name)
+		e, ok := lookup(pages, want.name)
 		full := path.Join(real.path, want.name)
 		switch {
 		case !ok:

@@ -30,7 +30,7 @@ func TestVerifyOutlivesItsSnapshot(t *testing.T) {
 		defer w.close()
 		c := w.clerk(t, "tree")
 		defer func() { require.NoError(t, c.Close()) }()
-		stored, err := listing.New(c, "tree")
+		stored, err := listing.NewMirror(c, "tree", "top")
 		require.NoError(t, err)
 		source, err := listing.Open(root)
 		require.NoError(t, err)
