@@ -36,6 +36,8 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"syscall"
 
@@ -45,9 +47,11 @@ import (
 )
 
 func main() {
-	// Only the commands that run a node tune the runtime. This may re-execute the process, so it comes first.
+	// A command that runs a node may re-execute the process, so this comes first.
 	if len(os.Args) > 1 && slices.Contains([]string{"start", "node", "coordinator", "shardserver"}, os.Args[1]) {
 		threads.RaiseTimerSlack()
+	} else if os.Getenv("GOGC") == "" {
+		postponeFirstCollection()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second interrupt kills the process
@@ -58,4 +62,15 @@ func main() {
 	})
 	stop()
 	os.Exit(code)
+}
+
+// postponeFirstCollection spares a short command a garbage collection, which would add a sixth to its time. The
+// initialization of the libraries nearly fills the heap at which the first one starts.
+func postponeFirstCollection() {
+	const doubled = 200
+	runtime.AddCleanup(new(*int), func(usual int) {
+		if current := debug.SetGCPercent(usual); current != doubled { // the command has chosen its own
+			debug.SetGCPercent(current)
+		}
+	}, debug.SetGCPercent(doubled))
 }
