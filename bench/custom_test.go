@@ -15,13 +15,11 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/measure/smallbank"
 	"github.com/viewline/viewline/internal/measure/tpcc"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/check"
 	"github.com/viewline/viewline/internal/verify/recorder"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // targetOf returns an unmetered target whose only fault is to kill a primary.
@@ -88,7 +86,7 @@ func TestStandardWorkloadsSurviveTheLossOfAPrimary(t *testing.T) {
 // omitReadValidation makes the clusters of this test commit transactions whose reads are stale.
 func omitReadValidation(t *testing.T) {
 	t.Helper()
-	t.Setenv("VIEWLINE_TEST_OMIT_HISTORY", fmt.Sprint(uint64(omit.Of(history.RuleFingerprint))))
+	t.Setenv("VIEWLINE_TEST_OMIT_HISTORY", "history.RuleFingerprint")
 }
 
 func TestStandardWorkloadsDetectADisabledRule(t *testing.T) {

@@ -29,7 +29,7 @@ func OffsetTarget(options clerk.Options, offset time.Duration) Target {
 			if err != nil {
 				return nil, err
 			}
-			return clerk.Over(router, clerk.Options{Hooks: hooks}, 0, 0), nil
+			return clerk.Dial(route.With(ctx, router), clerk.Options{Hooks: hooks})
 		},
 	}
 }

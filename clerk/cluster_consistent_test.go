@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/omit"
@@ -120,32 +119,32 @@ func TestRulesOfConsistentReads(t *testing.T) {
 		rule  omit.Rule
 		holds func(*readerStage) bool
 	}{
-		{"fresh", clerk.RuleSnapshotIsFresh, seesEarlierWrite},
-		{"rejection", clerk.RuleOnlySnapshotValues, retrySeesOneState},
-		{"advance", clerk.RuleAdvanceKeepsReads, intentSeesOneState},
-		{"offer", clerk.RuleAdvanceKeepsReads, turnSeesOneState(1, getsKey)},
-		{"other shard", clerk.RuleAdvanceKeepsReads, turnSeesOneState(2, getsKey)},
-		{"offer after scan", clerk.RuleOfferExcludesScans, turnSeesOneState(1, scansKey)},
-		{"offer after snapshot", clerk.RuleAdvanceKeepsSharedReads, turnSeesOneState(1, consultsKey)},
-		{"snapshot at other shard", clerk.RuleAdvanceKeepsSharedReads, turnSeesOneState(2, consultsKey)},
-		{"read ahead", clerk.RuleAdvanceDropsReadAhead, readAheadSeesOneState},
-		{"open scan", clerk.RuleScanFollowsSnapshot, openScanSeesOneState},
-		{"shared get", clerk.RuleAdvanceKeepsSharedReads, snapshotSeesTheSameState(getsA)},
-		{"shared scan", clerk.RuleAdvanceKeepsSharedReads, snapshotSeesTheSameState(scansA)},
-		{"shared open scan", clerk.RuleScanFollowsSnapshot, openSnapshotScanSeesOneState},
-		{"timestamp", clerk.RuleKnownTimestampStays, timestampDescribesTheRun},
-		{"condition", clerk.RuleConditionsAreValidated, conditionStillGuards},
-		{"slow", clerk.RuleConsistentRetryTakesTurns, commitsOnChangingKeys},
-		{"late", clerk.RuleTurnAdvancesSnapshot, commitsOnChangingKeys},
-		{"slow scan", clerk.RuleConsistentRetryTakesTurns, commitsOnGrowingRange},
-		{"moving scan", clerk.RuleConsistentRetryTakesTurns, commitsOnMovingRange(0, 0)},
-		{"late page", clerk.RuleTurnAdvancesSnapshot, commitsOnMovingRange(300, 0)},
-		{"late scan", clerk.RuleTurnAdvancesSnapshot, commitsOnMovingRange(0, 40)},
-		{"busy snapshot", clerk.RuleConsistentRetryTakesTurns, commitsAfterABusySnapshot},
-		{"snapshot first", control.RuleSharedSnapshotFollowsTurn, snapshotFirstNeedsOneRetry},
-		{"hot key", control.RuleHotKeysTakeTurns, hotKeyWastesFewRuns},
-		{"linear", clerk.RuleAdvancesAreLimited, advancesStop},
-		{"one round", clerk.RuleSnapshotIsReadAhead, retryReadsOnce},
+		{"fresh", "clerk.RuleSnapshotIsFresh", seesEarlierWrite},
+		{"rejection", "clerk.RuleOnlySnapshotValues", retrySeesOneState},
+		{"advance", "clerk.RuleAdvanceKeepsReads", intentSeesOneState},
+		{"offer", "clerk.RuleAdvanceKeepsReads", turnSeesOneState(1, getsKey)},
+		{"other shard", "clerk.RuleAdvanceKeepsReads", turnSeesOneState(2, getsKey)},
+		{"offer after scan", "clerk.RuleOfferExcludesScans", turnSeesOneState(1, scansKey)},
+		{"offer after snapshot", "clerk.RuleAdvanceKeepsSharedReads", turnSeesOneState(1, consultsKey)},
+		{"snapshot at other shard", "clerk.RuleAdvanceKeepsSharedReads", turnSeesOneState(2, consultsKey)},
+		{"read ahead", "clerk.RuleAdvanceDropsReadAhead", readAheadSeesOneState},
+		{"open scan", "clerk.RuleScanFollowsSnapshot", openScanSeesOneState},
+		{"shared get", "clerk.RuleAdvanceKeepsSharedReads", snapshotSeesTheSameState(getsA)},
+		{"shared scan", "clerk.RuleAdvanceKeepsSharedReads", snapshotSeesTheSameState(scansA)},
+		{"shared open scan", "clerk.RuleScanFollowsSnapshot", openSnapshotScanSeesOneState},
+		{"timestamp", "clerk.RuleKnownTimestampStays", timestampDescribesTheRun},
+		{"condition", "clerk.RuleConditionsAreValidated", conditionStillGuards},
+		{"slow", "clerk.RuleConsistentRetryTakesTurns", commitsOnChangingKeys},
+		{"late", "clerk.RuleTurnAdvancesSnapshot", commitsOnChangingKeys},
+		{"slow scan", "clerk.RuleConsistentRetryTakesTurns", commitsOnGrowingRange},
+		{"moving scan", "clerk.RuleConsistentRetryTakesTurns", commitsOnMovingRange(0, 0)},
+		{"late page", "clerk.RuleTurnAdvancesSnapshot", commitsOnMovingRange(300, 0)},
+		{"late scan", "clerk.RuleTurnAdvancesSnapshot", commitsOnMovingRange(0, 40)},
+		{"busy snapshot", "clerk.RuleConsistentRetryTakesTurns", commitsAfterABusySnapshot},
+		{"snapshot first", "control.RuleSharedSnapshotFollowsTurn", snapshotFirstNeedsOneRetry},
+		{"hot key", "control.RuleHotKeysTakeTurns", hotKeyWastesFewRuns},
+		{"linear", "clerk.RuleAdvancesAreLimited", advancesStop},
+		{"one round", "clerk.RuleSnapshotIsReadAhead", retryReadsOnce},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/testing/testutil"
@@ -21,10 +20,10 @@ func TestRulesOfDrainedRanges(t *testing.T) {
 		rule  omit.Rule
 		holds func(*readerStage) bool
 	}{
-		"linear":     {workset.RuleDrainedKeysAreSkipped, drainingIsLinear},
-		"own key":    {workset.RuleDrainEndsAtOwnKey, drainingMatchesAMap},
-		"stored key": {workset.RuleDrainEndsAtStoredKey, drainingMatchesAMap},
-		"refill":     {workset.RuleWriteEndsDrain, drainingMatchesAMap},
+		"linear":     {"workset.RuleDrainedKeysAreSkipped", drainingIsLinear},
+		"own key":    {"workset.RuleDrainEndsAtOwnKey", drainingMatchesAMap},
+		"stored key": {"workset.RuleDrainEndsAtStoredKey", drainingMatchesAMap},
+		"refill":     {"workset.RuleWriteEndsDrain", drainingMatchesAMap},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {

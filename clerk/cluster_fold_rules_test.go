@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/omit"
@@ -39,7 +38,7 @@ func TestFoldedAddDoesNotTakeAnAbsentKeyForZero(t *testing.T) {
 		countFromTen(t, connected, "with")
 		requireValue(t, connected, "with", "11")
 		if omit.Enabled {
-			omit.Of(workset.RuleFoldExcludesAbsent).Apply(connected)
+			omit.Of("workset.RuleFoldExcludesAbsent").Apply(connected)
 			countFromTen(t, connected, "without")
 			requireValue(t, connected, "without", "1")
 		}
@@ -78,10 +77,10 @@ func TestFoldedKeyIsCreatedOnce(t *testing.T) {
 			omitted.Apply(overtaken)
 			countFromTen(t, overtaken, key)
 		}
-		countTwice("with", 0)
+		countTwice("with", "")
 		requireValue(t, other, "with", "12")
 		if omit.Enabled {
-			countTwice("without", omit.Of(workset.RuleFoldCreatesIfAbsent))
+			countTwice("without", omit.Of("workset.RuleFoldCreatesIfAbsent"))
 			requireValue(t, other, "without", "11")
 		}
 	})
@@ -104,7 +103,7 @@ func TestResolvedKeyStillExpires(t *testing.T) {
 		require.ErrorIs(t, getAfterExpiry("0"), clerk.ErrNotFound)
 		require.ErrorIs(t, getAfterExpiry("x"), clerk.ErrNotFound)
 		if omit.Enabled {
-			omit.Of(workset.RuleResolvedWriteKeepsExpiry).Apply(connected)
+			omit.Of("workset.RuleResolvedWriteKeepsExpiry").Apply(connected)
 			require.NoError(t, getAfterExpiry("0"))
 		}
 	})

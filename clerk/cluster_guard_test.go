@@ -51,7 +51,7 @@ func TestWalkOnAFalseCycleEnds(t *testing.T) {
 		ctx := within(t)
 		walker := clustertest.Clerk(t, c)
 		other := clustertest.Clerk(t, c)
-		omit.Of(clerk.RuleStaleRunEnds).Apply(walker)
+		omit.Of("clerk.RuleStaleRunEnds").Apply(walker)
 		require.NoError(t, other.Put(ctx, "a", []byte("b")))
 		swap := sync.OnceValue(func() error {
 			return other.Update(ctx, func(tx *clerk.Txn) error {
@@ -145,7 +145,7 @@ func (w *worker) repeatableReads(ctx context.Context, t *testing.T, tx *clerk.Tx
 }
 
 func TestEveryReadEndsWithTheContextOfUpdate(t *testing.T) {
-	runWorker(t, omit.Of(clerk.RuleReadsEndWithContext), func(t *testing.T, w *worker) {
+	runWorker(t, omit.Of("clerk.RuleReadsEndWithContext"), func(t *testing.T, w *worker) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		_ = w.clerk.Update(ctx, func(tx *clerk.Txn) error {
@@ -164,7 +164,7 @@ func TestEveryReadEndsWithTheContextOfUpdate(t *testing.T) {
 }
 
 func TestEveryReadEndsAStaleRun(t *testing.T) {
-	runWorker(t, 0, func(t *testing.T, w *worker) {
+	runWorker(t, "", func(t *testing.T, w *worker) {
 		for kind := range 4 {
 			tx := w.clerk.Begin()
 			read := w.repeatableReads(within(t), t, tx)[kind]
@@ -178,7 +178,7 @@ func TestEveryReadEndsAStaleRun(t *testing.T) {
 }
 
 func TestCheckToleratesRenewals(t *testing.T) {
-	runWorker(t, omit.Of(clerk.RuleCheckToleratesRenewals), func(t *testing.T, w *worker) {
+	runWorker(t, omit.Of("clerk.RuleCheckToleratesRenewals"), func(t *testing.T, w *worker) {
 		ctx := within(t)
 		for _, root := range []string{"/worker", "/"} { // a get of the node, and a scan that finds it
 			tx := w.clerk.Begin()
@@ -198,7 +198,7 @@ func TestStaleRunIsRetriedAfterItsReadsBecomeValid(t *testing.T) {
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx := within(t)
 		connected := clustertest.Clerk(t, c)
-		omit.Of(clerk.RuleStaleRunIsRetried).Apply(connected)
+		omit.Of("clerk.RuleStaleRunIsRetried").Apply(connected)
 		runs := 0
 		err := connected.Update(ctx, func(tx *clerk.Txn) error {
 			runs++

@@ -29,7 +29,7 @@ func onBothStages(t *testing.T, play func(*testing.T, *turnStage)) {
 		t.Run(backend, func(t *testing.T) {
 			options := cluster.Options{Coordinators: 1, Shards: 3, Replicas: 1, Backend: backend}
 			clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
-				s := newTurnStage(t, c, 0, 0)
+				s := newTurnStage(t, c, 0, "")
 				defer s.running.Wait()
 				play(t, s)
 			})

@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/omit"
@@ -37,9 +36,9 @@ func TestRulesOfLargeReaders(t *testing.T) {
 		rule  omit.Rule
 		holds func(*readerStage) bool
 	}{
-		{"write first", clerk.RuleOnlyReadersOverflow, writerKeepsItsLimits},
-		{"write last", workset.RuleOverflowForbidsWrites, largeReaderCannotWrite},
-		{"advance", clerk.RuleOverflowPinsSnapshot, largeReaderSeesOneState},
+		{"write first", "clerk.RuleOnlyReadersOverflow", writerKeepsItsLimits},
+		{"write last", "workset.RuleOverflowForbidsWrites", largeReaderCannotWrite},
+		{"advance", "clerk.RuleOverflowPinsSnapshot", largeReaderSeesOneState},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {

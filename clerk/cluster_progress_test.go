@@ -18,7 +18,6 @@ import (
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/parts/callopt"
-	"github.com/viewline/viewline/internal/parts/contention/turns"
 	"github.com/viewline/viewline/internal/testing/memnet"
 	"github.com/viewline/viewline/txn"
 )
@@ -26,13 +25,13 @@ import (
 // The harm is the number of runs of a call.
 func TestRetriesTakeNoShortcuts(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"stall of an old call", runsAfterAStall, 3.5, rules(turns.RuleAgeIsBounded)},
+		{"stall of an old call", runsAfterAStall, 3.5, rules("turns.RuleAgeIsBounded")},
 		{"queue of old scans", runsInAQueueOfScans, 4.5, nil},
-		{"expiring keys", runsBesideExpiringKeys, 4.5, rules(turns.RuleOptimismEnds)},
-		{"overtaken at another shard", runsOfAnOvertakenWriter, 4.5, rules(turns.RuleOptimismEnds)},
+		{"expiring keys", runsBesideExpiringKeys, 4.5, rules("turns.RuleOptimismEnds")},
+		{"overtaken at another shard", runsOfAnOvertakenWriter, 4.5, rules("turns.RuleOptimismEnds")},
 		{"writers prepare in its range", runsBesidePreparedWriters, 2.5, nil},
-		{"false condition", runsWithAFalseCondition, 4.5, rules(turns.RuleOptimismEnds)},
-		{"slow commit", runsWithASlowCommit, 3.5, rules(turns.RuleTimeoutCoversTurn)},
+		{"false condition", runsWithAFalseCondition, 4.5, rules("turns.RuleOptimismEnds")},
+		{"slow commit", runsWithASlowCommit, 3.5, rules("turns.RuleTimeoutCoversTurn")},
 	})
 }
 
@@ -182,7 +181,7 @@ func onStages(t *testing.T, omitted omit.Set, test func(*testing.T, *turnStage))
 }
 
 func TestReadersDoNotStarveASlowCommit(t *testing.T) {
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := s.slowDown()
 		// Readers of a would terminate its part, which arrives first. Readers of b would overtake the other one.
 		for _, key := range []string{s.a, s.b} {
@@ -198,7 +197,7 @@ func TestReadersDoNotStarveASlowCommit(t *testing.T) {
 
 func TestCommitThatCannotArriveInTimeEnds(t *testing.T) {
 	skipInQuickSuite(t)
-	onStages(t, omit.Of(clerk.RuleTransitIsLimited), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleTransitIsLimited"), func(t *testing.T, s *turnStage) {
 		value := make([]byte, 6*len(s.slowDown()))
 		call := s.start(s.own, 40*time.Second, put(s.a, value), put(s.b, value)).wait()
 		exceeded, isLimit := errors.AsType[*txn.LimitError](call.err)
@@ -215,7 +214,7 @@ func TestCommitThatCannotArriveInTimeEnds(t *testing.T) {
 // The link becomes slower for a while, during the attempt that was announced.
 func TestOneStallDoesNotEndASlowCommit(t *testing.T) {
 	skipInQuickSuite(t)
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := s.slowDown()
 		network := s.cluster.Network().(*memnet.Network)
 		call := s.start(s.own, 0, put(s.a, value), put(s.b, value))
@@ -233,7 +232,7 @@ func TestOneStallDoesNotEndASlowCommit(t *testing.T) {
 // Together, the commits need longer than the shards grant.
 func TestSlowCommitsShareALink(t *testing.T) {
 	skipInQuickSuite(t)
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := s.slowDown()
 		for _, isShared := range []bool{false, true} {
 			var calls []*turnCall
@@ -269,7 +268,7 @@ func (s *turnStage) startEach(count int, timeout time.Duration, function func(ke
 // Each commit needs the link for a second, and the deadline leaves time for two attempts. A watch follows the keys.
 func TestRetriesQueueForASlowLink(t *testing.T) {
 	skipInQuickSuite(t)
-	onStages(t, omit.Of(clerk.RuleLateRetriesQueue), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleLateRetriesQueue"), func(t *testing.T, s *turnStage) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		options := clerk.WatchOptions{KeysOnly: true}
@@ -289,7 +288,7 @@ func TestRetriesQueueForASlowLink(t *testing.T) {
 // The deadline ends while one retry is in transit, and others are waiting for it.
 func TestCommitThatWaitsForTheLinkAbortsAtItsDeadline(t *testing.T) {
 	skipInQuickSuite(t)
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		for name, function := range slowWrites(s, s.slowDown()) {
 			calls := s.startEach(30, 40500*ms, function)
 			aborted := percentOf(calls, func(c *turnCall) bool { return errors.Is(c.err, clerk.ErrAborted) })
@@ -303,7 +302,7 @@ func TestCommitThatWaitsForTheLinkAbortsAtItsDeadline(t *testing.T) {
 
 func TestPanicOfAStampedRetryFreesTheLink(t *testing.T) {
 	skipInQuickSuite(t)
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := s.slowDown()
 		var panics atomic.Int64
 		began := time.Now()
@@ -333,7 +332,7 @@ func TestPanicOfAStampedRetryFreesTheLink(t *testing.T) {
 
 func TestCommitBehindOneThatIsTooSlowSucceeds(t *testing.T) {
 	skipInQuickSuite(t)
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := make([]byte, 6*len(s.slowDown()))
 		large := s.start(s.own, 0, put(s.a, value), put(s.b, value))
 		time.Sleep(time.Second)
@@ -344,7 +343,7 @@ func TestCommitBehindOneThatIsTooSlowSucceeds(t *testing.T) {
 
 func TestRunsThatOutlastTheHistory(t *testing.T) {
 	skipInQuickSuite(t)
-	onStages(t, omit.Of(clerk.RuleExpiriesAreLimited), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleExpiriesAreLimited"), func(t *testing.T, s *turnStage) {
 		consistent := clustertest.ClerkWith(t, s.cluster, clerk.Options{ConsistentReads: true})
 		s.omitted.Apply(consistent)
 		outlast := think(20 * time.Second)
@@ -394,7 +393,7 @@ func (s *turnStage) overtake(key string) {
 
 func TestErrorNamesTheLongestTurn(t *testing.T) {
 	skipInQuickSuite(t)
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		call := s.start(s.own, 25*time.Second, rewrite(s.a), work(11*time.Second))
 		s.rewriteUntil(call, s.other, s.a, time.Second)
 		require.Equal(t, 3, call.runs)
@@ -430,7 +429,7 @@ func (s *turnStage) holdAsReader() *turnCall {
 }
 
 func TestCommitWithoutReadsWaitsForAReader(t *testing.T) {
-	onStages(t, omit.Of(clerk.RuleBlindCommitIsRepeated), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleBlindCommitIsRepeated"), func(t *testing.T, s *turnStage) {
 		for _, keys := range [][]string{{s.a}, {s.a, s.b}} {
 			reader := s.holdAsReader()
 			update := s.start(s.own, 0, write(keys...))
@@ -445,7 +444,7 @@ func TestCommitWithoutReadsWaitsForAReader(t *testing.T) {
 }
 
 func TestErrorNamesAReservation(t *testing.T) {
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		reader := s.holdAsReader()
 		ctx, cancel := context.WithTimeout(t.Context(), 500*ms)
 		defer cancel()

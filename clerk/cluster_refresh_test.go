@@ -96,10 +96,10 @@ func losesAnAdd(t *testing.T, w *worker) bool {
 
 // Either rule alone prevents this.
 func TestRenewalHidesNoAdd(t *testing.T) {
-	runWorker(t, 0, func(t *testing.T, w *worker) { require.False(t, losesAnAdd(t, w)) })
+	runWorker(t, "", func(t *testing.T, w *worker) { require.False(t, losesAnAdd(t, w)) })
 	t.Run("without both rules", func(t *testing.T) {
 		testutil.SkipUnlessMutants(t)
-		omitted := omit.Of(clerk.RuleTolerantReadsOnly, clerk.RuleRenewalsOnly)
+		omitted := omit.Of("clerk.RuleTolerantReadsOnly", "clerk.RuleRenewalsOnly")
 		runWorker(t, omitted, func(t *testing.T, w *worker) { require.True(t, losesAnAdd(t, w)) })
 	})
 }
@@ -124,7 +124,7 @@ func (w *worker) readNode(t *testing.T, tx *clerk.Txn) {
 
 // A program that reads a tree's keys itself, for example to copy them, sees their expiry too.
 func TestOnlyTheTreeToleratesRenewals(t *testing.T) {
-	runWorker(t, omit.Of(clerk.RuleTolerantReadsOnly), func(t *testing.T, w *worker) {
+	runWorker(t, omit.Of("clerk.RuleTolerantReadsOnly"), func(t *testing.T, w *worker) {
 		get := func(tx *clerk.Txn) {
 			_, err := tx.Get(within(t), "tree/app/v/root/worker")
 			require.NoError(t, err)
@@ -148,7 +148,7 @@ func TestOnlyTheTreeToleratesRenewals(t *testing.T) {
 }
 
 func TestOnlyRenewalsAreTolerated(t *testing.T) {
-	runWorker(t, omit.Of(clerk.RuleRenewalsOnly), func(t *testing.T, w *worker) {
+	runWorker(t, omit.Of("clerk.RuleRenewalsOnly"), func(t *testing.T, w *worker) {
 		require.Equal(t, omit.Enabled, w.commitsAfterRenewal(t, func(tx *clerk.Txn) {
 			w.readNode(t, tx)
 			_, err := w.tree.Set(within(t), "/worker", []byte("changed"))

@@ -50,12 +50,12 @@ func TestRulesOfSharedTransactions(t *testing.T) {
 		rule  omit.Rule
 		holds func(*readerStage) bool
 	}{
-		{"one key", clerk.RuleGetsDoNotOverlap, concurrentGetsSeeOneValue},
-		{"joined", clerk.RuleWaitingGetsAreJoined, manyGetsTakeTwoRoundTrips},
-		{"hung shard", clerk.RuleJoinedGetEndsWithAnyContext, getOutlivesAnImpatientOne},
-		{"old page", clerk.RulePageBelongsToSnapshot, waitingScanSeesOneState},
-		{"early commit", clerk.RuleCommitNeedsIdleTxn, commitDuringACallFails},
-		{"snapshot", clerk.RuleCommitFollowsSnapshot, commitFollowsItsSnapshot},
+		{"one key", "clerk.RuleGetsDoNotOverlap", concurrentGetsSeeOneValue},
+		{"joined", "clerk.RuleWaitingGetsAreJoined", manyGetsTakeTwoRoundTrips},
+		{"hung shard", "clerk.RuleJoinedGetEndsWithAnyContext", getOutlivesAnImpatientOne},
+		{"old page", "clerk.RulePageBelongsToSnapshot", waitingScanSeesOneState},
+		{"early commit", "clerk.RuleCommitNeedsIdleTxn", commitDuringACallFails},
+		{"snapshot", "clerk.RuleCommitFollowsSnapshot", commitFollowsItsSnapshot},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {

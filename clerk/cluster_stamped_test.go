@@ -81,7 +81,7 @@ func commitFromBegin(ctx context.Context, k *clerk.Clerk, actions ...action) (tx
 }
 
 func TestStampedWritesCommitWithOthers(t *testing.T) {
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		add := func(r turnRun) error { return errors.Join(r.tx.Add("n", 1), r.tx.AddBounded("m", 1, 0, 99)) }
 		fold := func(r turnRun) error { // its first guess is wrong
 			key := fmt.Sprint("quota/", time.Now().UnixNano())
@@ -140,7 +140,7 @@ func TestLastWriteOfAStampedKeyWins(t *testing.T) {
 		{"before an add", []action{one, stampAt(key, "7"), add}, "2", txn.ErrWrite},
 		{"before a delete", []action{stampAt(key, "7"), remove}, "", nil},
 	}
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		for _, c := range cases {
 			require.ErrorIs(t, s.start(s.own, 0, c.actions...).wait().err, c.err, c.name)
 			values, err := s.other.GetMulti(t.Context(), key)
@@ -151,7 +151,7 @@ func TestLastWriteOfAStampedKeyWins(t *testing.T) {
 }
 
 func TestStampedWriteKeepsBounds(t *testing.T) {
-	onStages(t, omit.Of(clerk.RuleStampKeepsBounds), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleStampKeepsBounds"), func(t *testing.T, s *turnStage) {
 		add := func(r turnRun) error { return r.tx.AddBounded("stock", -1, 0, 9) }
 		err := s.start(s.own, 0, add, stampAt("stock", "5")).wait().err
 		require.Equal(t, !omit.Enabled, errors.Is(err, clerk.ErrBounds), "%v", err)
@@ -184,7 +184,7 @@ func TestFailedStampedCommitHasNoEffect(t *testing.T) {
 		{name: "condition", action: expect, err: clerk.ErrCondition},
 		{name: "locks", mode: callopt.ModeWaitDie, action: inOrder(), err: callopt.ErrUnlockable},
 	}
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		for _, c := range cases {
 			ctx := callopt.WithMode(t.Context(), c.mode)
 			call := s.startIn(ctx, s.own, 0, write("log/plain"), appendEntry(nil), c.action).wait()
@@ -197,7 +197,7 @@ func TestFailedStampedCommitHasNoEffect(t *testing.T) {
 
 func TestFailureOfBuildIsValidated(t *testing.T) {
 	declined := errors.New("declined")
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		for _, fail := range []func() error{func() error { return declined }, func() error { panic(declined) }} {
 			failing := func(r turnRun) error {
 				return r.tx.PutStamped(func(txn.Timestamp) (string, []byte, error) { return "", nil, fail() })
@@ -217,7 +217,7 @@ func TestFailureOfBuildIsValidated(t *testing.T) {
 }
 
 func TestBuildCannotUseItsTransaction(t *testing.T) {
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		call := s.start(s.own, 0, func(r turnRun) error {
 			return r.tx.PutStamped(func(txn.Timestamp) (string, []byte, error) { return "k", nil, read(s.a)(r) })
 		})
@@ -247,7 +247,7 @@ func TestBuildCanUseASnapshotOfAConsistentRun(t *testing.T) {
 
 // The other transaction commits while this one runs, and shares no key with it.
 func TestStampsFollowRealTime(t *testing.T) {
-	onStages(t, omit.Of(clerk.RuleStampIsFresh), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleStampIsFresh"), func(t *testing.T, s *turnStage) {
 		var earlier txn.Timestamp
 		other := func(r turnRun) (err error) {
 			earlier, err = commitFromBegin(r.ctx, s.other, appendEntry(nil))
@@ -260,7 +260,7 @@ func TestStampsFollowRealTime(t *testing.T) {
 }
 
 func TestOvertakenStampIsReplaced(t *testing.T) {
-	onStages(t, omit.Of(clerk.RuleStampHasOneAttempt), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleStampHasOneAttempt"), func(t *testing.T, s *turnStage) {
 		s.commit(s.start(s.own, 0, func(r turnRun) error { return r.tx.PutStamped(s.overtakenEntry(1, nil)) }))
 		entries := s.logAfter("")
 		require.Len(t, entries, 1)
@@ -269,7 +269,7 @@ func TestOvertakenStampIsReplaced(t *testing.T) {
 }
 
 func TestLostResponseDoesNotDoubleAnEntry(t *testing.T) {
-	onStages(t, omit.Of(clerk.RuleStampedAgainAfterAbort), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleStampedAgainAfterAbort"), func(t *testing.T, s *turnStage) {
 		s.replaceOwn(2 * ms)
 		network := s.cluster.Network().(*memnet.Network)
 		var once sync.Once
@@ -284,7 +284,7 @@ func TestLostResponseDoesNotDoubleAnEntry(t *testing.T) {
 }
 
 func TestUnknownOutcomeOfAStampedCommit(t *testing.T) {
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		faults := clustertest.NewFaults(t, s.cluster)
 		k := clustertest.ClerkWith(t, s.cluster, faults.Options())
 		for _, committed := range []bool{false, true} {
@@ -303,7 +303,7 @@ func TestUnknownOutcomeOfAStampedCommit(t *testing.T) {
 }
 
 func TestOvertakenStampedCommitEnds(t *testing.T) {
-	onStages(t, omit.Of(clerk.RuleLateStampsAreLimited), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleLateStampsAreLimited"), func(t *testing.T, s *turnStage) {
 		entry := func(r turnRun) error { return r.tx.PutStamped(s.overtakenEntry(50, nil)) }
 		for _, other := range []action{inOrder(), rewrite(s.a)} {
 			call := s.start(s.own, 0, other, entry).wait()
@@ -323,7 +323,7 @@ func TestOvertakenStampedCommitEnds(t *testing.T) {
 
 // The deadlines fall into each phase of an attempt.
 func TestDeadlineOfAnOvertakenStampedCommitNamesTheCause(t *testing.T) {
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		for timeout := 40 * ms; timeout < 50*ms; timeout += ms / 2 {
 			entry := func(r turnRun) error { return r.tx.PutStamped(s.overtakenEntry(50, nil)) }
 			err := s.start(s.own, timeout, entry).wait().err
@@ -335,7 +335,7 @@ func TestDeadlineOfAnOvertakenStampedCommitNamesTheCause(t *testing.T) {
 }
 
 func TestSlowStampedCommitIsAnnounced(t *testing.T) {
-	onStages(t, omit.Of(clerk.RuleStampIsAnnounced), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleStampIsAnnounced"), func(t *testing.T, s *turnStage) {
 		value := make([]byte, 3*len(s.slowDown()))
 		builds := 0
 		s.commit(s.start(s.own, 0, func(r turnRun) error {
@@ -350,7 +350,7 @@ func TestSlowStampedCommitIsAnnounced(t *testing.T) {
 
 func TestStampedCommitThatCannotArriveInTimeEnds(t *testing.T) {
 	skipInQuickSuite(t)
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := make([]byte, 10*len(s.slowDown()))
 		call := s.start(s.own, time.Minute, appendEntry(value)).wait()
 		require.ErrorIs(t, call.err, txn.ErrLimit)
@@ -395,7 +395,7 @@ func (s *turnStage) keepScanning(until *turnCall, pause time.Duration) func() []
 }
 
 func TestScannerMissesNoStampedKey(t *testing.T) {
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		s.replaceOwn(10 * ms)
 		var distant []string
 		call := s.start(s.other, 0, func(r turnRun) error {
@@ -432,7 +432,7 @@ func TestWhenScansStarveAStampedCommit(t *testing.T) {
 	for _, c := range cases {
 		options := cluster.Options{Coordinators: 1, Replicas: 1, Shards: 4}
 		clustertest.Run(t, options, func(t *testing.T, running *cluster.Cluster) {
-			s := newTurnStage(t, running, 0, 0)
+			s := newTurnStage(t, running, 0, "")
 			defer s.running.Wait()
 			s.replaceOwn(c.roundTrip)
 			call := s.start(s.own, 0, think(50*ms), appendEntry(nil))
@@ -454,7 +454,7 @@ func TestStampedLogSurvivesAFailoverAndAMove(t *testing.T) {
 	}
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		clustertest.Run(t, cluster.Options{Coordinators: 1, Backend: backend}, func(t *testing.T, c *cluster.Cluster) {
-			s := newTurnStage(t, c, 0, 0)
+			s := newTurnStage(t, c, 0, "")
 			faults := &turnCall{done: make(chan struct{})}
 			written := s.keepAppending(faults, 4, 20*ms)
 			seen := s.keepScanning(faults, 30*ms)
@@ -472,7 +472,7 @@ func TestStampedLogSurvivesAFailoverAndAMove(t *testing.T) {
 }
 
 func TestWatchDoesNotStarveAStampedCommit(t *testing.T) {
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		s.replaceOwn(200 * ms)
 		after, err := commitFromBegin(t.Context(), s.other, write(s.a))
 		require.NoError(t, err)
@@ -497,7 +497,7 @@ func TestDistantStampedCommitIsAnnounced(t *testing.T) {
 	const shards = 4
 	options := cluster.Options{Coordinators: 1, Replicas: 1, Shards: shards}
 	clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
-		s := newTurnStage(t, c, 0, omit.Of(clerk.RuleStampIsAnnounced))
+		s := newTurnStage(t, c, 0, omit.Of("clerk.RuleStampIsAnnounced"))
 		defer s.running.Wait()
 		s.replaceOwn(300 * ms)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -522,7 +522,7 @@ func TestDistantStampedCommitIsAnnounced(t *testing.T) {
 }
 
 func TestStampedCommitsTakeTurns(t *testing.T) {
-	onStages(t, 0, func(t *testing.T, s *turnStage) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
 		version := func(r turnRun) error {
 			return r.tx.PutStamped(func(stamp txn.Timestamp) (string, []byte, error) {
 				return s.a, []byte(logKey(stamp)), nil

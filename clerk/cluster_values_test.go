@@ -23,7 +23,7 @@ func requireSafeAppend(t *testing.T, value []byte, err error) {
 }
 
 func TestAppendToAReturnedValueChangesNoOther(t *testing.T) {
-	runWorker(t, 0, func(t *testing.T, w *worker) {
+	runWorker(t, "", func(t *testing.T, w *worker) {
 		ctx := within(t)
 		c := clustertest.ClerkWith(t, w.cluster, clerk.Options{CacheBytes: 1 << 20})
 		readAll := func(from clerk.Reader) error {

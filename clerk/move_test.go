@@ -94,8 +94,8 @@ func TestAScanContinuesAtAllShardsAfterAMove(t *testing.T) {
 			return nil
 		}))
 	}
-	require.False(t, missesKeysInAMove(t, 0, scan))
-	require.Equal(t, omit.Enabled, missesKeysInAMove(t, omit.Of(ruleRescan), scan))
+	require.False(t, missesKeysInAMove(t, "", scan))
+	require.Equal(t, omit.Enabled, missesKeysInAMove(t, omit.Of("clerk.RuleRescan"), scan))
 }
 
 func TestAWatchContinuesAtAllShardsAfterAMove(t *testing.T) {
@@ -108,8 +108,8 @@ func TestAWatchContinuesAtAllShardsAfterAMove(t *testing.T) {
 			}
 		}
 	}
-	require.False(t, missesKeysInAMove(t, 0, watch))
-	require.Equal(t, omit.Enabled, missesKeysInAMove(t, omit.Of(ruleRewatch), watch))
+	require.False(t, missesKeysInAMove(t, "", watch))
+	require.Equal(t, omit.Enabled, missesKeysInAMove(t, omit.Of("clerk.RuleRewatch"), watch))
 }
 
 // The source refuses the request for the mark, and the target responds only to a request that asks for one.

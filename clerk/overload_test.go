@@ -9,10 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/callopt"
-	"github.com/viewline/viewline/internal/parts/contention/turns"
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -43,7 +41,7 @@ func TestOverdueCallLeavesAnOlderShard(t *testing.T) {
 func TestRefusedRetryDoesNotReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startTimestampShard(t)
-		omit.Of(control.RuleNeededKeyRefuses).Apply(c)
+		omit.Of("control.RuleNeededKeyRefuses").Apply(c)
 		var reads atomic.Int64
 		s.shard = refusingShard(s.serve, &reads)
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -76,7 +74,7 @@ func refusingShard(serve func(*pb.Request) *pb.Response, reads *atomic.Int64) fu
 func TestSmallGainDoesNotResumeAWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startTimestampShard(t)
-		omit.Of(turns.RuleSmallGainDoesNotResume).Apply(c)
+		omit.Of("turns.RuleSmallGainDoesNotResume").Apply(c)
 		var reads atomic.Int64
 		s.shard = refusingShard(s.serve, &reads)
 		began := time.Now()

@@ -555,15 +555,15 @@ func TestAScanUsesAPrefetchedTimestampWhereShardsCheckIt(t *testing.T) {
 		return response
 	}
 	plain, older := &pb.Value{Version: 1}, &pb.ScanResponse{Format: wire.FormatLargeTxns - 1}
-	require.True(t, commitsScanPrefetched(t, 0, page(10, plain), false))
-	require.False(t, commitsScanPrefetched(t, 0, page(prefetchScannedMax, plain), false))
-	require.False(t, commitsScanPrefetched(t, 0, page(1, &pb.Value{Version: 101}), false))
-	require.False(t, commitsScanPrefetched(t, 0, page(1, &pb.Value{Version: 1, Expires: 1 << 40}), false))
+	require.True(t, commitsScanPrefetched(t, "", page(10, plain), false))
+	require.False(t, commitsScanPrefetched(t, "", page(prefetchScannedMax, plain), false))
+	require.False(t, commitsScanPrefetched(t, "", page(1, &pb.Value{Version: 101}), false))
+	require.False(t, commitsScanPrefetched(t, "", page(1, &pb.Value{Version: 1, Expires: 1 << 40}), false))
 
-	require.False(t, commitsScanPrefetched(t, 0, older, false))
-	require.Equal(t, omit.Enabled, commitsScanPrefetched(t, omit.Of(rulePrefetchedScanNeedsFormat), older, false))
-	require.False(t, commitsScanPrefetched(t, 0, page(1, plain), true))
-	require.Equal(t, omit.Enabled, commitsScanPrefetched(t, omit.Of(rulePrefetchedScanKeepsMap), page(1, plain), true))
+	require.False(t, commitsScanPrefetched(t, "", older, false))
+	require.Equal(t, omit.Enabled, commitsScanPrefetched(t, omit.Of("clerk.RulePrefetchedScanNeedsFormat"), older, false))
+	require.False(t, commitsScanPrefetched(t, "", page(1, plain), true))
+	require.Equal(t, omit.Enabled, commitsScanPrefetched(t, omit.Of("clerk.RulePrefetchedScanKeepsMap"), page(1, plain), true))
 }
 
 func TestResponseWithoutAPageDoesNotEndAScan(t *testing.T) {

@@ -31,7 +31,7 @@ func TestTurnsContinueAcrossFaults(t *testing.T) {
 		options := cluster.Options{Coordinators: 1, Backend: []string{cluster.BackendVR, cluster.BackendRaft}[seed%2]}
 		t.Run(fmt.Sprint(options.Backend, "/", seed), func(t *testing.T) {
 			clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
-				l := startTransferLoad(newTurnStage(t, c, seed, 0))
+				l := startTransferLoad(newTurnStage(t, c, seed, ""))
 				faults := []func(){
 					func() { l.failPrimary("a killed primary", c.Kill, c.Restart) }, l.moveKey,
 					func() { l.failPrimary("a hung primary", c.Pause, c.Resume) }, l.hangClient,

@@ -11,7 +11,6 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/parts/callopt"
-	"github.com/viewline/viewline/internal/parts/contention/turns"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/testing/memnet"
 )
@@ -20,18 +19,18 @@ import (
 func TestKeysAreNotKeptIdle(t *testing.T) {
 	skipInQuickSuite(t)
 	playTurnScenarios(t, []turnScenario{
-		{"slow reader", delayByASlowReader, 60, rules(turns.RuleReadsAreOptimistic)},
-		{"reader of a key that is often written", delayByAnUnexpectedReader, 170, rules(turns.RuleLearnWrites)},
-		{"reads in sequence", delayByReadsInSequence, 128, rules(turns.RuleLearnKeys)},
-		{"waiter for another key", timeAtAnIdleKey, 40, rules(turns.RulePromiseLastWait)},
-		{"waiter at another shard", delayByAWaiter, 40, rules(turns.RuleWaitWithoutKeys)},
-		{"two keys that are never free together", timeAtAlternatingKeys, 1000, rules(turns.RuleTriesEnd)},
+		{"slow reader", delayByASlowReader, 60, rules("turns.RuleReadsAreOptimistic")},
+		{"reader of a key that is often written", delayByAnUnexpectedReader, 170, rules("turns.RuleLearnWrites")},
+		{"reads in sequence", delayByReadsInSequence, 128, rules("turns.RuleLearnKeys")},
+		{"waiter for another key", timeAtAnIdleKey, 40, rules("turns.RulePromiseLastWait")},
+		{"waiter at another shard", delayByAWaiter, 40, rules("turns.RuleWaitWithoutKeys")},
+		{"two keys that are never free together", timeAtAlternatingKeys, 1000, rules("turns.RuleTriesEnd")},
 		{"refresh if stale", timeOfARefresh(refreshKey), 130, nil},
 		{"refresh of another key", timeOfARefresh(refreshAnotherKey), 130, nil},
 		{"insert if empty", timeOfARefresh(insertIfEmpty), 160, nil},
 		{"refresh with consistent reads", timeOfAConsistentRefresh, 160, nil},
-		{"keys in opposite orders", timeInADeadlock, 60, rules(turns.RulePromiseIsWithdrawn)},
-		{"run that is held back", timeBehindAHeldRun, 70, rules(turns.RuleHeldRunIsNotAwaited)},
+		{"keys in opposite orders", timeInADeadlock, 60, rules("turns.RulePromiseIsWithdrawn")},
+		{"run that is held back", timeBehindAHeldRun, 70, rules("turns.RuleHeldRunIsNotAwaited")},
 		{"blind write at another shard", timeBehindAWaitingRetry, 70, nil},
 		{"move during a read", timeBehindASplitRead, 500, nil},
 	})
@@ -202,15 +201,15 @@ func timeBehindASplitRead(s *turnStage) float64 {
 func TestRunsAreNotWastedInVain(t *testing.T) {
 	skipInQuickSuite(t)
 	playTurnScenarios(t, []turnScenario{
-		{"reader of a busy key", lostByAReader(40, 4), 50, rules(turns.RuleOptimismEnds)},
-		{"reader with little time", lostByAReader(3, 1), 50, rules(turns.RuleWasteNeedsTime)},
-		{"writer on two shards", lostByAWriter, 50, rules(turns.RuleWriterIsProtected)},
-		{"intent, and a key that is only read", retriedDespiteAnIntent, 50, rules(turns.RuleIntentKeepsOrder)},
+		{"reader of a busy key", lostByAReader(40, 4), 50, rules("turns.RuleOptimismEnds")},
+		{"reader with little time", lostByAReader(3, 1), 50, rules("turns.RuleWasteNeedsTime")},
+		{"writer on two shards", lostByAWriter, 50, rules("turns.RuleWriterIsProtected")},
+		{"intent, and a key that is only read", retriedDespiteAnIntent, 50, rules("turns.RuleIntentKeepsOrder")},
 		{"hot key and keys of its own", retriedWithColdKeys, 50, nil},
-		{"successor of a learning run", retriedBehindALearner, 50, rules(turns.RuleLearnerSkipsCommit)},
+		{"successor of a learning run", retriedBehindALearner, 50, rules("turns.RuleLearnerSkipsCommit")},
 		{"older calls queue for another key", lostToLateArrivals, 50, nil},
-		{"reader among intents", retriedAmongIntents, 50, rules(turns.RuleIntentIsNoGuess)},
-		{"error before the writes", lostAfterAnError, 50, rules(turns.RuleOptimismNeedsWrites)},
+		{"reader among intents", retriedAmongIntents, 50, rules("turns.RuleIntentIsNoGuess")},
+		{"error before the writes", lostAfterAnError, 50, rules("turns.RuleOptimismNeedsWrites")},
 	})
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 )
@@ -97,7 +96,7 @@ func TestRetriesExpectToWriteInTheirRange(t *testing.T) {
 		runs, _ := s.runWorkers(withJob(clerk.ScanOptions{Limit: 1, KeysOnly: true}, getAndDeleteJob))
 		return runs
 	}
-	playTurnScenarios(t, []turnScenario{{"first key", play, 2.5, rules(control.RuleRetryExpectsItsWrites)}})
+	playTurnScenarios(t, []turnScenario{{"first key", play, 2.5, rules("control.RuleRetryExpectsItsWrites")}})
 }
 
 func TestFunctionsWhoseScanChoosesTheirKeyTakeTurns(t *testing.T) {

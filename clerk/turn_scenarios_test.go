@@ -11,10 +11,8 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/parts/callopt"
-	"github.com/viewline/viewline/internal/parts/contention/turns"
 	"github.com/viewline/viewline/internal/testing/memnet"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
@@ -22,22 +20,22 @@ import (
 // The harm is the delay of another call, in milliseconds.
 func TestTurnsBlockOthersBriefly(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"stall after a queue", delayByAStall(longQueue), 60, rules(turns.RuleTurnEnds, turns.RuleRunExcludesWaits)},
-		{"stall after a slow call", delayByAStall(oneSlowCall), 60, rules(turns.RuleIgnoreLongest)},
-		{"stall after slow failures", delayByAStall(slowFailures), 60, rules(turns.RuleOnlyCommittedRuns)},
-		{"stall after cold keys", delayByAStall(manyColdKeys), 60, rules(turns.RuleSkipUncontended)},
+		{"stall after a queue", delayByAStall(longQueue), 60, rules("turns.RuleTurnEnds", "turns.RuleRunExcludesWaits")},
+		{"stall after a slow call", delayByAStall(oneSlowCall), 60, rules("turns.RuleIgnoreLongest")},
+		{"stall after slow failures", delayByAStall(slowFailures), 60, rules("turns.RuleOnlyCommittedRuns")},
+		{"stall after cold keys", delayByAStall(manyColdKeys), 60, rules("turns.RuleSkipUncontended")},
 		{"stall after cancellations", delayByAStall(cancellations), 60, nil},
 		{"stall after refusals", delayByAStall(refusals), 60, nil},
 		{"stall after refused retries", delayByAStall(refusedRetries), 60, nil},
-		{"stall on a new key", delayOnANewKey, 60, rules(turns.RuleNewKeyHasClerksRun)},
-		{"second stall of a call", delayByASecondStall, 60, rules(turns.RuleOneLongRunIsAStall)},
-		{"cancelled call", delayByACancelledCall, 60, rules(control.RuleTurnEndsWithCall)},
+		{"stall on a new key", delayOnANewKey, 60, rules("turns.RuleNewKeyHasClerksRun")},
+		{"second stall of a call", delayByASecondStall, 60, rules("turns.RuleOneLongRunIsAStall")},
+		{"cancelled call", delayByACancelledCall, 60, rules("control.RuleTurnEndsWithCall")},
 		{"second key is busy", delayByABlockedRun, 60, rules(
-			turns.RuleFirstRunDoesNotWait, turns.RuleLostTurnReservesNothing)},
-		{"endless retry", delayByAnEndlessRetry, 1000, rules(turns.RuleTurnIgnoresHopelessRun)},
-		{"shared key", delayAtASharedKey, 40, rules(control.RuleRarelyWrittenIsShared)},
-		{"retry only reads", delayByAReadingRetry, 60, rules(control.RuleRetryExpectsItsWrites)},
-		{"renewal", delayOfARenewal, 400, rules(turns.RuleLateRenewalGoesFirst)},
+			"turns.RuleFirstRunDoesNotWait", "turns.RuleLostTurnReservesNothing")},
+		{"endless retry", delayByAnEndlessRetry, 1000, rules("turns.RuleTurnIgnoresHopelessRun")},
+		{"shared key", delayAtASharedKey, 40, rules("control.RuleRarelyWrittenIsShared")},
+		{"retry only reads", delayByAReadingRetry, 60, rules("control.RuleRetryExpectsItsWrites")},
+		{"renewal", delayOfARenewal, 400, rules("turns.RuleLateRenewalGoesFirst")},
 	})
 }
 
@@ -177,14 +175,14 @@ func delayOfARenewal(s *turnStage) float64 {
 func TestTurnsSaveRuns(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"slower than usual", retriedIfSlower(20*ms, 60*ms), 50, rules(
-			turns.RuleTurnAllowsVariation)},
-		{"always slow", retriedIfSlower(150*ms, 250*ms), 50, rules(turns.RuleTimeoutCoversTurn)},
-		{"pause", retriedAfterAPause, 50, rules(turns.RuleTurnAllowsPause)},
-		{"mixed lengths", retriedAmongFastCalls, 50, rules(turns.RuleCoverSlowFunctions)},
+			"turns.RuleTurnAllowsVariation")},
+		{"always slow", retriedIfSlower(150*ms, 250*ms), 50, rules("turns.RuleTimeoutCoversTurn")},
+		{"pause", retriedAfterAPause, 50, rules("turns.RuleTurnAllowsPause")},
+		{"mixed lengths", retriedAmongFastCalls, 50, rules("turns.RuleCoverSlowFunctions")},
 		{"intent at a busy key", retriedAfterAWait, 50, rules(
-			turns.RuleIntentWaits, turns.RuleTurnEndsOnlyInFunction, turns.RuleTurnExcludesWaits,
-			turns.RuleReadsRenew)},
-		{"intent after a lost turn", retriedAfterALostTurn, 50, rules(turns.RuleIntentRejoins)},
+			"turns.RuleIntentWaits", "turns.RuleTurnEndsOnlyInFunction", "turns.RuleTurnExcludesWaits",
+			"turns.RuleReadsRenew")},
+		{"intent after a lost turn", retriedAfterALostTurn, 50, rules("turns.RuleIntentRejoins")},
 		{"burst after late calls", retriedInABurst(lateCalls), 50, nil},
 	})
 }
@@ -251,15 +249,15 @@ func lateCalls(s *turnStage) {
 // The harm is the number of runs of a call.
 func TestRetriesDoNotStarve(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"slow function", runsOfASlowFunction, 3.5, rules(turns.RuleTurnGrows, turns.RuleTimeoutCoversTurn)},
-		{"two busy keys", runsOnTwoBusyKeys, 3.5, rules(turns.RuleRetryWaits)},
-		{"late read", runsWithALateRead, 2.5, rules(clerk.RuleKnownValuesExpire)},
+		{"slow function", runsOfASlowFunction, 3.5, rules("turns.RuleTurnGrows", "turns.RuleTimeoutCoversTurn")},
+		{"two busy keys", runsOnTwoBusyKeys, 3.5, rules("turns.RuleRetryWaits")},
+		{"late read", runsWithALateRead, 2.5, rules("clerk.RuleKnownValuesExpire")},
 	})
 }
 
 func TestOldCallDoesNotStarve(t *testing.T) {
 	skipInQuickSuite(t)
-	playTurnScenarios(t, []turnScenario{{"slow function", runsOfAnOldCall, 3.5, rules(turns.RuleAgeIsBounded)}})
+	playTurnScenarios(t, []turnScenario{{"slow function", runsOfAnOldCall, 3.5, rules("turns.RuleAgeIsBounded")}})
 }
 
 // runsOfAnOldCall loses a turn after its priority has become implausible.
@@ -291,9 +289,9 @@ func runsWithALateRead(s *turnStage) float64 {
 // The harm is the time for which a retry holds its turn while it reads, in milliseconds.
 func TestRetriesReadQuickly(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"two shards", readsOfARetry(12), 10, rules(control.RuleReadAhead)},
-		{"one shard", readsOfARetry(0), 1, rules(control.RuleRejectionHasValues)},
-		{"timestamp", commitOfARetry, 3, rules(clerk.RuleKnownValuesPrefetch)},
+		{"two shards", readsOfARetry(12), 10, rules("control.RuleReadAhead")},
+		{"one shard", readsOfARetry(0), 1, rules("control.RuleRejectionHasValues")},
+		{"timestamp", commitOfARetry, 3, rules("clerk.RuleKnownValuesPrefetch")},
 	})
 }
 
@@ -321,12 +319,12 @@ func readsOfARetry(moreKeys int) func(*turnStage) float64 {
 // The harm is the percentage of calls that fail although they have enough time.
 func TestCallsThatFitAreNotRefused(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"short burst", lostInABurst(24, 3*ms, 145), 12, rules(turns.RuleTotalExcludesWait)},
+		{"short burst", lostInABurst(24, 3*ms, 145), 12, rules("turns.RuleTotalExcludesWait")},
 		{"burst after slow calls on its key", lostAfterSlowCalls, 20, rules(
-			turns.RuleSomeTimeToWait, turns.RuleRefreshEstimate, turns.RuleWaitResumes)},
+			"turns.RuleSomeTimeToWait", "turns.RuleRefreshEstimate", "turns.RuleWaitResumes")},
 		{"burst after slow calls on another key", lostAfterUnrelatedCalls, 1, nil},
-		{"renewal on a slow key", lostRenewal, 50, rules(turns.RuleRenewalIsNotRefused)},
-		{"fast retry on a slow key", lostInAFastRetry, 50, rules(turns.RuleRetryExpectsOwnRun)},
+		{"renewal on a slow key", lostRenewal, 50, rules("turns.RuleRenewalIsNotRefused")},
+		{"fast retry on a slow key", lostInAFastRetry, 50, rules("turns.RuleRetryExpectsOwnRun")},
 	})
 }
 
@@ -372,7 +370,7 @@ func lostInAFastRetry(s *turnStage) float64 {
 func TestHopelessCallsAreRefusedEarly(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
 		{"wait before a retry", timeOfAHopelessRetry, 90, nil},
-		{"slower than usual", timeOfASlowerCall, 95, rules(turns.RuleMargin)},
+		{"slower than usual", timeOfASlowerCall, 95, rules("turns.RuleMargin")},
 	})
 }
 
@@ -388,7 +386,7 @@ func timeOfASlowerCall(s *turnStage) float64 {
 
 // The harm is the number of calls that use their turn, and then run out of time.
 func TestClerkLearnsFromLateCalls(t *testing.T) {
-	playTurnScenarios(t, []turnScenario{{"new clerk", lateCallsOfANewClerk, 10, rules(turns.RuleLateCallDoubles)}})
+	playTurnScenarios(t, []turnScenario{{"new clerk", lateCallsOfANewClerk, 10, rules("turns.RuleLateCallDoubles")}})
 }
 
 // lateCallsOfANewClerk joins an overload with a function that is much longer than the margin.
@@ -416,7 +414,7 @@ func timeOfAHopelessRetry(s *turnStage) float64 {
 // The harm is the percentage of a key's time that serves no call that commits.
 func TestOverloadedKeysStayBusy(t *testing.T) {
 	skipInQuickSuite(t)
-	scenarios := []turnScenario{{"long function", wastedByALongFunction, 20, rules(turns.RuleLeaveTimeForWork)}}
+	scenarios := []turnScenario{{"long function", wastedByALongFunction, 20, rules("turns.RuleLeaveTimeForWork")}}
 	for multiple := range testutil.Size[time.Duration](1, 4) {
 		timeout := (multiple + 1) * timeouts.Blocked
 		scenarios = append(scenarios, turnScenario{fmt.Sprint("near ", timeout), wastedNear(timeout), 20, nil})
@@ -453,14 +451,14 @@ func TestRetryNeedsOnlyItsOwnKeys(t *testing.T) {
 		scenarios = append(scenarios, []turnScenario{
 			{name + ", shard is dead", timeWithoutAShard(killShard, waits, 0), 100, nil},
 			{name + ", shard is dead, short deadline", timeWithoutAShard(killShard, waits, 200*ms), 100, nil},
-			{name + ", shard hangs", timeWithoutAShard(pauseShard, waits, 0), 100, rules(control.RuleLeaveSilentShard)},
+			{name + ", shard hangs", timeWithoutAShard(pauseShard, waits, 0), 100, rules("control.RuleLeaveSilentShard")},
 			{name + ", shard hangs, short deadline", timeWithoutAShard(pauseShard, waits, 200*ms), 100, rules(
-				turns.RuleSilenceFollowsDeadline)},
+				"turns.RuleSilenceFollowsDeadline")},
 			{name + ", shard hangs during the wait", timeWithoutAShard(pauseShardLater, waits, 500*ms), 100, nil},
 		}...)
 	}
 	playTurnScenarios(t, append(scenarios,
-		turnScenario{"key is busy", lostToAnUnneededKey, 50, rules(control.RuleOptionalKeyRefusesNothing)},
+		turnScenario{"key is busy", lostToAnUnneededKey, 50, rules("control.RuleOptionalKeyRefusesNothing")},
 		turnScenario{"busy key is needed again", timeOfARefusedRetry, 97, nil}))
 }
 
@@ -573,13 +571,13 @@ func timeOfASnapshot(inTurn bool) func(*turnStage) float64 {
 // unless the scenario returns a delay.
 func TestScheduleOfARemoteCall(t *testing.T) {
 	playTurnScenarios(t, []turnScenario{
-		{"began earlier", lostByAnOldCall(time.Second, 20*time.Second), 50, rules(turns.RuleRemoteCallKeepsItsAge)},
-		{"began long ago", lostByAnOldCall(time.Minute, time.Hour), 50, rules(turns.RuleAgeIsBounded)},
-		{"has run before", retriedAfterARemoteRun, 50, rules(turns.RuleTurnCoversRemoteRun)},
+		{"began earlier", lostByAnOldCall(time.Second, 20*time.Second), 50, rules("turns.RuleRemoteCallKeepsItsAge")},
+		{"began long ago", lostByAnOldCall(time.Minute, time.Hour), 50, rules("turns.RuleAgeIsBounded")},
+		{"has run before", retriedAfterARemoteRun, 50, rules("turns.RuleTurnCoversRemoteRun")},
 		{"deadline passes in a wait", keptBeyondTheDeadline, 50, nil},
-		{"deadline moves in a wait", lostToAnOldDeadline, 50, rules(turns.RuleWaitResumes)},
+		{"deadline moves in a wait", lostToAnOldDeadline, 50, rules("turns.RuleWaitResumes")},
 		{"function outlasts the deadline", retriedByAnExcludedFunction, 50, rules(
-			turns.RuleWaitExcludesFunction)},
+			"turns.RuleWaitExcludesFunction")},
 	})
 }
 

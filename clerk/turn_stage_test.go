@@ -63,7 +63,7 @@ func playTurnScenarios(t *testing.T, scenarios []turnScenario) {
 					t.Logf("harm %.1f", harm)
 					return harm
 				}
-				assert.Less(t, harm(0), scenario.limit)
+				assert.Less(t, harm(""), scenario.limit)
 				for i, rule := range scenario.rules {
 					if omit.Enabled {
 						assert.Greater(t, harm(omit.Of(rule)), scenario.limit, "without the rule at index %d", i)

@@ -57,7 +57,7 @@ func play(t *testing.T, seed uint64, crash time.Duration) (written int, hash uin
 			Coordinators: []string{server.Name()}, Env: p, Connect: func(address string) (route.Connection, error) { return p.Connect(address), nil },
 		})
 		require.NoError(t, err)
-		c := Over(router, Options{}, 0, 0)
+		c := newClerk(router, Options{})
 		var callers env.Group
 		for i := range 5 {
 			callers.Go(p, func() {

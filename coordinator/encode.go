@@ -174,7 +174,7 @@ func restore(message *pb.CoordinatorCheckpoint, current *state.Map) (*state.Stat
 		if err != nil {
 			return nil, err
 		}
-		restored, err := state.RestoreUsers(state.Options{}, mark, current, users)
+		restored, err := state.RestoreUsers(mark, current, users)
 		if err != nil {
 			return nil, err
 		}
@@ -190,7 +190,7 @@ func restore(message *pb.CoordinatorCheckpoint, current *state.Map) (*state.Stat
 	if message.GetVersion() != versionFor(current) {
 		return nil, fmt.Errorf("version %d", message.GetVersion())
 	}
-	return state.Restore(state.Options{}, mark, current)
+	return state.Restore(mark, current)
 }
 
 // parseMap parses and validates a map; every error is a state.ErrLayout.

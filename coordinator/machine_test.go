@@ -137,7 +137,7 @@ func (shortWriter) Write(p []byte) (int, error) { return len(p) - 1, nil }
 
 // marked is a state with a high-water mark and a layout, or none.
 func marked(t testing.TB, mark txn.Timestamp, layout *state.Map) *state.State {
-	s, err := state.Restore(state.Options{}, mark, layout)
+	s, err := state.Restore(mark, layout)
 	require.NoError(t, err)
 	return s
 }
@@ -146,7 +146,7 @@ func marked(t testing.TB, mark txn.Timestamp, layout *state.Map) *state.State {
 func bootstrapped(t testing.TB) *state.State {
 	layout, err := parseMap(layoutMessage())
 	require.NoError(t, err)
-	s := state.New(state.Options{})
+	s := state.New()
 	require.NoError(t, s.Apply(state.Bootstrap{Map: layout}))
 	return s
 }
@@ -172,7 +172,7 @@ func FuzzOperation(f *testing.F) {
 		if err != nil {
 			require.ErrorIs(t, err, ErrOperation)
 		}
-		applied := state.New(state.Options{}).Apply(operation)
+		applied := state.New().Apply(operation)
 		if _, bootstrap := operation.(state.Bootstrap); bootstrap {
 			require.NoError(t, applied, "a layout that parses completely is valid for an empty state")
 		}

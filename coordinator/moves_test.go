@@ -29,7 +29,7 @@ func TestTheFormatOfMovesIsFrozen(t *testing.T) {
 		}
 		return slots
 	}
-	s, goal := state.New(state.Options{}), owners(1)
+	s, goal := state.New(), owners(1)
 	require.NoError(t, s.Apply(state.Bootstrap{Format: state.FormatRoster, Map: &state.Map{
 		Version: 1, Technique: state.Names, Plan: ranges("m"), Slots: owners(1, 2),
 		Coordinator: state.Group{Members: members}, Shards: []state.Group{{ID: 1, Members: members}, {ID: 2, Members: members}},
@@ -134,7 +134,7 @@ func TestAMoveCopiesUpToTheCut(t *testing.T) {
 			return &pb.Response{Body: &pb.Response_Move{Move: response}}, nil
 		}
 		synctest.Test(t, func(t *testing.T) {
-			s, err := New(Options{Cluster: [16]byte{1}, CallShard: shards, Omit: omitted})
+			s, err := New(omit.In(omitted, Options{Cluster: [16]byte{1}, CallShard: shards}))
 			require.NoError(t, err)
 			beginMove(t, s)
 			m := &mover{server: s, env: s.options.Env, replicator: syncReplicator{}}
@@ -143,8 +143,8 @@ func TestAMoveCopiesUpToTheCut(t *testing.T) {
 		})
 		return upTo
 	}
-	require.EqualValues(t, cut, copiedUpTo(0))
+	require.EqualValues(t, cut, copiedUpTo(""))
 	if omit.Enabled {
-		require.Less(t, copiedUpTo(omit.Of(RuleCopyReachesCut)), uint64(cut))
+		require.Less(t, copiedUpTo(omit.Of("coordinator.RuleCopyReachesCut")), uint64(cut))
 	}
 }

@@ -53,7 +53,7 @@ func TestRangeMapEncoding(t *testing.T) {
 	for oid, shard := range map[string]uint32{"a": 1, "b": 2, "l": 1, "m": 2, "z": 2} {
 		require.Equal(t, shard, layout.Locate(oid), oid)
 	}
-	s := state.New(state.Options{})
+	s := state.New()
 	require.NoError(t, s.Apply(operation))
 	checkpoint, err := encodeCheckpoint(marked(t, 77, s.Map()), 9)
 	require.NoError(t, err)

@@ -44,7 +44,7 @@ func (s *Server) planning() *planning {
 		return nil
 	}
 	if t.planning == nil {
-		t.planning = &planning{planner: plan.New(plan.Options{}), current: &plan.Plan{}, plannedAt: s.run.Now()}
+		t.planning = &planning{planner: plan.New(), current: &plan.Plan{}, plannedAt: s.run.Now()}
 		t.planning.transfers = map[uint32]plan.Transfer{}
 		t.planning.auto.Auto = balance.NewAuto(s.options.AutoShards, s.run.Now())
 	}

@@ -13,7 +13,7 @@ import (
 
 func TestTheFormatOfTheRosterIsFrozen(t *testing.T) {
 	members := []state.Member{{Replica: 1, Address: "a:1"}}
-	s := state.New(state.Options{})
+	s := state.New()
 	require.NoError(t, s.Apply(state.Bootstrap{Format: state.FormatSettings, Map: &state.Map{
 		Version: 1, Technique: state.Hash, Coordinator: state.Group{Members: members}, Shards: []state.Group{{ID: 1, Members: members}},
 		Slots: placement.Even([]uint32{1}),

@@ -11,7 +11,6 @@ import (
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/base/nonnegative"
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/health/diskwatch"
 	"github.com/viewline/viewline/internal/parts/plan/balance"
 	"github.com/viewline/viewline/internal/parts/trace"
@@ -93,8 +92,6 @@ type Options struct {
 	PlannerClockRate int
 	// AutoShards scales the sizes and waits of `viewline plan --shards auto`. It is meant for tests.
 	AutoShards balance.Tuning
-	// Omit disables rules in the mutant build; see rules.go.
-	Omit omit.Set
 }
 
 // ErrOptions matches every error of Validate.

@@ -52,8 +52,8 @@ func New(options Options) (*Server, error) {
 	options = options.withDefaults()
 	return &Server{
 		options: options, layout: layout, run: service.New(options.Env, options.Backlog), done: make(chan struct{}), changed: make(chan struct{}),
-		state: state.New(state.Options{}), oracle: state.NewOracle(state.Options{}), common: state.NewCommon(state.Options{}),
-		primaries: state.NewPrimaries(state.Options{}), clocks: clocks{origin: options.Env.Now()},
+		state: state.New(), oracle: state.NewOracle(), common: state.NewCommon(),
+		primaries: state.NewPrimaries(), clocks: clocks{origin: options.Env.Now()},
 	}, nil
 }
 

@@ -38,7 +38,8 @@ func newSpillingShard(t *testing.T, omitted omit.Set, diskOf func(replica int) r
 	s := &spillingShard{value: strings.Repeat("v", 1000)}
 	s.cluster, s.realShard = newReal(t, func(o *Options) {
 		if o.Shard == 1 {
-			o.MemoryMax, o.Omit, o.Backlog = spillMemory, omitted, new(diskwatch.Backlog)
+			o.MemoryMax, o.Backlog = spillMemory, new(diskwatch.Backlog)
+			omitted.Apply(o)
 			o.Disk, o.ThresholdLag, o.VersionHorizonLag = new(diskOf(int(o.Replica))), 8*time.Second, 8*time.Second
 		}
 	})
@@ -84,7 +85,7 @@ func TestAShardSpillsAndFreesItsDiskAgain(t *testing.T) {
 			}
 			return rows.Room{Own: rows.DiskAvailable, IfSpilled: rows.DiskAvailable}
 		}}
-		s := newSpillingShard(t, 0, func(int) rowfiles.Disk { return disk })
+		s := newSpillingShard(t, "", func(int) rowfiles.Disk { return disk })
 		s.fill(t, 60)
 		require.Positive(t, statusOf(s.leader()).GetCounters()["writes_slowed"])
 		require.Less(t, statusOf(s.leader()).GetCounters()["memory_bytes"], uint64(spillMemory+2000))
@@ -107,7 +108,7 @@ func TestAShardSpillsAndFreesItsDiskAgain(t *testing.T) {
 
 func TestAWriteLargerThanTheMemoryCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSpillingShard(t, 0, func(int) rowfiles.Disk { return rowfiles.Disk{Engine: memrows.Engine{}} })
+		s := newSpillingShard(t, "", func(int) rowfiles.Disk { return rowfiles.Disk{Engine: memrows.Engine{}} })
 		s.value = strings.Repeat("v", 4*spillMemory)
 		s.fill(t, 3)
 		requireValue(t, s.value, ask(t, s.leader(), readRequest(updateMode, s.key(0))))
@@ -117,7 +118,7 @@ func TestAWriteLargerThanTheMemoryCommits(t *testing.T) {
 func TestAFoldMayOutlastItsRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Int32
-		s := newSpillingShard(t, 0, func(replica int) rowfiles.Disk {
+		s := newSpillingShard(t, "", func(replica int) rowfiles.Disk {
 			return rowfiles.Disk{Engine: memrows.Engine{BeforeIngest: func() error {
 				if slow.CompareAndSwap(int32(replica), 0) {
 					time.Sleep(foldTimeout + time.Second)
@@ -138,7 +139,7 @@ func TestAFoldMayOutlastItsRequest(t *testing.T) {
 func TestHotKeysDoNotWaitForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var delay atomic.Int64
-		s := newSpillingShard(t, 0, func(int) rowfiles.Disk {
+		s := newSpillingShard(t, "", func(int) rowfiles.Disk {
 			return rowfiles.Disk{Engine: memrows.Engine{BeforeRead: func(string) error {
 				time.Sleep(time.Duration(delay.Load()))
 				return nil
@@ -163,7 +164,7 @@ func TestHotKeysDoNotWaitForTheDisk(t *testing.T) {
 
 func readADamagedRow(t *testing.T, c *cluster) string {
 	damage, failed := errors.New("bad block"), make(chan error, 3)
-	s := newSpillingShard(t, c.shards[1].primary().options.Omit, func(int) rowfiles.Disk {
+	s := newSpillingShard(t, omit.From(&c.shards[1].primary().options), func(int) rowfiles.Disk {
 		return rowfiles.Disk{Failed: func(err error) { failed <- err }, Engine: memrows.Engine{BeforeRead: func(key string) error {
 			if key == rows.Data.Key(c.key(1, 0)) {
 				return damage
@@ -190,7 +191,7 @@ func applyDuringASlowFold(t *testing.T, c *cluster) string {
 	var slow atomic.Int32
 	resume := make(chan struct{})
 	defer close(resume)
-	s := newSpillingShard(t, c.shards[1].primary().options.Omit, func(replica int) rowfiles.Disk {
+	s := newSpillingShard(t, omit.From(&c.shards[1].primary().options), func(replica int) rowfiles.Disk {
 		return rowfiles.Disk{Engine: memrows.Engine{BeforeIngest: func() error {
 			if int(slow.Load()) == replica {
 				<-resume

@@ -6,7 +6,7 @@
 //
 // Package history validates transactions, and package terminate derives the outcome of an abandoned one. This package
 // decides when a replica may serve, which requests wait and for how long, which transactions to terminate, and how far
-// the threshold advances. The invariants that it must maintain for safety are the rules in rules.go.
+// the threshold advances. The invariants that it must maintain for safety are the rules in testdata/rules.txt.
 //
 // # Concurrency
 //

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/env"
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/health/diskwatch"
 	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/internal/parts/rows/rowfiles"
@@ -165,10 +164,6 @@ type Options struct {
 	// DecisionRunMax limits the decisions that are packed together, up to the default of 65,536. It may differ between
 	// replicas; tests use small values.
 	DecisionRunMax int
-
-	// Omit disables safety rules of this package (rules.go), OmitHistory those of package history, and OmitTerminator
-	// those of package terminate. They have an effect only in the build of `make mutants`.
-	Omit, OmitHistory, OmitTerminator omit.Set
 }
 
 // ErrOptions matches every error of Validate.

@@ -15,7 +15,7 @@ import (
 
 func TestAStepThatReadsRowsHasNotStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSpillingShard(t, 0, func(int) rowfiles.Disk { return rowfiles.Disk{Engine: memrows.Engine{}} })
+		s := newSpillingShard(t, "", func(int) rowfiles.Disk { return rowfiles.Disk{Engine: memrows.Engine{}} })
 		s.fill(t, 40)
 		pass(20 * time.Second)
 		server := s.leader()

@@ -15,7 +15,6 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 const (
@@ -319,12 +318,12 @@ func TestBackupsServeResolvedSnapshots(t *testing.T) {
 // Each read must return the final value at its timestamp. If a rule is disabled, some read must fail that check.
 func TestAnyReplicaReadsTheSame(t *testing.T) {
 	for name, omitted := range map[string]omit.Set{
-		"with all rules": 0, "not resolved that far": omit.Of(history.RuleResolved),
-		"a prepared transaction below": omit.Of(history.RuleResolvedBelowPrepared), "below the horizon": omit.Of(history.RuleSnapshotHorizon),
+		"with all rules": "", "not resolved that far": omit.Of("history.RuleResolved"),
+		"a prepared transaction below": omit.Of("history.RuleResolvedBelowPrepared"), "below the horizon": omit.Of("history.RuleSnapshotHorizon"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			seeds := testutil.Size(12, 60)
-			if omitted != 0 {
+			if omitted != "" {
 				testutil.SkipUnlessMutants(t)
 				seeds = 60
 			}
@@ -344,7 +343,7 @@ func TestAnyReplicaReadsTheSame(t *testing.T) {
 			}
 			t.Log(answers, wrong)
 			require.Greater(t, answers, 1000*seeds/60)
-			require.Equal(t, omitted == 0, wrong == "", wrong)
+			require.Equal(t, omitted == "", wrong == "", wrong)
 		})
 	}
 }
@@ -370,7 +369,8 @@ type observedRead struct {
 
 func newStaleReadWorkload(t *testing.T, seed uint64, omitted omit.Set) *staleReadWorkload {
 	return &staleReadWorkload{t: t, random: rand.New(rand.NewPCG(seed, 1)), cluster: newCluster(t, 1, 3, func(o *Options) {
-		o.OmitHistory, o.TerminateEarlyAfter, o.HandBackAfter = omitted, -1, time.Millisecond
+		o.TerminateEarlyAfter, o.HandBackAfter = -1, time.Millisecond
+		omitted.Apply(o)
 		o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag, o.AdvanceInterval = 50*time.Millisecond, 200*time.Millisecond, 20*time.Second, 5*time.Millisecond
 	})}
 }

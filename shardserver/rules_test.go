@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -24,48 +25,51 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		rule omit.Rule
 		play func(*testing.T, *cluster) (wrong string)
 	}{
-		{"a snapshot records its read timestamp first", RuleReadTimestampFirst, writeWhileASnapshotWaits},
-		{"a read has a barrier", RuleBarrier, readAtAReplacedPrimary},
-		{"a primary serves only in its own term", RuleOwnTerm, serveInAnInheritedTerm},
-		{"the floor was fetched in the view", RuleFloorInView, writeBelowAnEarlierSnapshot},
-		{"an unknown outcome ends the term", RuleUnknownEndsTerm, readPastAnUnknownOutcome},
-		{"timestamps were issued", RuleIssued, readInTheFuture},
-		{"a latest read of a list stays a prefix", RuleSettle, appendBelowALatestRead},
-		{"a run's timestamp is from after it began", RuleFreshPiggyback, commitWithEarlyTimestamp},
-		{"a request without its vote has an unknown outcome", RuleNoVoteIsUnknown, failOverWhileAVoteWaits},
-		{"a scan names the slots that it expects", RuleShare, scanAfterTheMove(func(m slotMove) uint64 { return m.shareOf(1) })},
-		{"a scan of an older client is refused", RuleShareRequired, scanAfterTheMove(func(slotMove) uint64 { return 0 })},
-		{"a shard with records is not removed", RuleRemoveOnlyForgotten, removeBeforeTheEnd},
-		{"a replica stops after a failed read", RuleStopAfterReadError, readADamagedRow},
-		{"Apply waits for a slow fold", RuleApplyAwaitsFold, applyDuringASlowFold},
-		{"slots move only once moves are enabled", RuleMovesEnabled, releaseWithoutEnablingMoves},
-		{"no request is blocked just before its wait ends", RuleNoLateBlocked, idleBehindAnOverdueWaiter},
-		{"a late block of timestamps is ignored", ruleHigherBlockStays, takeFromALateBlock},
-		{"a current snapshot has a new timestamp", ruleFreshSnapshot, readCurrentAfterAnotherShard},
-		{"a lock lasts as long as its commit", ruleLockOutlastsCommit, unlockDuringACommit},
-		{"a lock waits for prepared writers", ruleLockAwaitsDecision, unlockBeforeTheDecision},
-		{"a forced shard first raises its horizon", ruleResetBeforeServing, failOverToAnOlderRelease},
-		{"a commit without writes has a barrier", ruleReadOnlyBarrier, validateAtAReplacedPrimary},
-		{"a round of the watches has a barrier", ruleRoundBarrier, watchAtAReplacedPrimary},
-		{"a write below the index wakes its watches", ruleWriteBelowIndex, writeBelowTheWatchIndex},
-		{"a turn's snapshot rejects earlier writes", ruleTurnRecordsSnapshot, writeBelowATurnsSnapshot},
-		{"a turn's snapshot has a barrier", ruleTurnBarrier, takeATurnAtAReplacedPrimary},
-		{"a turn's snapshot waits for commits", ruleTurnAwaitsCommits, takeATurnDuringReplication},
+		{"a snapshot records its read timestamp first", "shardserver.RuleReadTimestampFirst", writeWhileASnapshotWaits},
+		{"a read has a barrier", "shardserver.RuleBarrier", readAtAReplacedPrimary},
+		{"a primary serves only in its own term", "shardserver.RuleOwnTerm", serveInAnInheritedTerm},
+		{"the floor was fetched in the view", "shardserver.RuleFloorInView", writeBelowAnEarlierSnapshot},
+		{"an unknown outcome ends the term", "shardserver.RuleUnknownEndsTerm", readPastAnUnknownOutcome},
+		{"timestamps were issued", "shardserver.RuleIssued", readInTheFuture},
+		{"a latest read of a list stays a prefix", "shardserver.RuleSettle", appendBelowALatestRead},
+		{"a run's timestamp is from after it began", "shardserver.RuleFreshPiggyback", commitWithEarlyTimestamp},
+		{"a request without its vote has an unknown outcome", "shardserver.RuleNoVoteIsUnknown", failOverWhileAVoteWaits},
+		{"a scan names the slots that it expects", "shardserver.RuleShare", scanAfterTheMove(func(m slotMove) uint64 { return m.shareOf(1) })},
+		{"a scan of an older client is refused", "shardserver.RuleShareRequired", scanAfterTheMove(func(slotMove) uint64 { return 0 })},
+		{"a shard with records is not removed", "shardserver.RuleRemoveOnlyForgotten", removeBeforeTheEnd},
+		{"a replica stops after a failed read", "shardserver.RuleStopAfterReadError", readADamagedRow},
+		{"Apply waits for a slow fold", "shardserver.RuleApplyAwaitsFold", applyDuringASlowFold},
+		{"slots move only once moves are enabled", "shardserver.RuleMovesEnabled", releaseWithoutEnablingMoves},
+		{"no request is blocked just before its wait ends", "shardserver.RuleNoLateBlocked", idleBehindAnOverdueWaiter},
+		{"a late block of timestamps is ignored", "shardserver.RuleHigherBlockStays", takeFromALateBlock},
+		{"a current snapshot has a new timestamp", "shardserver.RuleFreshSnapshot", readCurrentAfterAnotherShard},
+		{"a lock lasts as long as its commit", "shardserver.RuleLockOutlastsCommit", unlockDuringACommit},
+		{"a lock waits for prepared writers", "shardserver.RuleLockAwaitsDecision", unlockBeforeTheDecision},
+		{"a forced shard first raises its horizon", "shardserver.RuleResetBeforeServing", failOverToAnOlderRelease},
+		{"a commit without writes has a barrier", "shardserver.RuleReadOnlyBarrier", validateAtAReplacedPrimary},
+		{"a round of the watches has a barrier", "shardserver.RuleRoundBarrier", watchAtAReplacedPrimary},
+		{"a write below the index wakes its watches", "shardserver.RuleWriteBelowIndex", writeBelowTheWatchIndex},
+		{"a turn's snapshot rejects earlier writes", "shardserver.RuleTurnRecordsSnapshot", writeBelowATurnsSnapshot},
+		{"a turn's snapshot has a barrier", "shardserver.RuleTurnBarrier", takeATurnAtAReplacedPrimary},
+		{"a turn's snapshot waits for commits", "shardserver.RuleTurnAwaitsCommits", takeATurnDuringReplication},
 	}
-	require.Len(t, scenarios, int(ruleCount))
+	require.Len(t, scenarios, len(rulefile.Names(t, ".")))
 	for _, scenario := range scenarios {
-		for _, omitted := range []omit.Set{0, omit.Of(scenario.rule)} {
-			t.Run(fmt.Sprintf("%s, omitted %b", scenario.name, omitted), func(t *testing.T) {
-				if omitted != 0 {
+		for _, omitted := range []omit.Set{"", omit.Of(scenario.rule)} {
+			t.Run(fmt.Sprintf("%s, omitted %q", scenario.name, omitted), func(t *testing.T) {
+				if omitted != "" {
 					testutil.SkipUnlessMutants(t)
 				}
 				synctest.Test(t, func(t *testing.T) {
-					c := newCluster(t, 2, 3, func(o *Options) { o.Omit, o.TerminateEarlyAfter = omitted, -1 })
+					c := newCluster(t, 2, 3, func(o *Options) {
+						o.TerminateEarlyAfter = -1
+						omitted.Apply(o)
+					})
 					defer c.close()
 					(&sequence{last: 1000}).put(t, c, 1, c.key(1, 0), "old")
 					wrong := scenario.play(t, c)
 					t.Log(wrong)
-					require.Equal(t, omitted == 0, wrong == "", wrong)
+					require.Equal(t, omitted == "", wrong == "", wrong)
 				})
 			})
 		}
@@ -76,7 +80,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 func takeFromALateBlock(_ *testing.T, c *cluster) (wrong string) {
 	server, arrived := c.shards[1].primary(), time.Now()
 	source := newTimestamps(server)
-	server.options.Omit.Apply(&source.block)
+	omit.From(&server.options).Apply(&source.block)
 	source.block.replace(timestampBlock{next: 200, end: 200 + blockSize, requested: arrived})
 	source.block.replace(timestampBlock{next: 100, end: 100 + blockSize, requested: arrived.Add(-time.Second)})
 	if ts := source.takePrefetched(0, arrived); ts < 200 {

@@ -285,7 +285,7 @@ func (t *terminator) begin(job *termination, participants []txn.ShardID) {
 	if job.isRedrive {
 		create = terminate.NewRedrive
 	}
-	machine, err := create(terminate.Options{Omit: s.options.OmitTerminator}, s.options.Shard, attempt, participants)
+	machine, err := create(terminate.Options{}, s.options.Shard, attempt, participants)
 	if err != nil {
 		s.options.Logger.Error("cannot terminate a transaction", "shard", s.options.Shard, "transaction", attempt.String(), "error", err)
 		return

@@ -20,7 +20,7 @@ func (t *Txn) setOmitted(rules omit.Set) {
 
 func (m *scanMerger) keepPosition(before []*shardScan, p *shardScan) *shardScan {
 	for _, old := range before {
-		if old.shard == p.shard && m.clerk.omitted.Has(ruleRescan) {
+		if old.shard == p.shard && m.clerk.omitted.Has(RuleRescan) {
 			p.rest, p.found = old.rest, old.found
 		}
 	}
@@ -29,7 +29,7 @@ func (m *scanMerger) keepPosition(before []*shardScan, p *shardScan) *shardScan 
 
 func (w *watchMerge) keepPosition(before []*watchedShard, s *watchedShard) *watchedShard {
 	for _, old := range before {
-		if old.id == s.id && w.clerk.omitted.Has(ruleRewatch) {
+		if old.id == s.id && w.clerk.omitted.Has(RuleRewatch) {
 			s.received, s.events = old.received, old.events
 		}
 	}
@@ -50,7 +50,7 @@ func mutated[T any](omitted bool, mutant, correct T) T {
 
 // mutatedSnapshot reuses the clerk's last timestamp.
 func (t *Txn) mutatedSnapshot(ctx context.Context) (txn.Timestamp, bool, error) {
-	if last, _ := t.clerk.router.LastTimestamp(); last != 0 && t.omits(ruleSnapshotIsFresh) {
+	if last, _ := t.clerk.router.LastTimestamp(); last != 0 && t.omits(RuleSnapshotIsFresh) {
 		return last, false, nil
 	}
 	return t.timestamps.take(ctx)
@@ -60,7 +60,7 @@ func (t *Txn) mutatedSnapshot(ctx context.Context) (txn.Timestamp, bool, error) 
 func (s *stampedCommit) repeatsUncertain(call *commitCall) bool {
 	call.mu.Lock()
 	defer call.mu.Unlock()
-	return call.lastErr != nil && s.txn.omits(ruleStampedAgainAfterAbort)
+	return call.lastErr != nil && s.txn.omits(RuleStampedAgainAfterAbort)
 }
 
 // renewStamp replaces the timestamp for every attempt but the first.
@@ -69,3 +69,6 @@ func (call *commitCall) renewStamp(ctx context.Context) {
 		call.stamp, _ = call.clerk.router.Timestamp(ctx)
 	}
 }
+
+// inherit passes the disabled rules on to the options of another package.
+func inherit[T any](c *Clerk, options T) T { return omit.In(c.omitted, options) }

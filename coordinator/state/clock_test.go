@@ -35,7 +35,7 @@ type machines struct {
 }
 
 func newMachines(t *testing.T, count int) *machines {
-	m := &machines{t: t, real: 1_800_000_000 * second, off: make([]int64, count), mute: make([]bool, count), state: New(Options{})}
+	m := &machines{t: t, real: 1_800_000_000 * second, off: make([]int64, count), mute: make([]bool, count), state: New()}
 	m.elect(0)
 	return m
 }
@@ -52,7 +52,7 @@ func (m *machines) reading() Reading {
 
 // elect makes a replica primary.
 func (m *machines) elect(leader int) {
-	m.leader, m.oracle = leader, NewOracle(Options{})
+	m.leader, m.oracle = leader, NewOracle()
 	m.oracle.Lead(m.state.Mark())
 	m.time.Begin(m.state.Mark(), m.reading())
 }

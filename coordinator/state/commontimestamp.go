@@ -20,7 +20,7 @@ type Common struct {
 }
 
 // NewCommon returns a Common. Call Lead before Of.
-func NewCommon(Options) *Common { return &Common{} }
+func NewCommon() *Common { return &Common{} }
 
 // Lead starts a term with an empty cache. The mark is the same as for Oracle.Lead.
 func (c *Common) Lead(mark txn.Timestamp) {

@@ -11,7 +11,7 @@ import (
 
 // TestCommon: all participants of a transaction get the same timestamp, and the cache is bounded.
 func TestCommon(t *testing.T) {
-	c, last, failure := NewCommon(Options{}), txn.TimestampAt(1000), error(nil)
+	c, last, failure := NewCommon(), txn.TimestampAt(1000), error(nil)
 	next := func() (txn.Timestamp, error) {
 		if failure != nil {
 			return 0, failure

@@ -87,9 +87,9 @@ func (f *failovers) allocateLate(t *rapid.T) {
 // primary that has lost its role without knowing it issues no timestamps that its successors may issue.
 func TestTimestampsOverFailovers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		f := &failovers{state: New(Options{}), deposed: -1}
+		f := &failovers{state: New(), deposed: -1}
 		for i := range f.replicas {
-			f.replicas[i] = NewOracle(Options{})
+			f.replicas[i] = NewOracle()
 			f.clocks[i] = rapid.Uint64Range(0, 20_000).Draw(t, "clock")
 		}
 		f.replicas[f.leader].Lead(f.state.Mark())

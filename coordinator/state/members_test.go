@@ -31,7 +31,7 @@ func TestChangeGroup(t *testing.T) {
 		"an epoch beside another group": {[]Group{epoch(2, 5, 4)}, epoch(1, 1, 4), func(m *Map) { m.Shards[0] = epoch(1, 1, 4) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := changed(Options{}, c.before...)
+			s := changed("", c.before...)
 			before := s.Map()
 			kept := *before
 			kept.Shards = slices.Clone(before.Shards)
@@ -54,10 +54,10 @@ func TestChangeGroup(t *testing.T) {
 }
 
 func TestChangeGroupIsTotal(t *testing.T) {
-	require.Error(t, New(Options{}).Apply(ChangeGroup{Group: epoch(1, 1, 2)}), "before there is a layout")
+	require.Error(t, New().Apply(ChangeGroup{Group: epoch(1, 1, 2)}), "before there is a layout")
 	last := layout()
 	last.Version = math.MaxUint64
-	s, err := Restore(Options{}, 0, last)
+	s, err := Restore(0, last)
 	require.NoError(t, err)
 	require.ErrorIs(t, s.Apply(ChangeGroup{Group: epoch(1, 1, 2)}), ErrLayout, "versions do not restart")
 	require.Same(t, last, s.Map())
@@ -67,7 +67,7 @@ func TestChangeGroupIsTotal(t *testing.T) {
 // members of the latest epoch, and its version counts the changes.
 func TestLatestEpochWins(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := changed(Options{})
+		s := changed("")
 		latest := map[uint32]uint64{0: 0, 1: 0, 2: 0}
 		version := s.Map().Version
 		for range rapid.IntRange(1, 30).Draw(t, "changes") {
@@ -115,7 +115,7 @@ func TestCheckOfAReport(t *testing.T) {
 		"malformed":                        {of(2, 4, "d:1"), &Group{ID: 1, Epoch: 2}, false, ErrLayout},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, s := NewPrimaries(Options{}), changed(Options{}, epoch(1, 1, 1, 2, 3))
+			p, s := NewPrimaries(), changed("", epoch(1, 1, 1, 2, 3))
 			change, err := p.Check(s.Map(), c.primary, c.named)
 			require.ErrorIs(t, err, c.err)
 			require.Equal(t, c.change, change != nil)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/parts/roster"
 	"github.com/viewline/viewline/internal/testing/testutil"
@@ -14,8 +15,8 @@ import (
 )
 
 // movingSlot is a state in which move 2 takes slot 0 from shard 1 to shard 2.
-func movingSlot(options Options) *State {
-	s, goal := New(options), layout().Slots
+func movingSlot(omitted omit.Set) *State {
+	s, goal := omit.In(omitted, New()), layout().Slots
 	goal[0] = 2
 	_ = s.Apply(Bootstrap{Map: layout(), Format: FormatMoves})
 	_ = s.Apply(SetGoal{Goal: &goal})
@@ -24,16 +25,16 @@ func movingSlot(options Options) *State {
 }
 
 // byRange is a state with the ranges below and from "m" on shards 1 and 2.
-func byRange(options Options) *State {
-	s, m := New(options), layout()
+func byRange(omitted omit.Set) *State {
+	s, m := omit.In(omitted, New()), layout()
 	m.Technique, m.Plan.Splits, m.Slots = Names, []string{"m"}, placement.Even([]uint32{2})
 	m.Slots[0] = 1
 	_ = s.Apply(Bootstrap{Map: m, Format: FormatMoves})
 	return s
 }
 
-func decideTwice(options Options) error {
-	s := movingSlot(options)
+func decideTwice(omitted omit.Set) error {
+	s := movingSlot(omitted)
 	if err := s.Apply(DecideMove{Number: 2}); err != nil {
 		return err
 	}
@@ -43,8 +44,8 @@ func decideTwice(options Options) error {
 	return nil
 }
 
-func shiftABoundary(options Options) error {
-	s := byRange(options)
+func shiftABoundary(omitted omit.Set) error {
+	s := byRange(omitted)
 	if s.Apply(SetRanges{Plan: placement.Plan{Splits: []string{"n"}}, Slots: s.Map().Slots}) == nil {
 		return errors.New("the map gives the keys from m to n to a shard that does not have them")
 	}
@@ -52,7 +53,7 @@ func shiftABoundary(options Options) error {
 }
 
 func TestMoveChangesTheMapWhenItIsDone(t *testing.T) {
-	s := movingSlot(Options{})
+	s := movingSlot("")
 	require.Equal(t, &Move{Number: 2, Source: 1, Target: 2, Slots: []uint16{0}}, s.Moves().Current)
 	require.ErrorIs(t, s.Apply(EndMove{Number: 2}), ErrMovesChanged, "it is undecided")
 	require.ErrorIs(t, s.Apply(BeginMove{Number: 3, Source: 1, Target: 2}), ErrMovesChanged, "one move at a time")
@@ -66,7 +67,7 @@ func TestMoveChangesTheMapWhenItIsDone(t *testing.T) {
 }
 
 func TestAMoveTakesOnlyItsPart(t *testing.T) {
-	s := New(Options{})
+	s := New()
 	require.NoError(t, s.Apply(Bootstrap{Map: layout(), Format: FormatMoves}))
 	require.NoError(t, s.Apply(SetGoal{Goal: new(placement.Even([]uint32{2}))}))
 	for _, slots := range [][]uint16{{1, 0}, {0, 0}, {0, 1023}, {1024}} {
@@ -108,7 +109,7 @@ func TestCancelledMoves(t *testing.T) {
 		"a permanent failure": {[]Operation{DecideMove{Number: 2, Failure: "full", Abandon: true}}, false},
 		"the goal is gone":    {[]Operation{SetGoal{Seen: 2}, DecideMove{Number: 2, Done: true}}, false},
 	} {
-		s := movingSlot(Options{})
+		s := movingSlot("")
 		for _, operation := range test.operations {
 			require.NoError(t, s.Apply(operation), name)
 		}
@@ -125,14 +126,14 @@ func TestInvalidChangesOfSlots(t *testing.T) {
 		operation Operation
 		want      error
 	}{
-		"an older format":          {changed(Options{}), SetGoal{Goal: &even}, ErrMovesDisabled},
-		"an old version":           {movingSlot(Options{}), SetGoal{Seen: 1}, ErrMovesChanged},
-		"an unknown shard":         {byRange(Options{}), SetGoal{Goal: &unknown}, ErrLayout},
-		"slots for a removed one":  {byRange(Options{}), SetGoal{Goal: &even, Removing: []uint32{2}}, ErrLayout},
-		"removing the coordinator": {byRange(Options{}), SetGoal{Removing: []uint32{0}}, ErrLayout},
-		"a move without a goal":    {byRange(Options{}), BeginMove{Number: 1, Source: 1, Target: 2}, ErrMovesChanged},
-		"ranges during a move":     {movingSlot(Options{}), SetRanges{Seen: 2}, ErrLayout},
-		"no ranges":                {byRange(Options{}), SetRanges{Slots: even}, ErrLayout},
+		"an older format":          {changed(""), SetGoal{Goal: &even}, ErrMovesDisabled},
+		"an old version":           {movingSlot(""), SetGoal{Seen: 1}, ErrMovesChanged},
+		"an unknown shard":         {byRange(""), SetGoal{Goal: &unknown}, ErrLayout},
+		"slots for a removed one":  {byRange(""), SetGoal{Goal: &even, Removing: []uint32{2}}, ErrLayout},
+		"removing the coordinator": {byRange(""), SetGoal{Removing: []uint32{0}}, ErrLayout},
+		"a move without a goal":    {byRange(""), BeginMove{Number: 1, Source: 1, Target: 2}, ErrMovesChanged},
+		"ranges during a move":     {movingSlot(""), SetRanges{Seen: 2}, ErrLayout},
+		"no ranges":                {byRange(""), SetRanges{Slots: even}, ErrLayout},
 	} {
 		hash := test.state.Hash()
 		require.ErrorIs(t, test.state.Apply(test.operation), test.want, name)
@@ -141,7 +142,7 @@ func TestInvalidChangesOfSlots(t *testing.T) {
 }
 
 func TestSplitAndMergeKeepEveryOwner(t *testing.T) {
-	s := byRange(Options{})
+	s := byRange("")
 	s.current.Plan.Pins = []placement.Pin{{OID: "a", Slot: 1}, {OID: "z", Slot: 0}}
 	first := s.Map()
 	for i, key := range []string{"c", "t", "b", "c", "t", "b"} {
@@ -161,7 +162,7 @@ func TestSplitAndMergeKeepEveryOwner(t *testing.T) {
 
 func TestTheMaximumNumberOfShards(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	s, err := withNode(Options{})
+	s, err := withNode("")
 	require.NoError(t, err)
 	require.NoError(t, s.Apply(RaiseFormat{Format: FormatMoves}))
 	reach := func(goal SetGoal) (moves int) {

@@ -51,7 +51,7 @@ type Oracle struct {
 }
 
 // NewOracle returns an oracle that issues nothing until Lead.
-func NewOracle(Options) *Oracle { return &Oracle{} }
+func NewOracle() *Oracle { return &Oracle{} }
 
 // Lead starts a term. mark is the replicated high-water mark after all inherited operations are applied: earlier
 // primaries may have issued every timestamp up to it, and none above it.

@@ -37,7 +37,7 @@ type Primaries struct {
 }
 
 // NewPrimaries returns an empty Primaries.
-func NewPrimaries(Options) Primaries { return Primaries{} }
+func NewPrimaries() Primaries { return Primaries{} }
 
 // Check validates a primary's report about itself and, unless members is nil, about its group's members. If the map
 // must change before Report can accept the report, Check returns that change. Errors are ErrNotMember, ErrEpoch and

@@ -77,12 +77,12 @@ func TestHash(t *testing.T) {
 }
 
 func testHash(t *testing.T, format uint32) {
-	base := New(Options{})
+	base := New()
 	require.NoError(t, base.Apply(Bootstrap{Map: layout(), Format: format}))
-	same := New(Options{})
+	same := New()
 	require.NoError(t, same.Apply(Bootstrap{Map: layout(), Format: format}))
 	require.Equal(t, base.Hash(), same.Hash())
-	require.NotEqual(t, New(Options{}).Hash(), base.Hash())
+	require.NotEqual(t, New().Hash(), base.Hash())
 	for name, change := range map[string]func(*Map){
 		"version": func(m *Map) { m.Version++ },
 		"slot":    func(m *Map) { m.Slots[9] = 2 },
@@ -94,7 +94,7 @@ func testHash(t *testing.T, format uint32) {
 	} {
 		m := layout()
 		change(m)
-		other := New(Options{})
+		other := New()
 		require.NoError(t, other.Apply(Bootstrap{Map: m, Format: format}))
 		require.NotEqual(t, base.Hash(), other.Hash(), name)
 	}

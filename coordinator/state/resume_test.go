@@ -15,11 +15,11 @@ func TestTimestampsRiseOverResumedRuns(t *testing.T) {
 	resumed := 0
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		s, records := New(Options{}), []Unissued{{}}
+		s, records := New(), []Unissued{{}}
 		var last txn.Timestamp
 		for run := range uint64(40) {
 			clock := func() uint64 { return 1 + 100*(run+random.Uint64N(20)) }
-			p := &primary{state: s, oracle: NewOracle(Options{})}
+			p := &primary{state: s, oracle: NewOracle()}
 			record := records[max(len(records)-1-random.IntN(3), 0)]
 			if random.IntN(5) == 0 {
 				p.oracle.Lead(s.Mark())

@@ -6,29 +6,30 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/parts/roster"
 )
 
 // withNode returns a state with one shard and one node.
-func withNode(options Options) (*State, error) {
-	s, members := New(options), []Member{{Replica: 1, Address: "a:1"}}
+func withNode(omitted omit.Set) (*State, error) {
+	s, members := omit.In(omitted, New()), []Member{{Replica: 1, Address: "a:1"}}
 	layout := &Map{Version: 1, Technique: Hash, Coordinator: Group{Members: members}, Shards: []Group{{ID: 1, Members: members}}, Slots: placement.Even([]uint32{1})}
 	return s, errors.Join(s.Apply(Bootstrap{Map: layout, Format: FormatRoster}), s.Apply(ChangeRoster{roster.Change{
 		Policy: &roster.Policy{Mode: roster.On, Replicas: 3, DeadAfterMillis: 1000}, Nodes: []roster.Node{{ID: 7, Address: "a:1", Zone: "a"}},
 	}}))
 }
 
-func staleChangeOfTheRoster(options Options) error {
-	s, err := withNode(options)
+func staleChangeOfTheRoster(omitted omit.Set) error {
+	s, err := withNode(omitted)
 	if s.Apply(ChangeRoster{roster.Change{Nodes: []roster.Node{{ID: 7, Address: "b:1", Zone: "a"}}}}) == nil {
 		return errors.New("a change that was based on an older roster took effect")
 	}
 	return err
 }
 
-func lateAdditionOfAShard(options Options) error {
-	s, err := withNode(options)
+func lateAdditionOfAShard(omitted omit.Set) error {
+	s, err := withNode(omitted)
 	err = errors.Join(err, s.addShard(2), s.removeShard(2))
 	if s.addShard(2) == nil {
 		return errors.New("a removed shard is back")
@@ -37,7 +38,7 @@ func lateAdditionOfAShard(options Options) error {
 }
 
 func TestAShardIsAddedFoundedAndRemoved(t *testing.T) {
-	s, err := withNode(Options{})
+	s, err := withNode("")
 	require.NoError(t, err)
 	assign := func(group, replica uint32, incarnation uint64) error {
 		return s.Apply(ChangeRoster{roster.Change{
@@ -67,9 +68,9 @@ func TestAShardIsAddedFoundedAndRemoved(t *testing.T) {
 }
 
 func TestTheRosterNeedsItsFormat(t *testing.T) {
-	registered, err := withNode(Options{})
+	registered, err := withNode("")
 	require.NoError(t, err)
-	s := New(Options{})
+	s := New()
 	require.NoError(t, s.Apply(Bootstrap{Map: registered.Map(), Format: FormatSettings}))
 	change := ChangeRoster{roster.Change{Policy: &registered.Roster().Policy, Nodes: registered.Roster().Nodes}}
 	require.Error(t, s.Apply(change))

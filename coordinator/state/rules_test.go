@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/access/grants"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -23,16 +24,16 @@ type primary struct {
 }
 
 // commonOf returns the timestamp for all shards of a transaction.
-func (p *primary) commonOf(options Options, sequence uint64, earlier txn.Timestamp, now uint64) (txn.Timestamp, error) {
+func (p *primary) commonOf(omitted omit.Set, sequence uint64, earlier txn.Timestamp, now uint64) (txn.Timestamp, error) {
 	if p.common == nil {
-		p.common = NewCommon(options)
+		p.common = omit.In(omitted, NewCommon())
 		p.common.Lead(p.inherited)
 	}
 	return p.common.Of(txn.TxnID{Sequence: sequence, Home: 1}, earlier, func() (txn.Timestamp, error) { return p.next(now, 1) })
 }
 
-func newPrimary(options Options, state *State) *primary {
-	p := &primary{state: state, oracle: NewOracle(options), inherited: state.Mark()}
+func newPrimary(omitted omit.Set, state *State) *primary {
+	p := &primary{state: state, oracle: omit.In(omitted, NewOracle()), inherited: state.Mark()}
 	p.oracle.Lead(state.Mark())
 	return p
 }
@@ -50,8 +51,8 @@ func (p *primary) next(now uint64, count uint32) (txn.Timestamp, error) {
 }
 
 // changed is a new cluster's state after changes of its groups' members.
-func changed(options Options, groups ...Group) *State {
-	s := New(options)
+func changed(omitted omit.Set, groups ...Group) *State {
+	s := omit.In(omitted, New())
 	_ = s.Apply(Bootstrap{Map: layout(), Format: FormatRoster})
 	for _, group := range groups {
 		_ = s.Apply(ChangeGroup{Group: group})
@@ -69,9 +70,9 @@ func epoch(id uint32, number uint64, replicas ...uint32) Group {
 }
 
 // scenarios has one scenario for each rule; it returns an error if the rule is broken.
-var scenarios = map[omit.Rule]func(Options) error{
-	RuleFirstLayout: func(options Options) error {
-		s := New(options)
+var scenarios = map[omit.Rule]func(omit.Set) error{
+	"state.RuleFirstLayout": func(omitted omit.Set) error {
+		s := omit.In(omitted, New())
 		first, second := layout(), layout()
 		second.Slots[7] = 2
 		if err := s.Apply(Bootstrap{Map: first, Format: FormatRoster}); err != nil {
@@ -82,17 +83,17 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleMarkRises: func(options Options) error {
-		s := New(options)
+	"state.RuleMarkRises": func(omitted omit.Set) error {
+		s := omit.In(omitted, New())
 		_ = s.Apply(RaiseMark{Mark: 100})
 		if err := s.Apply(RaiseMark{Mark: 60}); err == nil || s.Mark() != 100 {
 			return fmt.Errorf("an operation of an earlier primary lowered the high-water mark to %d", s.Mark())
 		}
 		return nil
 	},
-	RuleBelowMark: func(options Options) error {
-		s := New(options)
-		p := newPrimary(options, s)
+	"state.RuleBelowMark": func(omitted omit.Set) error {
+		s := omit.In(omitted, New())
+		p := newPrimary(omitted, s)
 		p.raise(1000)
 		first, err := p.oracle.Allocate(1001+headroomMillisDefault, 1) // the clock has advanced, and the high-water mark was not raised
 		if err == nil && first > s.Mark() {
@@ -103,11 +104,11 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleOwnMark: func(options Options) error {
-		s := New(options)
-		old := newPrimary(options, s)
+	"state.RuleOwnMark": func(omitted omit.Set) error {
+		s := omit.In(omitted, New())
+		old := newPrimary(omitted, s)
 		old.raise(1000)
-		next := newPrimary(options, s) // the old primary does not know about it
+		next := newPrimary(omitted, s) // the old primary does not know about it
 		handedOut, err := next.next(1000+2*headroomMillisDefault, 1)
 		if err != nil {
 			return err
@@ -118,13 +119,13 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleAboveInherited: func(options Options) error {
-		s := New(options)
-		before, err := newPrimary(options, s).next(500_000, 10)
+	"state.RuleAboveInherited": func(omitted omit.Set) error {
+		s := omit.In(omitted, New())
+		before, err := newPrimary(omitted, s).next(500_000, 10)
 		if err != nil {
 			return err
 		}
-		after, err := newPrimary(options, s).next(1000, 1) // its clock is far behind
+		after, err := newPrimary(omitted, s).next(1000, 1) // its clock is far behind
 		if err != nil {
 			return err
 		}
@@ -133,13 +134,13 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleUnissuedAtMark: func(options Options) error {
-		s := New(options)
-		first := newPrimary(options, s)
+	"state.RuleUnissuedAtMark": func(omitted omit.Set) error {
+		s := omit.In(omitted, New())
+		first := newPrimary(omitted, s)
 		_, _ = first.next(1000, 1)
 		first.oracle.StepDown()
-		before, _ := newPrimary(options, s).next(5000, 1) // it crashes
-		third := &primary{state: s, oracle: NewOracle(options)}
+		before, _ := newPrimary(omitted, s).next(5000, 1) // it crashes
+		third := &primary{state: s, oracle: omit.In(omitted, NewOracle())}
 		third.oracle.Resume(s.Mark(), first.oracle.Unissued())
 		after, err := third.next(2000, 1)
 		if err == nil && after <= before {
@@ -147,8 +148,8 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return err
 	},
-	RuleIncreasing: func(options Options) error {
-		p := newPrimary(options, New(options))
+	"state.RuleIncreasing": func(omitted omit.Set) error {
+		p := newPrimary(omitted, omit.In(omitted, New()))
 		last := txn.Timestamp(0)
 		for _, now := range []uint64{2000, 2000, 1999, 5, 2001, 2001} { // the clock stands still, and jumps back
 			first, err := p.next(now, 3)
@@ -162,8 +163,8 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleOwnTerm: func(options Options) error {
-		p := newPrimary(options, New(options))
+	"state.RuleOwnTerm": func(omitted omit.Set) error {
+		p := newPrimary(omitted, omit.In(omitted, New()))
 		p.raise(1000)
 		p.oracle.StepDown()
 		if _, err := p.oracle.Allocate(1000, 1); !errors.Is(err, ErrNotLeading) {
@@ -171,8 +172,8 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleCount: func(options Options) error {
-		p := newPrimary(options, New(options))
+	"state.RuleCount": func(omitted omit.Set) error {
+		p := newPrimary(omitted, omit.In(omitted, New()))
 		p.raise(1000)
 		for _, count := range []uint32{0, txn.TimestampsMax + 1, math.MaxUint32} {
 			if _, err := p.oracle.Allocate(1000, count); !errors.Is(err, ErrCount) {
@@ -186,12 +187,13 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleRange: func(options Options) error {
-		s, err := Restore(options, math.MaxUint64-5, nil)
+	"state.RuleRange": func(omitted omit.Set) error {
+		s, err := Restore(math.MaxUint64-5, nil)
+		omitted.Apply(s)
 		if err != nil {
 			return err
 		}
-		p := newPrimary(options, s)
+		p := newPrimary(omitted, s)
 		if _, err := p.next(1000, 5); err != nil {
 			return fmt.Errorf("the last five: %w", err)
 		}
@@ -200,24 +202,24 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleLaterEpoch: func(options Options) error {
-		s := changed(options, epoch(1, 2, 2, 3, 4))
+	"state.RuleLaterEpoch": func(omitted omit.Set) error {
+		s := changed(omitted, epoch(1, 2, 2, 3, 4))
 		_ = s.Apply(ChangeGroup{Group: epoch(1, 1, 1, 2, 3)}) // the report of an earlier epoch's primary was delayed
 		if got := s.Map().Group(1); got.Epoch != 2 {
 			return fmt.Errorf("members of epoch %d replaced those of epoch 2", got.Epoch)
 		}
 		return nil
 	},
-	RuleChangeRaisesVersion: func(options Options) error {
-		before := changed(options).Map()
-		after := changed(options, epoch(2, 1, 2, 3, 4)).Map()
+	"state.RuleChangeRaisesVersion": func(omitted omit.Set) error {
+		before := changed(omitted).Map()
+		after := changed(omitted, epoch(2, 1, 2, 3, 4)).Map()
 		if after.Version <= before.Version {
 			return fmt.Errorf("a client with map version %d treats version %d as already known", before.Version, after.Version)
 		}
 		return nil
 	},
-	RuleReporterIsMember: func(options Options) error {
-		p, s := NewPrimaries(options), changed(options)
+	"state.RuleReporterIsMember": func(omitted omit.Set) error {
+		p, s := omit.In(omitted, NewPrimaries()), changed(omitted)
 		named := epoch(1, 1, 2, 3)
 		change, err := p.Check(s.Map(), Primary{Group: 1, Epoch: 1, View: 7, Replica: 9, Address: "nine:1"}, &named)
 		if !errors.Is(err, ErrNotMember) || change != nil {
@@ -225,19 +227,19 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleCurrentEpoch: func(options Options) error {
-		p, s := NewPrimaries(options), changed(options)
+	"state.RuleCurrentEpoch": func(omitted omit.Set) error {
+		p, s := omit.In(omitted, NewPrimaries()), changed(omitted)
 		if _, err := p.Report(s.Map(), Primary{Group: 1, View: 7, Replica: 1, Address: "a:1"}); err != nil {
 			return err
 		}
-		p.DropStale(changed(options, epoch(1, 1, 2, 3, 4)).Map())
+		p.DropStale(changed(omitted, epoch(1, 1, 2, 3, 4)).Map())
 		if known, found := p.Of(1); found {
 			return fmt.Errorf("clerks are sent the primary of past epoch %d", known.Epoch)
 		}
 		return nil
 	},
-	RuleUsersSeen: func(options Options) error {
-		s := changed(options)
+	"state.RuleUsersSeen": func(omitted omit.Set) error {
+		s := changed(omitted)
 		alice := grants.User{Name: "alice"}
 		if err := s.Apply(ChangeUser{Change: grants.Change{User: alice}}); err != nil {
 			return err
@@ -251,41 +253,41 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleFirstDecision:    decideTwice,
-	RuleRangesKeepOwners: shiftABoundary,
-	RuleAssignedInThisTerm: func(options Options) error {
-		s := New(options)
-		old := newPrimary(options, s)
+	"state.RuleFirstDecision":    decideTwice,
+	"state.RuleRangesKeepOwners": shiftABoundary,
+	"state.RuleAssignedInThisTerm": func(omitted omit.Set) error {
+		s := omit.In(omitted, New())
+		old := newPrimary(omitted, s)
 		earlier, err := old.next(1000, 1)
 		if err != nil {
 			return err
 		}
-		first, err := old.commonOf(options, 1, earlier, 1000)
+		first, err := old.commonOf(omitted, 1, earlier, 1000)
 		if err != nil {
 			return err
 		}
-		if second, err := newPrimary(options, s).commonOf(options, 1, earlier, 1000+headroomMillisDefault); second != 0 || err != nil {
+		if second, err := newPrimary(omitted, s).commonOf(omitted, 1, earlier, 1000+headroomMillisDefault); second != 0 || err != nil {
 			return errors.Join(fmt.Errorf("one shard of a transaction got %d, and another one %d", first, second), err)
 		}
 		return nil
 	},
-	RuleRosterSeen:   staleChangeOfTheRoster,
-	RuleShardIDIsNew: lateAdditionOfAShard,
-	RuleAssignedRecently: func(options Options) error {
-		p, spanMillis := newPrimary(options, New(options)), txn.AttemptSpan.Millis()
+	"state.RuleRosterSeen":   staleChangeOfTheRoster,
+	"state.RuleShardIDIsNew": lateAdditionOfAShard,
+	"state.RuleAssignedRecently": func(omitted omit.Set) error {
+		p, spanMillis := newPrimary(omitted, omit.In(omitted, New())), txn.AttemptSpan.Millis()
 		earlier, err := p.next(1000, 1)
 		if err != nil {
 			return err
 		}
-		first, err := p.commonOf(options, 1, earlier, 1000)
+		first, err := p.commonOf(omitted, 1, earlier, 1000)
 		if err != nil {
 			return err
 		}
 		recent, _ := p.next(1001+spanMillis, 1)
-		if _, err := p.commonOf(options, 2, recent, 1001+spanMillis); err != nil {
+		if _, err := p.commonOf(omitted, 2, recent, 1001+spanMillis); err != nil {
 			return err
 		}
-		if second, err := p.commonOf(options, 1, earlier, 1001+spanMillis); second != 0 || err != nil {
+		if second, err := p.commonOf(omitted, 1, earlier, 1001+spanMillis); second != 0 || err != nil {
 			return errors.Join(fmt.Errorf("one shard of a transaction got %d, and another one much later %d", first, second), err)
 		}
 		return nil
@@ -293,12 +295,12 @@ var scenarios = map[omit.Rule]func(Options) error{
 }
 
 func TestEachRuleIsNeeded(t *testing.T) {
-	require.Len(t, scenarios, int(ruleCount))
-	for rule := range ruleCount {
+	require.Len(t, scenarios, len(rulefile.Names(t, ".")))
+	for _, rule := range rulefile.Names(t, ".") {
 		t.Run(fmt.Sprint(rule), func(t *testing.T) {
-			require.NoError(t, scenarios[rule](Options{}))
+			require.NoError(t, scenarios[rule](""))
 			if omit.Enabled {
-				require.Error(t, scenarios[rule](Options{Omit: omit.Of(rule)}), "the scenario passes without the rule")
+				require.Error(t, scenarios[rule](omit.Of(rule)), "the scenario passes without the rule")
 			}
 		})
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/access/grants"
 	"github.com/viewline/viewline/internal/parts/roster"
 	"github.com/viewline/viewline/txn"
@@ -23,12 +22,6 @@ const (
 	// FormatNewest is the newest format that this release supports.
 	FormatNewest = FormatMoves
 )
-
-// Options are used only by tests. Production passes the zero value.
-type Options struct {
-	// Omit disables rules in the mutant build; see rules.go.
-	Omit omit.Set
-}
 
 // Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat, ChangeUser,
 // RecordSettings, ChangeRoster, or one that changes Moves.
@@ -72,10 +65,10 @@ type State struct {
 }
 
 // New returns the empty state.
-func New(Options) *State { return &State{} }
+func New() *State { return &State{} }
 
 // Restore returns the state from a checkpoint; current may be nil. The error is an ErrLayout.
-func Restore(_ Options, mark txn.Timestamp, current *Map) (*State, error) {
+func Restore(mark txn.Timestamp, current *Map) (*State, error) {
 	if current != nil {
 		if err := current.Validate(); err != nil {
 			return nil, err
@@ -85,8 +78,8 @@ func Restore(_ Options, mark txn.Timestamp, current *Map) (*State, error) {
 }
 
 // RestoreUsers is Restore for a checkpoint of FormatUsers.
-func RestoreUsers(options Options, mark txn.Timestamp, current *Map, users *grants.Table) (*State, error) {
-	s, err := Restore(options, mark, current)
+func RestoreUsers(mark txn.Timestamp, current *Map, users *grants.Table) (*State, error) {
+	s, err := Restore(mark, current)
 	if err != nil {
 		return nil, err
 	}

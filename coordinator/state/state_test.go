@@ -65,22 +65,22 @@ func TestMalformedLayouts(t *testing.T) {
 			m := layout()
 			spoil(m)
 			require.ErrorIs(t, m.Validate(), ErrLayout)
-			s := New(Options{})
+			s := New()
 			require.ErrorIs(t, s.Apply(Bootstrap{Map: m}), ErrLayout)
 			require.Nil(t, s.Map(), "no effect")
-			_, err := Restore(Options{}, 5, m)
+			_, err := Restore(5, m)
 			require.ErrorIs(t, err, ErrLayout)
 		})
 	}
 }
 
 func TestApplyIsTotal(t *testing.T) {
-	s := New(Options{})
+	s := New()
 	require.ErrorIs(t, s.Apply(Bootstrap{}), ErrLayout)
 	require.Error(t, s.Apply(nil))
 	require.NoError(t, s.Apply(RaiseMark{Mark: math.MaxUint64}))
 	require.Equal(t, txn.Timestamp(math.MaxUint64), s.Mark())
-	restored, err := Restore(Options{}, s.Mark(), nil)
+	restored, err := Restore(s.Mark(), nil)
 	require.NoError(t, err)
 	require.Equal(t, s.Mark(), restored.Mark())
 	require.Nil(t, restored.Map())
@@ -89,7 +89,7 @@ func TestApplyIsTotal(t *testing.T) {
 // TestCounterOverflow: if more timestamps are issued in a millisecond than its counter allows, they continue in the
 // next one.
 func TestCounterOverflow(t *testing.T) {
-	p := newPrimary(Options{}, New(Options{}))
+	p := newPrimary("", New())
 	last := txn.Timestamp(0)
 	for range 6 { // 6 times 65,536 is more than 18 bits
 		first, err := p.next(7000, txn.TimestampsMax)
@@ -106,7 +106,7 @@ func TestCounterOverflow(t *testing.T) {
 // TestMarkIsRaisedAheadOfNeed: a new high-water mark is requested exactly when half of the last one is used up, so that
 // normally no request has to wait.
 func TestMarkIsRaisedAheadOfNeed(t *testing.T) {
-	p := newPrimary(Options{}, New(Options{}))
+	p := newPrimary("", New())
 	mark, need := p.oracle.NeedMark(10_000)
 	require.True(t, need)
 	require.Equal(t, txn.TimestampAt(10_000+headroomMillisDefault), mark)
@@ -121,14 +121,14 @@ func TestMarkIsRaisedAheadOfNeed(t *testing.T) {
 	_, err := p.oracle.Allocate(10_001+headroomMillisDefault-headroomMillisDefault/2, 1)
 	require.NoError(t, err, "requests are served meanwhile")
 
-	_, need = NewOracle(Options{}).NeedMark(10_000)
+	_, need = NewOracle().NeedMark(10_000)
 	require.False(t, need, "only the primary needs one")
 }
 
 // TestReady: if Ready returns true, the largest request succeeds; and after a requested high-water mark is applied,
 // Ready returns true.
 func TestReady(t *testing.T) {
-	p := newPrimary(Options{}, New(Options{}))
+	p := newPrimary("", New())
 	require.False(t, p.oracle.Ready(10_000), "no high-water mark yet")
 	p.raise(10_000)
 	for now := uint64(10_000); now < 10_100+headroomMillisDefault; now += 7 {
@@ -142,15 +142,15 @@ func TestReady(t *testing.T) {
 	p.oracle.StepDown()
 	require.False(t, p.oracle.Ready(10_000))
 
-	s, err := Restore(Options{}, math.MaxUint64, nil)
+	s, err := Restore(math.MaxUint64, nil)
 	require.NoError(t, err)
-	require.True(t, newPrimary(Options{}, s).oracle.Ready(1), "once timestamps are exhausted, each request gets an error")
+	require.True(t, newPrimary("", s).oracle.Ready(1), "once timestamps are exhausted, each request gets an error")
 }
 
 // TestClockBeyondTimestamps: a clock beyond the last millisecond of a timestamp causes neither an overflow nor a
 // panic.
 func TestClockBeyondTimestamps(t *testing.T) {
-	p := newPrimary(Options{}, New(Options{}))
+	p := newPrimary("", New())
 	first, err := p.next(math.MaxUint64, 1)
 	require.NoError(t, err)
 	require.Equal(t, txn.TimestampAt(millisMax), first)

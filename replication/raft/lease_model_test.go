@@ -303,7 +303,7 @@ func TestNoLeaderIsElectedDuringALease(t *testing.T) {
 	if !testutil.Full() {
 		seeds /= 20
 	}
-	reads, err := exploreLeases(seeds, 0)
+	reads, err := exploreLeases(seeds, "")
 	require.NoError(t, err)
 	require.Greater(t, reads, int(seeds), "the schedules must exercise leases")
 }
@@ -311,11 +311,11 @@ func TestNoLeaderIsElectedDuringALease(t *testing.T) {
 func TestLeaseModelNeedsEachRule(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for _, rule := range []omit.Rule{
-		RuleLeaseAfterStart, RuleLeaseLongest, RuleLeaseAfterVote, RuleLeaseReleasedTerm, RuleLeaseMargin,
-		RuleLeaseTerm, RuleLeaseDropped, RuleLeaseReleased, RuleLeaseVoters, RuleLeaseQuorum,
+		"raft.RuleLeaseAfterStart", "raft.RuleLeaseLongest", "raft.RuleLeaseAfterVote", "raft.RuleLeaseReleasedTerm", "raft.RuleLeaseMargin",
+		"raft.RuleLeaseTerm", "raft.RuleLeaseDropped", "raft.RuleLeaseReleased", "raft.RuleLeaseVoters", "raft.RuleLeaseQuorum",
 	} {
 		_, err := exploreLeases(leaseModelSeeds, omit.Of(rule))
-		require.Error(t, err, "rule %d", rule)
-		t.Logf("rule %d: %v", rule, err)
+		require.Error(t, err, "rule %s", rule)
+		t.Logf("rule %s: %v", rule, err)
 	}
 }

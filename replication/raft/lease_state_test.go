@@ -20,22 +20,22 @@ func assertLeaseRules(t *testing.T, schedules map[omit.Rule]func(*leaseState) (s
 		return s
 	}
 	for rule, isSafe := range schedules {
-		assert.True(t, isSafe(started(0)), "with rule %d", rule)
+		assert.True(t, isSafe(started("")), "with rule %s", rule)
 		if omit.Enabled {
-			assert.False(t, isSafe(started(omit.Of(rule))), "without rule %d", rule)
+			assert.False(t, isSafe(started(omit.Of(rule))), "without rule %s", rule)
 		}
 	}
 }
 
 func TestLeaseRulesOfAFollower(t *testing.T) {
 	assertLeaseRules(t, map[omit.Rule]func(*leaseState) bool{
-		RuleLeaseAfterStart: func(s *leaseState) bool { return s.vote(0, 3) == time.Second },
-		RuleLeaseLongest:    func(s *leaseState) bool { return s.grant(0, 2, time.Minute) == time.Second },
-		RuleLeaseAfterVote: func(s *leaseState) bool {
+		"raft.RuleLeaseAfterStart": func(s *leaseState) bool { return s.vote(0, 3) == time.Second },
+		"raft.RuleLeaseLongest":    func(s *leaseState) bool { return s.grant(0, 2, time.Minute) == time.Second },
+		"raft.RuleLeaseAfterVote": func(s *leaseState) bool {
 			s.vote(time.Minute, 3)
 			return s.grant(time.Minute, 2, time.Second) == 0
 		},
-		RuleLeaseReleasedTerm: func(s *leaseState) bool {
+		"raft.RuleLeaseReleasedTerm": func(s *leaseState) bool {
 			s.grant(time.Minute, 3, time.Second)
 			s.release(2)
 			return s.vote(time.Minute, 4) == time.Second
@@ -52,11 +52,11 @@ func TestLeaseRulesOfALeader(t *testing.T) {
 	}
 	holdsAmong := func(s *leaseState, voters ...hraft.ServerID) bool { return s.holds(0, 2, "a", voters) }
 	assertLeaseRules(t, map[omit.Rule]func(*leaseState) bool{
-		RuleLeaseMargin: func(s *leaseState) bool { return !acquire(s).holds(time.Second-1, 2, "a", voters) },
-		RuleLeaseTerm:   func(s *leaseState) bool { return !acquire(s).holds(0, 4, "a", voters) },
-		RuleLeaseVoters: func(s *leaseState) bool { return !holdsAmong(acquire(s), "a", "c") },
-		RuleLeaseQuorum: func(s *leaseState) bool { return !holdsAmong(acquire(s), "a", "b", "c", "d") },
-		RuleLeaseDropped: func(s *leaseState) bool {
+		"raft.RuleLeaseMargin": func(s *leaseState) bool { return !acquire(s).holds(time.Second-1, 2, "a", voters) },
+		"raft.RuleLeaseTerm":   func(s *leaseState) bool { return !acquire(s).holds(0, 4, "a", voters) },
+		"raft.RuleLeaseVoters": func(s *leaseState) bool { return !holdsAmong(acquire(s), "a", "c") },
+		"raft.RuleLeaseQuorum": func(s *leaseState) bool { return !holdsAmong(acquire(s), "a", "b", "c", "d") },
+		"raft.RuleLeaseDropped": func(s *leaseState) bool {
 			acquire(s).vote(0, 3)
 			return !holdsAmong(s, voters...)
 		},

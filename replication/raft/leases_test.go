@@ -116,14 +116,14 @@ type leaseCase struct {
 
 func followerLeaseCases() []leaseCase {
 	return []leaseCase{
-		{name: "a grant delays a vote", needs: omit.Of(RuleLeaseVote), passes: func(r *leaseRig) bool {
+		{name: "a grant delays a vote", needs: omit.Of("raft.RuleLeaseVote"), passes: func(r *leaseRig) bool {
 			time.Sleep(defaultLease)
 			return r.requestLease(3) == defaultLease && r.voteDelay(4, 2) == defaultLease
 		}},
-		{name: "a late TimeoutNow waits", needs: omit.Of(RuleLeaseVote), passes: func(r *leaseRig) bool {
+		{name: "a late TimeoutNow waits", needs: omit.Of("raft.RuleLeaseVote"), passes: func(r *leaseRig) bool {
 			return r.requestLease(3) > 0 && r.campaignDelay(2) == defaultLease
 		}},
-		{name: "the only voter waits", needs: omit.Of(RuleLeaseVote), passes: func(r *leaseRig) bool {
+		{name: "the only voter waits", needs: omit.Of("raft.RuleLeaseVote"), passes: func(r *leaseRig) bool {
 			alone := hraft.EncodeConfiguration(bootstrap([]replication.ReplicaID{2}))
 			r.call(&pb.RaftMessage{
 				Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Term: 3, Index: 1, IndexTerm: 1,
@@ -131,7 +131,7 @@ func followerLeaseCases() []leaseCase {
 			})
 			return r.requestLease(3) > 0 && r.campaignDelay(0) == defaultLease
 		}},
-		{name: "a deposed leader gets none", needs: omit.Of(RuleLeaseCurrentLeader), passes: func(r *leaseRig) bool {
+		{name: "a deposed leader gets none", needs: omit.Of("raft.RuleLeaseCurrentLeader"), passes: func(r *leaseRig) bool {
 			return r.requestLease(4) > 0 && r.requestLease(3) == 0
 		}},
 		{name: "a successor campaigns at once", passes: func(r *leaseRig) bool {
@@ -166,13 +166,13 @@ func leaderLeaseCases() []leaseCase {
 			r.lead()
 			return !r.readsAlone(time.Millisecond)
 		}},
-		{name: "slow responses do not extend it", needs: omit.Of(RuleLeaseFromSending), passes: func(r *leaseRig) bool {
+		{name: "slow responses do not extend it", needs: omit.Of("raft.RuleLeaseFromSending"), passes: func(r *leaseRig) bool {
 			r.lead()
 			r.roundTrip.Store(int64(defaultLease / 2))
 			time.Sleep(ViewChangeTimeoutDefault/heartbeatsPerTimeout + time.Millisecond)
 			return !r.readsAlone(defaultLease * 9 / 10)
 		}},
-		{name: "a failed handover ends it", needs: omit.Of(RuleLeaseReleased), passes: func(r *leaseRig) bool {
+		{name: "a failed handover ends it", needs: omit.Of("raft.RuleLeaseReleased"), passes: func(r *leaseRig) bool {
 			r.lead()
 			require.ErrorIs(r.t, r.replica.TransferPrimary(r.t.Context(), 1), replication.ErrBehind)
 			require.EqualValues(r.t, r.replica.Status().View, r.releasedTerm.Load())
@@ -185,8 +185,8 @@ func leaderLeaseCases() []leaseCase {
 func TestLeasesOnTheLibrary(t *testing.T) {
 	for _, c := range append(followerLeaseCases(), leaderLeaseCases()...) {
 		testutil.RunVirtual(t, c.name, func(t *testing.T) {
-			require.True(t, c.passes(newLeaseRig(t, !c.disabled, 0)))
-			if omit.Enabled && c.needs != 0 {
+			require.True(t, c.passes(newLeaseRig(t, !c.disabled, "")))
+			if omit.Enabled && c.needs != "" {
 				require.False(t, c.passes(newLeaseRig(t, !c.disabled, c.needs)), "the mutant survives")
 			}
 		})
@@ -203,8 +203,8 @@ func TestLeaseConfirmsOnlyEarlierReads(t *testing.T) {
 		require.NoError(t, reads.add(2, nil))
 		return reads.takeBefore(checked)
 	}
-	require.Len(t, confirmed(0), 1)
+	require.Len(t, confirmed(""), 1)
 	if omit.Enabled {
-		require.Len(t, confirmed(omit.Of(RuleLeaseClock)), 2)
+		require.Len(t, confirmed(omit.Of("raft.RuleLeaseClock")), 2)
 	}
 }

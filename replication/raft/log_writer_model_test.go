@@ -88,7 +88,7 @@ func (r *overlapReplica) propose(self int, removed int8, omitted omit.Rule) {
 	r.log.entries[r.log.length] = overlapEntry{r.term, voters - removed}
 	r.log.length++
 	r.matches[self] = r.log.length
-	if voters == 1 && omitted != RuleSoleVoterSyncs || removed > 0 && omitted != RuleConfigurationSyncs {
+	if voters == 1 && omitted != "raft.RuleSoleVoterSyncs" || removed > 0 && omitted != "raft.RuleConfigurationSyncs" {
 		r.durable = r.log.length
 	}
 }
@@ -101,10 +101,10 @@ func (m *overlapModel) replicate(i, j int, omitted omit.Rule) {
 	durable := min(follower.durable, follower.log.shared(leader.log))
 	*follower = overlapReplica{log: leader.log, term: leader.term, durable: durable}
 	match := leader.log.length
-	if omitted != RuleFollowerSyncs {
+	if omitted != "raft.RuleFollowerSyncs" {
 		match = min(match, follower.durable)
 	}
-	if omitted != RuleLeaderSyncs {
+	if omitted != "raft.RuleLeaderSyncs" {
 		match = min(match, leader.durable)
 	}
 	leader.matches[j] = max(leader.matches[j], match)
@@ -154,8 +154,8 @@ func overlapIsSafe(omitted omit.Rule) bool {
 
 func TestModelOfOverlappedWrites(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	require.True(t, overlapIsSafe(omit.RulesMax))
-	for _, rule := range []omit.Rule{RuleFollowerSyncs, RuleLeaderSyncs, RuleSoleVoterSyncs, RuleConfigurationSyncs} {
-		require.False(t, overlapIsSafe(rule), "rule %d", rule)
+	require.True(t, overlapIsSafe(""))
+	for _, rule := range []omit.Rule{"raft.RuleFollowerSyncs", "raft.RuleLeaderSyncs", "raft.RuleSoleVoterSyncs", "raft.RuleConfigurationSyncs"} {
+		require.False(t, overlapIsSafe(rule), "rule %s", rule)
 	}
 }

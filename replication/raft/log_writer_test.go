@@ -126,7 +126,7 @@ func appendOf(index, term uint64) *pb.RaftMessage {
 // overlapScenarios has a scenario for each rule, which reports whether the rule held.
 func overlapScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 	return map[omit.Rule]func(*testing.T, omit.Set) bool{
-		RuleFollowerSyncs: func(t *testing.T, omitted omit.Set) bool {
+		"raft.RuleFollowerSyncs": func(t *testing.T, omitted omit.Set) bool {
 			storage := left(t)
 			omitted.Apply(storage)
 			defer stallable(storage).stall()()
@@ -136,19 +136,19 @@ func overlapScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 			synctest.Wait()
 			return len(leader.answers) == 0
 		},
-		RuleLeaderSyncs: func(t *testing.T, omitted omit.Set) bool {
+		"raft.RuleLeaderSyncs": func(t *testing.T, omitted omit.Set) bool {
 			l := newStallableLeader(t, 2, omitted)
 			return l.waitsForDisk(l.submit)
 		},
-		RuleSoleVoterSyncs: func(t *testing.T, omitted omit.Set) bool {
+		"raft.RuleSoleVoterSyncs": func(t *testing.T, omitted omit.Set) bool {
 			l := newStallableLeader(t, 1, omitted)
 			return l.waitsForDisk(l.submit)
 		},
-		RuleConfigurationSyncs: func(t *testing.T, omitted omit.Set) bool {
+		"raft.RuleConfigurationSyncs": func(t *testing.T, omitted omit.Set) bool {
 			l := newStallableLeader(t, 2, omitted)
 			return l.waitsForDisk(func() { l.raft.DemoteVoter("2", 0, 0) })
 		},
-		RuleWriteBeforeRemoval: func(t *testing.T, omitted omit.Set) bool {
+		"raft.RuleWriteBeforeRemoval": func(t *testing.T, omitted omit.Set) bool {
 			storage := left(t)
 			omitted.Apply(storage)
 			g, err := newGuard(storage, 0, &lostLog{}, &counters{}, func(error) {})
@@ -163,16 +163,16 @@ func overlapScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 
 func TestNothingIsCommittedBeforeItIsDurable(t *testing.T) {
 	for rule, holds := range overlapScenarios() {
-		synctest.Test(t, func(t *testing.T) { require.True(t, holds(t, 0), "rule %d", rule) })
+		synctest.Test(t, func(t *testing.T) { require.True(t, holds(t, ""), "rule %s", rule) })
 		if omit.Enabled {
-			synctest.Test(t, func(t *testing.T) { require.False(t, holds(t, omit.Of(rule)), "rule %d", rule) })
+			synctest.Test(t, func(t *testing.T) { require.False(t, holds(t, omit.Of(rule)), "rule %s", rule) })
 		}
 	}
 }
 
 func TestLeaderSendsBeforeItSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newStallableLeader(t, 3, 0)
+		l := newStallableLeader(t, 3, "")
 		resume, last := l.logs.stall(), l.raft.LastIndex()
 		l.submit()
 		assert.Equal(t, last+1, l.peers.flushed.Load())
@@ -183,7 +183,7 @@ func TestLeaderSendsBeforeItSyncs(t *testing.T) {
 
 func TestOperationsCollectDuringAWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newStallableLeader(t, 3, 0)
+		l := newStallableLeader(t, 3, "")
 		resume, last := l.logs.stall(), l.raft.LastIndex()
 		for range 10 {
 			l.submit()
@@ -198,7 +198,7 @@ func TestOperationsCollectDuringAWrite(t *testing.T) {
 
 func TestFailedBackgroundWriteStopsTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newStallableLeader(t, 2, 0)
+		l := newStallableLeader(t, 2, "")
 		l.logs.set(syscall.EIO, nil)
 		l.submit()
 		require.ErrorIs(t, (<-l.results).Err, replication.ErrOutcomeUnknown)
@@ -210,7 +210,7 @@ func TestFailedBackgroundWriteStopsTheLeader(t *testing.T) {
 // A deposed leader has an entry only in its queue, and the next leader's request builds on it.
 func TestDeposedLeaderSyncsBeforeItAcknowledges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newStallableLeader(t, 3, 0)
+		l := newStallableLeader(t, 3, "")
 		resume := l.logs.stall()
 		l.submit()
 		request, err := proto.Marshal(&pb.RaftMessage{

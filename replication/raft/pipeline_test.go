@@ -44,7 +44,7 @@ func TestPipelineDoesNotBlockAfterRejection(t *testing.T) {
 
 func TestLargeBatchDoesNotWaitForCommitInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newStallableLeader(t, 3, 0)
+		l := newStallableLeader(t, 3, "")
 		start, operation := time.Now(), make([]byte, BatchBytesMaxDefault/2)
 		for range 8 {
 			l.Submit(l.view, operation, func(result replication.Result) { l.results <- result })

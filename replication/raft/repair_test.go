@@ -29,7 +29,7 @@ func TestFailedReadOfASnapshotIsNoDamage(t *testing.T) {
 				return syscall.EIO
 			}
 			return nil
-		}}, 0)
+		}}, "")
 		require.NotErrorIs(t, err, ErrDamaged, "operation %d", at)
 		require.True(t, err == nil || fsutil.IsIOError(err), "operation %d: %v", at, err)
 		reached = count >= at
@@ -69,7 +69,7 @@ func TestNothingIsWrittenAfterAFailedTransaction(t *testing.T) {
 // repairScenarios return an error if a replica goes wrong.
 func repairScenarios() map[omit.Rule]func(*testing.T, omit.Set) error {
 	return map[omit.Rule]func(*testing.T, omit.Set) error{
-		ruleSnapshotTerm: func(t *testing.T, omitted omit.Set) error {
+		"raft.RuleSnapshotTerm": func(t *testing.T, omitted omit.Set) error {
 			storage := left(t, 2)
 			omitted.Apply(storage)
 			w := &snapshotWriter{backend: storage.snapshots.backend, meta: hraft.SnapshotMeta{
@@ -82,7 +82,7 @@ func repairScenarios() map[omit.Rule]func(*testing.T, omit.Set) error {
 			}
 			return nil
 		},
-		ruleLearnMatching: func(t *testing.T, omitted omit.Set) error {
+		"raft.RuleLearnMatching": func(t *testing.T, omitted omit.Set) error {
 			storage := left(t, 2, 2, 2)
 			omitted.Apply(storage)
 			replica, _, _ := follower(t, storage)
@@ -104,14 +104,14 @@ func repairScenarios() map[omit.Rule]func(*testing.T, omit.Set) error {
 
 func TestRepairKeepsTheRulesOfRaft(t *testing.T) {
 	for rule, scenario := range repairScenarios() {
-		synctest.Test(t, func(t *testing.T) { require.NoError(t, scenario(t, 0), "rule %d", rule) })
+		synctest.Test(t, func(t *testing.T) { require.NoError(t, scenario(t, ""), "rule %s", rule) })
 	}
 }
 
 func TestEachRuleOfARepairIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for rule, scenario := range repairScenarios() {
-		synctest.Test(t, func(t *testing.T) { require.Error(t, scenario(t, omit.Of(rule)), "rule %d", rule) })
+		synctest.Test(t, func(t *testing.T) { require.Error(t, scenario(t, omit.Of(rule)), "rule %s", rule) })
 	}
 }
 

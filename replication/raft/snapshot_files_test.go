@@ -93,7 +93,7 @@ func openRig(fs filestore.FS, omitted omit.Set) (*snapshotRig, error) {
 		align: func(uint64, uint64) error { return nil }, markJoined: func() error { return nil },
 	}
 	r.machine.restoring, r.machine.fail = r.store.newestState, r.store.fail
-	if omitted != 0 {
+	if omitted != "" {
 		omitted.Apply(r.store.backend)
 	}
 	storage := &Storage{disk: r.store.backend, snapshots: r.store, logs: hraft.NewInmemStore()}
@@ -109,7 +109,7 @@ func openRig(fs filestore.FS, omitted omit.Set) (*snapshotRig, error) {
 
 func mustOpenRig(t testing.TB, fs filestore.FS) *snapshotRig {
 	t.Helper()
-	r, err := openRig(fs, 0)
+	r, err := openRig(fs, "")
 	require.NoError(t, err)
 	return r
 }
@@ -190,7 +190,7 @@ func snapshotFaults(t *testing.T, omitted omit.Set) error {
 			}
 			names := 0
 			memory.Crash(func() bool { names++; return survivors>>(names%2)&1 != 0 })
-			r, err := openRig(memory, 0)
+			r, err := openRig(memory, "")
 			if err != nil {
 				return fmt.Errorf("variant %d, operation %d: %w", variant, at, err)
 			}
@@ -205,12 +205,14 @@ func snapshotFaults(t *testing.T, omitted omit.Set) error {
 	return nil
 }
 
-func TestCrashAtEveryFileOperationOfASnapshot(t *testing.T) { require.NoError(t, snapshotFaults(t, 0)) }
+func TestCrashAtEveryFileOperationOfASnapshot(t *testing.T) {
+	require.NoError(t, snapshotFaults(t, ""))
+}
 
 func TestEachRuleIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	for rule := range ruleCount {
-		require.Error(t, snapshotFaults(t, omit.Of(rule)), "rule %d", rule)
+	for _, rule := range []omit.Rule{"raft.RuleSyncSnapshot", "raft.RuleKeepUncertain"} {
+		require.Error(t, snapshotFaults(t, omit.Of(rule)), "rule %s", rule)
 	}
 }
 

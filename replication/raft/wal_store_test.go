@@ -234,9 +234,9 @@ func TestRemovedPrefixStaysRemoved(t *testing.T) {
 		require.NoError(t, errors.Join(storage.Close(), restarted.Close()))
 		return restarted.wal.first.Load()
 	}
-	require.EqualValues(t, 4, firstAfterRestart(0))
+	require.EqualValues(t, 4, firstAfterRestart(""))
 	if omit.Enabled {
-		require.EqualValues(t, 1, firstAfterRestart(omit.Of(RuleExactPrefix)))
+		require.EqualValues(t, 1, firstAfterRestart(omit.Of("raft.RuleExactPrefix")))
 	}
 }
 

@@ -28,7 +28,7 @@ type fetch struct {
 // next attempt. others are the active members that may have the checkpoint, and above is the last applied operation at
 // the start.
 func (r *Replica) fetchCheckpoint(want *core.FetchCheckpoint, others []core.ReplicaID, above core.OpNumber) jobResult {
-	f := &fetch{Replica: r, Fetch: transfer.NewFetch(*want, others, 0)}
+	f := &fetch{Replica: r, Fetch: transfer.NewFetch(*want, others)}
 	job := jobResult{fetched: true}
 	defer r.counters.fetchDone.Store(0)
 	defer r.counters.fetchTotal.Store(0)

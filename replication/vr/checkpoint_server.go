@@ -25,7 +25,7 @@ type checkpointServer struct {
 }
 
 func newCheckpointServer(e env.Env, options Options) checkpointServer {
-	holding := transfer.NewHoldSet(options.HoldCheckpointsMax, 0)
+	holding := transfer.NewHoldSet(options.HoldCheckpointsMax)
 	return checkpointServer{
 		env: e, timeout: options.HoldTimeout, limiter: &rateLimiter{bytesPerSecond: options.ServeBytesPerSecond}, mu: &sync.Mutex{},
 		holds: &holding, held: map[uint64]*openCheckpoint{},

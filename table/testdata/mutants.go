@@ -7,28 +7,6 @@ import (
 	"github.com/viewline/viewline/internal/base/omit"
 )
 
-// The default mutants refer to exported names.
-const (
-	RuleSameDefinition = ruleSameDefinition
-	RuleRoundTrip      = ruleRoundTrip
-	RuleUnique         = ruleUnique
-	RuleOwnEntry       = ruleOwnEntry
-	RuleUniqueInBatch  = ruleUniqueInBatch
-	RuleReady          = ruleReady
-	RuleSameBuild      = ruleSameBuild
-
-	RuleOneWritePerRow    = ruleOneWritePerRow
-	RuleStoredOptional    = ruleStoredOptional
-	RuleSampledNames      = ruleSampledNames
-	RuleSearchEntry       = ruleSearchEntry
-	RuleSearchReadsCursor = ruleSearchReadsCursor
-	RuleRowVersion        = ruleRowVersion
-	RuleFieldsKept        = ruleFieldsKept
-	RuleSameAfterMerge    = ruleSameAfterMerge
-	RuleUniqueReady       = ruleUniqueReady
-	RuleRaisedFirst       = ruleRaisedFirst
-)
-
 func (t *rowStore) SetOmitted(rules omit.Set) { t.omitted = rules }
 
 func (t *rowStore) omits(rule omit.Rule) bool { return t.omitted.Has(rule) }

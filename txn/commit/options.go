@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -37,8 +36,6 @@ type Options struct {
 	// 1000.
 	BackoffMillisMin uint32
 	BackoffMillisMax uint32
-	// Omit disables rules in the mutant build; see rules.go.
-	Omit omit.Set
 }
 
 // ErrOptions matches every error of Validate.

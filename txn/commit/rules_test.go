@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -20,81 +21,81 @@ type ruleTest struct {
 }
 
 func TestEachRuleIsNeeded(t *testing.T) {
-	covered := map[omit.Rule]bool{RuleAllParticipants: true} // below
+	covered := map[omit.Rule]bool{"commit.RuleAllParticipants": true} // below
 	for _, test := range ruleTests() {
 		covered[test.rule] = true
 		t.Run(test.name, func(t *testing.T) {
 			require.NoError(t, runScript(t, Options{CopiesMax: test.copies}, test.shards, test.script))
 			if omit.Enabled {
-				require.Error(t, runScript(t, Options{CopiesMax: test.copies, Omit: omit.Of(test.rule)}, test.shards, test.script))
+				require.Error(t, runScript(t, omit.In(omit.Of(test.rule), Options{CopiesMax: test.copies}), test.shards, test.script))
 			}
 		})
 	}
 	t.Run("whole list", func(t *testing.T) {
 		testutil.SkipUnlessMutants(t)
-		r := newScriptRunner(t, Options{Omit: omit.Of(RuleAllParticipants)}, 1, 2)
+		r := newScriptRunner(t, omit.In(omit.Of("commit.RuleAllParticipants"), Options{}), 1, 2)
 		r.machine.Start()
 		for _, action := range r.machine.Step(Timestamp{TS: 10}) {
 			// TestPrepareTxnCarriesItsPartAndAllParticipants wants two
 			require.Len(t, action.(Send).Txn.Participants, 1)
 		}
 	})
-	for rule := range ruleCount {
-		require.True(t, covered[rule], "rule %d has no test", rule)
+	for _, rule := range rulefile.Names(t, ".") {
+		require.True(t, covered[rule], "rule %s has no test", rule)
 	}
 }
 
 func ruleTests() []ruleTest {
 	return []ruleTest{
-		{"every prepared", RuleEveryPrepared, 1, both(), script{
+		{"every prepared", "commit.RuleEveryPrepared", 1, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 		}},
-		{"lost copy fenced", RuleLostCopyFenced, 1, both(), script{
+		{"lost copy fenced", "commit.RuleLostCopyFenced", 1, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"lost 2", "Fence 2"},
 		}},
 		// Two copies reach shard 2; the second is refused, the first one passes.
-		{"every copy refused", RuleEveryCopyRejected, 2, both(), script{
+		{"every copy refused", "commit.RuleEveryCopyRejected", 2, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"lost 2", "PrepareTxn 2"},
 			{"refused:read by later 2", "Fence 2"},
 			{"prepared 2", commitBoth},
 		}},
-		{"aborted before the next attempt", RuleAbortedBeforeNext, 2, []txn.ShardID{1}, script{
+		{"aborted before the next attempt", "commit.RuleAbortedBeforeNext", 2, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "CommitOnePhase 1"},
 			{"refused:read by later 1", "Fence 1"},
 			{"committed 1", "Answer committed, Done"},
 		}},
 		// The first copy has not arrived yet when the shard reports that it does not serve the key.
-		{"wrong shard fenced", RuleWrongShardFenced, 2, []txn.ShardID{1}, script{
+		{"wrong shard fenced", "commit.RuleWrongShardFenced", 2, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "CommitOnePhase 1"},
 			{"wrongshard 1", "Fence 1"},
 			{"committed 1", "Answer committed, Done"},
 		}},
-		{"forgotten unknown", RuleForgottenUnknown, 1, []txn.ShardID{1}, script{
+		{"forgotten unknown", "commit.RuleForgottenUnknown", 1, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "Fence 1"},
 			{"forgotten 1", "Answer unknown forgotten, Done"},
 		}},
-		{"cancelled unknown", RuleCancelledUnknown, 1, []txn.ShardID{1}, script{
+		{"cancelled unknown", "commit.RuleCancelledUnknown", 1, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"cancelled", "Answer unknown"},
 		}},
-		{"committed everywhere", RuleCommittedEverywhere, 1, both(), script{
+		{"committed everywhere", "commit.RuleCommittedEverywhere", 1, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"lost 2", "Fence 2"},
 			{"committed 2", commitBoth},
 		}},
-		{"end when applied", RuleEndWhenApplied, 1, both(), script{
+		{"end when applied", "commit.RuleEndWhenApplied", 1, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"prepared 2", commitBoth},
 		}},
-		{"attempt span", RuleAttemptSpan, 1, []txn.ShardID{1}, script{
+		{"attempt span", "commit.RuleAttemptSpan", 1, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"refused:read by later 1", "WantTimestamp"},
 			{"timestamp 2000000000", "Answer aborted (read by later) rerun, Done"},

@@ -25,7 +25,7 @@ func shardAssignedRules() []ruleTest {
 	}
 	return []ruleTest{{
 		// The clerk has lost its connection, and sends another copy.
-		rule: RuleShardAssignedOneCopy, name: "two copies with different timestamps",
+		rule: "history.RuleShardAssignedOneCopy", name: "two copies with different timestamps",
 		run: func(s *shard) string {
 			first := s.admitShardAssigned(add(s, 15), 10)
 			second := s.admitShardAssigned(add(s, 16), 10)
@@ -33,7 +33,7 @@ func shardAssignedRules() []ruleTest {
 		},
 		with: "admitted, refused: other lead, others read 1", without: "admitted, admitted, others read 2",
 	}, {
-		rule: RuleRecentPlaceholder, name: "a copy arrives after the first copy's commit is forgotten",
+		rule: "history.RuleRecentPlaceholder", name: "a copy arrives after the first copy's commit is forgotten",
 		run: func(s *shard) string {
 			s.admitShardAssigned(add(s, 15), 10)
 			s.applyAdmitted(s.primary.Operation())
@@ -43,7 +43,7 @@ func shardAssignedRules() []ruleTest {
 		with: "refused: needs newer timestamp, others read 1", without: "admitted, others read 2",
 	}, {
 		// A primary counts only the pending fences of its own term, and this one is from an earlier term.
-		rule: RuleRecentPlaceholder, name: "a fence is applied and forgotten while a copy is in flight",
+		rule: "history.RuleRecentPlaceholder", name: "a fence is applied and forgotten while a copy is in flight",
 		run: func(s *shard) string {
 			s.primary.CloseTimestamp(20)
 			reported := s.admitShardAssigned(add(s, 25), 10)
@@ -58,8 +58,8 @@ func shardAssignedRules() []ruleTest {
 		with: "refused: needs newer timestamp", without: "aborted: fenced, and then committed",
 	}, {
 		// From 'too old' a clerk concludes that no copy can commit.
-		rule: RuleShardAssignedNeverTooOld, name: "a copy is too old, and the next one is not",
-		also: []omit.Rule{RuleRecentPlaceholder},
+		rule: "history.RuleShardAssignedNeverTooOld", name: "a copy is too old, and the next one is not",
+		also: []omit.Rule{"history.RuleRecentPlaceholder"},
 		run: func(s *shard) string {
 			s.advance(20, 0, 0)
 			return s.admitShardAssigned(add(s, 15), 10) + ", then " + s.admitShardAssigned(add(s, 25), 10)

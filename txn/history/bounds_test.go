@@ -34,11 +34,11 @@ const oversold = "committed, x is -1"
 func boundedAddRules() []ruleTest {
 	const unfit, conflict = "refused: change does not fit", "refused: conflict with prepared"
 	return []ruleTest{{
-		rule: RuleEnvelopeWithinBounds, name: "a debit of an absent key",
+		rule: "history.RuleEnvelopeWithinBounds", name: "a debit of an absent key",
 		run:  func(s *shard) string { return s.tryOnX(s.txn(1, 10).bounded(-1)) },
 		with: unfit + ", x is -", without: oversold,
 	}, {
-		rule: RuleAddMayCommit, name: "a debit after an undecided debit",
+		rule: "history.RuleAddMayCommit", name: "a debit after an undecided debit",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			first := s.prepared(s.txn(2, 10, 1, 2).bounded(-1))
@@ -46,14 +46,14 @@ func boundedAddRules() []ruleTest {
 		},
 		with: conflict + ", x is 0", without: oversold,
 	}, {
-		rule: RuleAddMayAbort, name: "a debit after an undecided credit",
+		rule: "history.RuleAddMayAbort", name: "a debit after an undecided credit",
 		run: func(s *shard) string {
 			credit := s.prepared(s.txn(1, 10, 1, 2).plus(1))
 			return s.tryOnX(s.txn(2, 20).bounded(-1), AbortTxn{credit.Attempt})
 		},
 		with: conflict + ", x is -", without: oversold,
 	}, {
-		rule: RuleAddCountsOnce, name: "a debit after two copies of a credit",
+		rule: "history.RuleAddCountsOnce", name: "a debit after two copies of a credit",
 		run: func(s *shard) string {
 			credit := s.txn(1, 10).plus(1)
 			copies := []Operation{s.mustAdmit(credit), s.mustAdmit(credit)}
@@ -68,7 +68,7 @@ func boundedAddRules() []ruleTest {
 		},
 		with: unfit, without: oversold,
 	}, {
-		rule: RuleBoundsAfterExpiry, name: "a debit of an expired key",
+		rule: "history.RuleBoundsAfterExpiry", name: "a debit of an expired key",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).write(txn.WriteEntry{OID: "x", Kind: txn.Put, Value: []byte("5"), Lasts: 1}))
 			return describe(s.onePhase(s.txn(2, txn.TimestampAt(1)+5).bounded(-1)))
@@ -86,18 +86,18 @@ func lateWriteRules() []ruleTest {
 		return s.tryOnX(s.txn(3, 10).plus(-1))
 	}
 	return []ruleTest{{
-		rule: RuleLaterBounds, name: "a debit below a bounded one", run: lateDebit, with: late, without: oversold,
+		rule: "history.RuleLaterBounds", name: "a debit below a bounded one", run: lateDebit, with: late, without: oversold,
 	}, {
-		rule: RuleRememberBounds, name: "a debit below a committed one", run: lateDebit, with: late, without: oversold,
+		rule: "history.RuleRememberBounds", name: "a debit below a committed one", run: lateDebit, with: late, without: oversold,
 	}, {
-		rule: RuleEvictedBoundsAreRead, name: "a debit below one whose bounds are evicted",
+		rule: "history.RuleEvictedBoundsAreRead", name: "a debit below one whose bounds are evicted",
 		run: func(s *shard) string {
 			s.primary.options.SnapStampsMax = 0
 			return lateDebit(s)
 		},
 		with: late, without: oversold,
 	}, {
-		rule: RuleFloor, name: "a debit below one whose bounds are lost with their primary",
+		rule: "history.RuleFloor", name: "a debit below one whose bounds are lost with their primary",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			s.commit(s.txn(2, 20).bounded(-1))
@@ -105,7 +105,7 @@ func lateWriteRules() []ruleTest {
 		},
 		with: "refused: too old, x is 0", without: oversold,
 	}, {
-		rule: RulePrefetchedBounds, name: "a prefetched timestamp below an acknowledged debit",
+		rule: "history.RulePrefetchedBounds", name: "a prefetched timestamp below an acknowledged debit",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			s.commit(s.txn(2, 20).plus(-1))

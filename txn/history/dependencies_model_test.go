@@ -56,7 +56,7 @@ func newChainModel(t testing.TB, seed uint64, counts map[string]int, omitted ...
 		parts: map[txn.TxnID][]commit.Part{}, reported: map[txn.TxnID][]bool{},
 	}
 	for i, key := range []string{"x", "y"} {
-		options := Options{Shard: txn.ShardID(i + 1), SlotOf: slotOf, AttemptSpan: chainAttemptSpan, Omit: omit.Of(omitted...)}
+		options := omit.In(omit.Of(omitted...), Options{Shard: txn.ShardID(i + 1), SlotOf: slotOf, AttemptSpan: chainAttemptSpan})
 		m.shards[i] = &chainShard{shard: newShardWith(t, options).inNextTerm(m.clock), key: key}
 	}
 	return m
@@ -165,7 +165,7 @@ func (m *chainModel) failOver(s *chainShard) {
 	}
 	s.proposals, s.awaiting, s.State = nil, nil, restore(m.t, s.State)
 	var err error
-	s.primary, err = NewPrimary(s.State, PrimaryOptions{Omit: s.options.Omit})
+	s.primary, err = NewPrimary(s.State, omit.In(omit.From(&s.options), PrimaryOptions{}))
 	require.NoError(m.t, err)
 	s.inNextTerm(m.now())
 }
@@ -356,13 +356,13 @@ func TestRandomChainsCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	// RuleAbortOnlyWaiting takes some ten thousand seeds.
 	for _, rule := range []omit.Rule{
-		RuleDependOnAllWriters, RuleDuplicateDependencies, RuleDependencyExists, RuleVoteWaits, RuleFenceWaits, RuleCascade,
-		RuleIgnoreOnlyDoomed, RuleVoteOrAbort,
+		"history.RuleDependOnAllWriters", "history.RuleDuplicateDependencies", "history.RuleDependencyExists", "history.RuleVoteWaits", "history.RuleFenceWaits", "history.RuleCascade",
+		"history.RuleIgnoreOnlyDoomed", "history.RuleVoteOrAbort",
 	} {
 		for seed := uint64(0); ; seed++ {
-			require.Less(t, seed, uint64(2000), "rule %d", rule)
+			require.Less(t, seed, uint64(2000), "rule %s", rule)
 			if problems := newChainModel(t, seed, map[string]int{}, rule).run(); len(problems) > 0 {
-				t.Logf("rule %d, seed %d: %s", rule, seed, problems[0])
+				t.Logf("rule %s, seed %d: %s", rule, seed, problems[0])
 				break
 			}
 		}

@@ -46,7 +46,7 @@ const (
 
 func dependencyRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleDependOnAllWriters, name: "the older of two appends aborts",
+		rule: "history.RuleDependOnAllWriters", name: "the older of two appends aborts",
 		run: func(s *shard) string {
 			older, newer := s.txn(1, 10, 1, 2).atomicOp(txn.Append, "x", "a"), s.txn(2, 20, 1, 2).atomicOp(txn.Append, "x", "b")
 			s.applyAdmitted(s.mustAdmit(older))
@@ -59,7 +59,7 @@ func dependencyRules() []ruleTest {
 		},
 		with: cascaded, without: "prepared",
 	}, {
-		rule: RuleDuplicateDependencies, name: "only the duplicate of a dependent is logged",
+		rule: "history.RuleDuplicateDependencies", name: "only the duplicate of a dependent is logged",
 		run: func(s *shard) string {
 			s.chain(1)
 			reader := s.link(2)
@@ -70,7 +70,7 @@ func dependencyRules() []ruleTest {
 		},
 		with: noVote, without: "prepared",
 	}, {
-		rule: RuleDependencyExists, name: "the entry of a dependency is lost",
+		rule: "history.RuleDependencyExists", name: "the entry of a dependency is lost",
 		run: func(s *shard) string {
 			writer := s.link(1)
 			s.mustAdmit(writer)
@@ -80,7 +80,7 @@ func dependencyRules() []ruleTest {
 		},
 		with: cascaded, without: "prepared",
 	}, {
-		rule: RuleDependencyExists, name: "an attempt depends on a dependent of the attempt that it replaces",
+		rule: "history.RuleDependencyExists", name: "an attempt depends on a dependent of the attempt that it replaces",
 		run: func(s *shard) string {
 			first := s.chain(1)[0]
 			s.applyAdmitted(s.mustAdmit(s.txn(2, 20, 1, 2).readAhead("x").del("x")))
@@ -88,7 +88,7 @@ func dependencyRules() []ruleTest {
 		},
 		with: cascaded, without: "prepared",
 	}, {
-		rule: RuleVoteWaits, name: "a duplicate and fences of a dependent",
+		rule: "history.RuleVoteWaits", name: "a duplicate and fences of a dependent",
 		run: func(s *shard) string {
 			reader := s.chain(2)[1]
 			outcome := s.apply(Fence{Attempt: reader.Attempt, EveryLater: true}).Verdict
@@ -96,7 +96,7 @@ func dependencyRules() []ruleTest {
 		},
 		with: noVote + ", " + askAgain + ", " + askAgain, without: "prepared, prepared, prepared",
 	}, {
-		rule: RuleFenceWaits, name: "a fence after an early vote and a failover",
+		rule: "history.RuleFenceWaits", name: "a fence after an early vote and a failover",
 		run: func(s *shard) string {
 			links := s.chain(2)
 			s.primary.AddPendingCommit(links[0].Attempt)
@@ -109,7 +109,7 @@ func dependencyRules() []ruleTest {
 
 func cascadeRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleCascade, name: "the head of a chain aborts",
+		rule: "history.RuleCascade", name: "the head of a chain aborts",
 		run: func(s *shard) string {
 			links := s.chain(3)
 			s.abortTxn(links[0])
@@ -117,7 +117,7 @@ func cascadeRules() []ruleTest {
 		},
 		with: cascaded + ", " + cascaded, without: "prepared, " + noVote,
 	}, {
-		rule: RuleIgnoreOnlyDoomed, name: "an unrelated writer follows an aborting chain",
+		rule: "history.RuleIgnoreOnlyDoomed", name: "an unrelated writer follows an aborting chain",
 		run: func(s *shard) string {
 			links := s.chain(2)
 			s.mustAdmit(s.link(3))
@@ -130,7 +130,7 @@ func cascadeRules() []ruleTest {
 		},
 		with: "x is -, a reader without y is admitted: false", without: "x is -, a reader without y is admitted: true",
 	}, {
-		rule: RuleCascade, name: "the head of a chain is replaced by its next attempt",
+		rule: "history.RuleCascade", name: "the head of a chain is replaced by its next attempt",
 		run: func(s *shard) string {
 			writer := s.txn(1, 10, 1, 2).put("x", "1")
 			s.applyAdmitted(s.mustAdmit(writer))
@@ -167,23 +167,23 @@ func dependencyTimeoutRules() []ruleTest {
 		}
 	}
 	return []ruleTest{{
-		rule: RuleVoteOrAbort, name: "a timeout after an early vote",
+		rule: "history.RuleVoteOrAbort", name: "a timeout after an early vote",
 		run:  afterVote(func(s *shard, head txn.Attempt) { s.primary.RemovePendingCommit(head) }),
 		with: "prepared, " + askAgain, without: "prepared, " + timedOut,
 	}, {
-		rule: RuleVoteOrAbort, name: "a timeout after an earlier primary has voted",
+		rule: "history.RuleVoteOrAbort", name: "a timeout after an earlier primary has voted",
 		run:  afterVote(func(s *shard, _ txn.Attempt) { s.inNextTerm(30) }),
 		with: "prepared, " + askAgain, without: "prepared, " + timedOut,
 	}, {
-		rule: RuleVoteOrAbort, name: "an early vote after a timeout",
+		rule: "history.RuleVoteOrAbort", name: "an early vote after a timeout",
 		run:  duringAbort(func(s *shard, head *txnBuilder) { s.primary.AddPendingCommit(head.Attempt) }),
 		with: noVote + ", on the line: false", without: "prepared, on the line: false",
 	}, {
-		rule: RuleAbortOnlyWaiting, name: "the dependency commits before the timeout is applied",
+		rule: "history.RuleAbortOnlyWaiting", name: "the dependency commits before the timeout is applied",
 		run:  duringAbort(func(s *shard, head *txnBuilder) { s.commitTxn(head) }),
 		with: "prepared, on the line: true", without: "prepared, on the line: false",
 	}, {
-		rule: RuleAbortOnlyWaiting, name: "the next primary votes before the timeout is applied",
+		rule: "history.RuleAbortOnlyWaiting", name: "the next primary votes before the timeout is applied",
 		run:  duringAbort(func(s *shard, head *txnBuilder) { s.inNextTerm(30).primary.AddPendingCommit(head.Attempt) }),
 		with: "prepared, on the line: true", without: "prepared, on the line: false",
 	}}

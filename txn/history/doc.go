@@ -41,7 +41,7 @@
 //
 // A [Snapshot] is written as one stream of records (checkpoint.go), or as a head and immutable files (files.go).
 //
-// rules.go lists the safety rules, each of which has a test that fails without it.
+// testdata/rules.txt lists the safety rules, each of which has a test that fails without it.
 //
 // The package has no goroutines or clock. Its only I/O is through interfaces: a spilled State reads its rows from the
 // disk (base.go), which can block. A State and its Primary must be used by one goroutine at a time. The read-only

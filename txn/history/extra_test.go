@@ -98,7 +98,7 @@ func TestExtraHistoryCountsDeletedAndExpiredKeys(t *testing.T) {
 	sizes := []struct{ keys, bytes int }{{5, 1e6}, {rows.ExtraGapsMax/2 + 1, 1}}
 	for _, size := range sizes {
 		for _, kind := range []string{"deleted", "expired", "deleted on disk", "expired on disk", "expired unfolded"} {
-			s, write := newSpiller(t, 0, FormatSpill), putOf(size.bytes)
+			s, write := newSpiller(t, "", FormatSpill), putOf(size.bytes)
 			if strings.HasSuffix(kind, "unfolded") {
 				s.fold(atSecond(1))
 			}
@@ -128,7 +128,7 @@ func TestExtraHistoryCountsDeletedAndExpiredKeys(t *testing.T) {
 }
 
 func TestExtraHistoryLeavesHalfOfTheMemoryToRows(t *testing.T) {
-	s := newSpiller(t, 0, FormatSpill)
+	s := newSpiller(t, "", FormatSpill)
 	s.fold(atSecond(1))
 	s.writeMany(10, "k", 1, putOf(1e6))
 	s.primary.SetMemoryMax(10.5e6)

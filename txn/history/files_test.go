@@ -266,7 +266,7 @@ func requireRecords(t *testing.T, want, got []Record, seed uint64) {
 func fileRules() []ruleTest {
 	large := strings.Repeat("x", 200)
 	return []ruleTest{{
-		rule: RuleStoredFiles, name: "a checkpoint after a discarded one",
+		rule: "history.RuleStoredFiles", name: "a checkpoint after a discarded one",
 		run: func(s *shard) string {
 			storage := &fileStorage{}
 			s.logged(s.txn(1, 10).put("x", "1"))
@@ -276,7 +276,7 @@ func fileRules() []ruleTest {
 		},
 		with: "equal", without: "no such file",
 	}, {
-		rule: RuleRecentDeltas, name: "a new base between two writes of one delta file",
+		rule: "history.RuleRecentDeltas", name: "a new base between two writes of one delta file",
 		run: func(s *shard) string {
 			storage := &fileStorage{}
 			s.logged(s.txn(1, 5).put("x", large))
@@ -290,7 +290,7 @@ func fileRules() []ruleTest {
 		},
 		with: "equal", without: "different",
 	}, {
-		rule: RuleSkipWritesInBase, name: "an addition that is in the base and in a delta file",
+		rule: "history.RuleSkipWritesInBase", name: "an addition that is in the base and in a delta file",
 		run: func(s *shard) string {
 			storage := &fileStorage{}
 			s.logged(s.txn(1, 5).put("x", "100").put("y", large))
@@ -305,7 +305,7 @@ func fileRules() []ruleTest {
 		with: "equal", without: "different",
 	}, {
 		// The first compaction drops the expired put and its op-number, which is higher than that of the other put.
-		rule: RuleReplayCompactions, name: "two compactions in one checkpoint interval",
+		rule: "history.RuleReplayCompactions", name: "two compactions in one checkpoint interval",
 		run: func(s *shard) string {
 			storage := &fileStorage{}
 			storage.checkpoint(s.t, s.State)

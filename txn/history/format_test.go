@@ -30,7 +30,7 @@ func (s *shard) applyAdmitted(o Operation) txn.Verdict {
 
 func formatRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleReadTimestampAtAdmission, name: "4a, an admission that raises no read timestamp",
+		rule: "history.RuleReadTimestampAtAdmission", name: "4a, an admission that raises no read timestamp",
 		run: func(f *shard) string {
 			f.applyAdmitted(f.mustAdmit(f.txn(1, 5).put("x", "1")))
 			f.applyAdmitted(f.mustAdmit(f.txn(2, 20).read("x").put("y", "x was 1")))
@@ -42,7 +42,7 @@ func formatRules() []ruleTest {
 		},
 		with: "refused: read by later, at 20 x is 1 and y says x was 1", without: "committed, at 20 x is 2 and y says x was 1",
 	}, {
-		rule: RuleAfter, name: "a lost commit that another has read",
+		rule: "history.RuleAfter", name: "a lost commit that another has read",
 		run: func(f *shard) string {
 			lost := f.txn(1, 10).put("x", "S")
 			f.mustAdmit(lost)
@@ -52,7 +52,7 @@ func formatRules() []ruleTest {
 		},
 		with: "refused: other lead, x is -", without: "committed, x is S+T",
 	}, {
-		rule: RuleOnlyCommitsCount, name: "a refused commit that another has read",
+		rule: "history.RuleOnlyCommitsCount", name: "a refused commit that another has read",
 		run: func(f *shard) string {
 			s := f.txn(1, 10).put("x", "S")
 			refused := f.mustAdmit(s)
@@ -62,7 +62,7 @@ func formatRules() []ruleTest {
 		},
 		with: "aborted: fenced, refused: other lead, x is -", without: "aborted: fenced, committed, x is S+T",
 	}, {
-		rule: RuleFormat, name: "an operation of format 1 in a term of format 2",
+		rule: "history.RuleFormat", name: "an operation of format 1 in a term of format 2",
 		run: func(f *shard) string {
 			f.applyAdmitted(f.mustAdmit(f.txn(1, 20).read("x").put("y", "there was no x")))
 			writer := f.txn(2, 10).put("x", "1")
@@ -70,7 +70,7 @@ func formatRules() []ruleTest {
 		},
 		with: "refused: other lead, at 20 x is -", without: "committed, at 20 x is 1",
 	}, {
-		rule: RulePlanFormat, name: "hash tags in a format whose releases do not all know them",
+		rule: "history.RulePlanFormat", name: "hash tags in a format whose releases do not all know them",
 		run: func(f *shard) string {
 			s, err := New(f.options)
 			require.NoError(f.t, err)
@@ -317,8 +317,8 @@ func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
 func TestRandomHistoriesOfTheNewestFormatCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string]omit.Rule{
-		"raised at admission": RuleReadTimestampAtAdmission, "after": RuleAfter, "3c": RuleConflictWithPrepared,
-		"floor": RuleFloor, "term": RuleTerm, "in flight": RuleInFlight,
+		"raised at admission": "history.RuleReadTimestampAtAdmission", "after": "history.RuleAfter", "3c": "history.RuleConflictWithPrepared",
+		"floor": "history.RuleFloor", "term": "history.RuleTerm", "in flight": "history.RuleInFlight",
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(20_000) {

@@ -15,7 +15,7 @@ import (
 func keyWalkRules() []ruleTest {
 	return []ruleTest{
 		{
-			rule: ruleSkipOnlyEarlierDeletes, name: "a scan below a run of deletes",
+			rule: "history.RuleSkipOnlyEarlierDeletes", name: "a scan below a run of deletes",
 			run: func(s *shard) string {
 				s.commit(s.txn(1, 10).put("a", "1").put("b", "1"))
 				s.commit(s.txn(2, 30).del("a").del("b"))
@@ -23,7 +23,7 @@ func keyWalkRules() []ruleTest {
 			},
 			with: "ab", without: "a",
 		},
-		spillRule(ruleSkippedKeyHidesRow, "a run of deletes over a row", "", "x", func(s *spiller) string {
+		spillRule("history.RuleSkippedKeyHidesRow", "a run of deletes over a row", "", "x", func(s *spiller) string {
 			s.logged(s.txn(2, 30).del("x"))
 			s.logged(s.txn(3, 31).del("y"))
 			return s.scanned(40)
@@ -104,7 +104,7 @@ func TestSkippingWalkMatchesThePlainWalk(t *testing.T) {
 	saved := 0
 	for seed := range testutil.Size[uint64](2, 16) {
 		random := rand.New(rand.NewPCG(seed, 3))
-		s := newSpiller(t, 0, FormatNewest)
+		s := newSpiller(t, "", FormatNewest)
 		for now := uint64(100); now < 140; now++ {
 			draw := func() txn.Timestamp { return txn.TimestampAt(now-random.Uint64N(5)) + txn.Timestamp(now) }
 			count := 1 + random.IntN([]int{20, keys / 2}[random.IntN(2)])

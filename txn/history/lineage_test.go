@@ -41,11 +41,11 @@ func (m *transfer) finishIdentified(cut, floor txn.Timestamp) {
 
 func lineageRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleTermsResolved, name: "a timestamp at which a write can still commit",
+		rule: "history.RuleTermsResolved", name: "a timestamp at which a write can still commit",
 		run:  func(s *shard) string { return identifiedMove(s).source.termsAt(11) },
 		with: "unresolved", without: "[11]",
 	}, {
-		rule: RuleSpanEndsAtResolved, name: "a transaction whose decision is lost, and made again",
+		rule: "history.RuleSpanEndsAtResolved", name: "a transaction whose decision is lost, and made again",
 		run: func(s *shard) string {
 			source := identifiedMove(s).source
 			b := source.txn(1, 15, 1, 3).put("x", "1")
@@ -57,7 +57,7 @@ func lineageRules() []ruleTest {
 		},
 		with: "[11][12]", without: "[11][11]",
 	}, {
-		rule: RuleInheritLineage, name: "the terms of keys that have moved",
+		rule: "history.RuleInheritLineage", name: "the terms of keys that have moved",
 		run: func(s *shard) string {
 			m := identifiedMove(s)
 			require.NoError(s.t, m.copyPage())
@@ -66,7 +66,7 @@ func lineageRules() []ruleTest {
 		},
 		with: "[11][12][22]", without: "[][][22]",
 	}, {
-		rule: RuleTakeResolvesAboveCopy, name: "a target that has resolved more than the copy contains",
+		rule: "history.RuleTakeResolvesAboveCopy", name: "a target that has resolved more than the copy contains",
 		run: func(s *shard) string {
 			target := s.options
 			target.Shard = 2
@@ -78,7 +78,7 @@ func lineageRules() []ruleTest {
 		},
 		with: "[12 21][21 22]", without: "[12 21][21]",
 	}, {
-		rule: RuleCopyOfOneHistory, name: "a source that loses a write between two pages",
+		rule: "history.RuleCopyOfOneHistory", name: "a source that loses a write between two pages",
 		run: func(s *shard) string {
 			m := identifiedMove(s)
 			m.source.logged(m.source.txn(1, 12).put("x", "lost"))
@@ -101,7 +101,7 @@ func (s *shard) force(floor txn.Timestamp) {
 
 func resetRules() []ruleTest {
 	return []ruleTest{{
-		rule: ruleResetTerm, name: "a stale read before the version horizon has risen",
+		rule: "history.RuleResetTerm", name: "a stale read before the version horizon has risen",
 		run: func(s *shard) string {
 			source := identifiedMove(s).source
 			source.force(20)
@@ -109,7 +109,7 @@ func resetRules() []ruleTest {
 		},
 		with: "false true", without: "true true",
 	}, {
-		rule: ruleResetTerm, name: "a copy that began before the force",
+		rule: "history.RuleResetTerm", name: "a copy that began before the force",
 		run: func(s *shard) string {
 			m := identifiedMove(s)
 			require.NoError(s.t, m.copyPage())

@@ -60,7 +60,7 @@ func TestARestoreSpillsAtItsLimit(t *testing.T) {
 		"a base file, a later fold fails":   {inBase: true, failingFold: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, folds := newSpiller(t, 0, FormatSpill), 0
+			s, folds := newSpiller(t, "", FormatSpill), 0
 			s.engine.BeforeIngest = func() error {
 				if folds++; folds == test.failingFold {
 					return errors.New("no space")
@@ -95,7 +95,7 @@ func TestARestoreSpillsAtItsLimit(t *testing.T) {
 }
 
 func TestCompactingAheadKeepsTheOpNumberOfAnExpiredKey(t *testing.T) {
-	s := newSpiller(t, 0, FormatSpill)
+	s := newSpiller(t, "", FormatSpill)
 	s.checkpointNow()
 	add, put := s.txn(1, txn.TimestampAt(50)), s.txn(2, txn.TimestampAt(10))
 	add.Writes = []txn.WriteEntry{{OID: "x", Kind: txn.Add, Value: []byte("1")}}
@@ -114,7 +114,7 @@ func TestCompactingAheadKeepsTheOpNumberOfAnExpiredKey(t *testing.T) {
 
 // The first delta file is in timestamp order, so the restore meets the expiry before it knows of the add.
 func TestCompactingAheadWaitsForAnEarlierAtomicOperation(t *testing.T) {
-	s := newSpiller(t, 0, FormatSpill)
+	s := newSpiller(t, "", FormatSpill)
 	s.logged(s.txn(1, txn.TimestampAt(50)).plus(1))
 	s.logged(s.txn(2, txn.TimestampAt(10)).putWithTTL("x", "1", 10))
 	s.keepDeltaFile()

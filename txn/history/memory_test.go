@@ -69,7 +69,7 @@ func TestHorizonForMemory(t *testing.T) {
 func TestWritersWaitWhileHistoryExceedsTheLimit(t *testing.T) {
 	value := strings.Repeat("v", 1<<20)
 	for limitMiB, admittedMiB := range map[int64]int{4: 12, 80: 90} {
-		s := newSpiller(t, 0, FormatSpill)
+		s := newSpiller(t, "", FormatSpill)
 		s.primary.SetMemoryMax(limitMiB << 20)
 		s.primary.SetDisk(rows.DiskAvailable)
 		for i := 1; i <= admittedMiB; i++ {

@@ -63,7 +63,7 @@ func shardOf(oid string) txn.ShardID {
 func newModel(t testing.TB, seed uint64, format uint32, omitted ...omit.Rule) *model {
 	m := &model{t: t, random: rand.New(rand.NewPCG(seed, 1)), clock: 10, shards: map[txn.ShardID]*modelShard{}}
 	for _, id := range []txn.ShardID{1, 2} {
-		options := Options{Shard: id, SlotOf: slotOf, Omit: omit.Of(omitted...)}
+		options := omit.In(omit.Of(omitted...), Options{Shard: id, SlotOf: slotOf})
 		m.shards[id] = &modelShard{shard: newShardInWith(t, format, options)}
 	}
 	for i := range 3 + m.random.IntN(3) {
@@ -279,17 +279,17 @@ func TestRandomHistoriesAreSerializable(t *testing.T) {
 func TestRandomHistoriesCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string][]omit.Rule{
-		"3b":                   {RuleStaleRead, RuleInstalledAfter},
-		"3c":                   {RuleConflictWithPrepared},
-		"4a, read timestamps":  {RuleReplicatedReadTimestamp},
-		"4a, raised at commit": {RuleReadTimestampAtCommit},
-		"4a, snapshot reads":   {RuleKeyReadTimestamp},
-		"4b":                   {RulePreparedReader},
-		"absent keys":          {RuleAbsent},
-		"in flight":            {RuleInFlight},
+		"3b":                   {"history.RuleStaleRead", "history.RuleInstalledAfter"},
+		"3c":                   {"history.RuleConflictWithPrepared"},
+		"4a, read timestamps":  {"history.RuleReplicatedReadTimestamp"},
+		"4a, raised at commit": {"history.RuleReadTimestampAtCommit"},
+		"4a, snapshot reads":   {"history.RuleKeyReadTimestamp"},
+		"4b":                   {"history.RulePreparedReader"},
+		"absent keys":          {"history.RuleAbsent"},
+		"in flight":            {"history.RuleInFlight"},
 		"as printed":           asPrinted(),
-		"term":                 {RuleTerm},
-		"floor":                {RuleFloor},
+		"term":                 {"history.RuleTerm"},
+		"floor":                {"history.RuleFloor"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			const seeds = 20_000
@@ -601,8 +601,8 @@ func TestRandomHistoriesWithAtomicOps(t *testing.T) {
 func TestRandomHistoriesWithAtomicOpsCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string]omit.Rule{
-		"fingerprints": RuleFingerprint, "of all writes": RuleFingerprintOfAllWrites, "expiry": RuleExpiryOfReader, "conditions": RuleConditionIsRead,
-		"3c": RuleConflictWithPrepared, "raised at admission": RuleReadTimestampAtAdmission, "after": RuleAfter,
+		"fingerprints": "history.RuleFingerprint", "of all writes": "history.RuleFingerprintOfAllWrites", "expiry": "history.RuleExpiryOfReader", "conditions": "history.RuleConditionIsRead",
+		"3c": "history.RuleConflictWithPrepared", "raised at admission": "history.RuleReadTimestampAtAdmission", "after": "history.RuleAfter",
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(30_000) {

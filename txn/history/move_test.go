@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
@@ -35,7 +36,7 @@ func movableWith(t testing.TB, options Options, slots []uint16, plan placement.P
 	options.AttemptSpan = AttemptSpanNone
 	state, err := New(options)
 	require.NoError(t, err)
-	primary, err := NewPrimary(state, PrimaryOptions{Omit: options.Omit})
+	primary, err := NewPrimary(state, omit.In(omit.From(&options), PrimaryOptions{}))
 	require.NoError(t, err)
 	s := &shard{State: state, primary: primary, t: t}
 	s.apply(BeginTerm{Number: 1, Floor: 1, Format: FormatMoves})
@@ -127,7 +128,7 @@ func millis(n uint64) txn.Timestamp { return txn.TimestampAt(n) }
 
 func exportRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleExportOwnKeys, name: "an export from a replica that does not have the part yet",
+		rule: "history.RuleExportOwnKeys", name: "an export from a replica that does not have the part yet",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.source = movable(s.t, s.options, nil)
@@ -135,7 +136,7 @@ func exportRules() []ruleTest {
 		},
 		with: ErrNotSource.Error(), without: "<nil>",
 	}, {
-		rule: RuleExportResolved, name: "a transaction that is prepared at the cut",
+		rule: "history.RuleExportResolved", name: "a transaction that is prepared at the cut",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			b := m.source.txn(1, 10, 1, 3).put("x", "1")
@@ -148,7 +149,7 @@ func exportRules() []ruleTest {
 		},
 		with: "1", without: "-",
 	}, {
-		rule: RuleExportRetained, name: "a delete that is compacted between two pages",
+		rule: "history.RuleExportRetained", name: "a delete that is compacted between two pages",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 5).put("x", "1"))
@@ -164,7 +165,7 @@ func exportRules() []ruleTest {
 		},
 		with: "cancelled", without: "1",
 	}, {
-		rule: RuleRepeatKeyState, name: "a key is deleted and compacted between two of its pages",
+		rule: "history.RuleRepeatKeyState", name: "a key is deleted and compacted between two of its pages",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 5).put("x", "1"))
@@ -183,7 +184,7 @@ func exportRules() []ruleTest {
 
 func importRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleImportInOrder, name: "a page that follows a lost one",
+		rule: "history.RuleImportInOrder", name: "a page that follows a lost one",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 5).put("x", "1"))
@@ -196,7 +197,7 @@ func importRules() []ruleTest {
 		},
 		with: "1", without: "-",
 	}, {
-		rule: RuleCompactCompleteCopy, name: "an append to a value that the target has seen expire",
+		rule: "history.RuleCompactCompleteCopy", name: "an append to a value that the target has seen expire",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.source.logged(m.source.txn(1, millis(5)).putWithTTL("x", "a", 5))
@@ -213,7 +214,7 @@ func importRules() []ruleTest {
 
 func handoverRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleHideUnserved, name: "a scan of the target during the copy",
+		rule: "history.RuleHideUnserved", name: "a scan of the target during the copy",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 5).put("x", "1"))
@@ -223,7 +224,7 @@ func handoverRules() []ruleTest {
 		},
 		with: "[x][]", without: "[x][x]",
 	}, {
-		rule: RuleRangeShare, name: "a range that was scanned before it moved",
+		rule: "history.RuleRangeShare", name: "a range that was scanned before it moved",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.finish(5)
@@ -235,7 +236,7 @@ func handoverRules() []ruleTest {
 		},
 		with: "false wrong shard", without: "true none",
 	}, {
-		rule: RuleMoveNumber, name: "a release after the cancellation",
+		rule: "history.RuleMoveNumber", name: "a release after the cancellation",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.source.dropAll(1)
@@ -244,7 +245,7 @@ func handoverRules() []ruleTest {
 		},
 		with: "x is served: true", without: "x is served: false",
 	}, {
-		rule: RuleCutAboveWrites, name: "a write above the floor of the release",
+		rule: "history.RuleCutAboveWrites", name: "a write above the floor of the release",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 25).put("x", "1"))
@@ -253,7 +254,7 @@ func handoverRules() []ruleTest {
 		},
 		with: "1", without: "-",
 	}, {
-		rule: RuleFloorAboveCopy, name: "a write below the source's threshold",
+		rule: "history.RuleFloorAboveCopy", name: "a write below the source's threshold",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.source.advance(25, 0, 0) // a watch has passed it
@@ -262,7 +263,7 @@ func handoverRules() []ruleTest {
 		},
 		with: "refused: too old", without: "committed",
 	}, {
-		rule: RuleImportHorizon, name: "a snapshot below the source's horizon",
+		rule: "history.RuleImportHorizon", name: "a snapshot below the source's horizon",
 		run: func(s *shard) string {
 			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 5).put("x", "old"))
@@ -293,10 +294,10 @@ func dropRules() []ruleTest {
 		}
 	}
 	return []ruleTest{
-		{rule: RuleDropInPhase, name: "the first page overtakes a drop", run: latePage(0), with: "0", without: "1"},
-		{rule: RuleDropAfterImport, name: "a later page overtakes a drop", run: latePage(1), with: "0", without: "1"},
+		{rule: "history.RuleDropInPhase", name: "the first page overtakes a drop", run: latePage(0), with: "0", without: "1"},
+		{rule: "history.RuleDropAfterImport", name: "a later page overtakes a drop", run: latePage(1), with: "0", without: "1"},
 		{
-			rule: RuleJournalDrops, name: "a checkpoint after a drop",
+			rule: "history.RuleJournalDrops", name: "a checkpoint after a drop",
 			run: func(s *shard) string {
 				m, storage := movingAll(s), &fileStorage{}
 				m.source.logged(m.source.txn(1, 5).put("x", "1"))
@@ -308,7 +309,7 @@ func dropRules() []ruleTest {
 			with: "equal", without: "different",
 		},
 		{
-			rule: RuleDropOnlyOlder, name: "a key returns, and enters the base file before its drop is obsolete",
+			rule: "history.RuleDropOnlyOlder", name: "a key returns, and enters the base file before its drop is obsolete",
 			run: func(s *shard) string {
 				m, storage := movingAll(s), &fileStorage{}
 				m.source.logged(m.source.txn(1, 4).put("y", strings.Repeat("y", 500)))

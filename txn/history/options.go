@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/rows"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/packed"
@@ -61,8 +60,6 @@ type Options struct {
 	OpenRows func(index [32]byte) (store rows.Store, keep bool, err error)
 	// LoadLimit, if set, lets RestoreFiles spill while it loads.
 	LoadLimit rows.LoadLimit
-	// Omit disables rules in the mutant build; see rules.go.
-	Omit omit.Set
 }
 
 // Validate returns an ErrOptions if the options are invalid.
@@ -109,8 +106,6 @@ type PrimaryOptions struct {
 	// MemoryMax limits State.DataBytes: the shard refuses transactions that would exceed it. It also limits history;
 	// see Primary.HorizonForMemory. A replica with a disk spills instead. 0 means no limit.
 	MemoryMax int64
-	// Omit disables rules in the mutant build; see rules.go.
-	Omit omit.Set
 }
 
 // Validate returns an ErrOptions if the options are invalid.

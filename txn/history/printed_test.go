@@ -18,7 +18,7 @@ import (
 // x lives at shard 1, y at shard 2, both written by I@1. S@20 reads x and writes y; T@10 reads y and writes x. Shard 1
 // receives S first, and shard 2 receives T first. Each misses the other's write.
 func TestPrintedRulesAreNotSerializable(t *testing.T) {
-	written, err := runPrintedSchedule(t, 0)
+	written, err := runPrintedSchedule(t, "")
 	require.Equal(t, txn.ReadByLater, err.Reason, "T writes x below its reader S")
 	require.NoError(t, check.Strict(written))
 	require.NoError(t, check.Graph(written))
@@ -39,10 +39,10 @@ func runPrintedSchedule(t *testing.T, without omit.Set) ([]check.Transaction, tx
 	t.Helper()
 	shards, primaries := [2]*history.State{}, [2]*history.Primary{}
 	for i := range shards {
-		state, err := history.New(history.Options{Shard: txn.ShardID(i + 1), SlotOf: func(oid string) uint16 { return uint16(oid[0] - 'x') }, Omit: without})
+		state, err := history.New(omit.In(without, history.Options{Shard: txn.ShardID(i + 1), SlotOf: func(oid string) uint16 { return uint16(oid[0] - 'x') }}))
 		require.NoError(t, err)
 		shards[i] = state
-		primaries[i], err = history.NewPrimary(state, history.PrimaryOptions{Omit: without})
+		primaries[i], err = history.NewPrimary(state, omit.In(without, history.PrimaryOptions{}))
 		require.NoError(t, err)
 	}
 	apply := func(shard int, operation history.Operation) txn.Verdict {

@@ -24,14 +24,14 @@ func readOnlyRules() (tests []ruleTest) {
 		"a condition": func(b *txnBuilder) *txnBuilder { return b.condition("x", "1") },
 	} {
 		tests = append(tests, ruleTest{
-			rule: ruleReadOnlyRaisesReadTimestamps, name: "a write below " + name + " that was not logged",
+			rule: "history.RuleReadOnlyRaisesReadTimestamps", name: "a write below " + name + " that was not logged",
 			run: func(s *shard) string {
 				s.commit(s.txn(1, 5).put("x", "1"))
 				return s.readOnly(read(s.txn(2, 20)), false) + ", " + describe(s.onePhase(s.txn(3, 10).put("x", "2")))
 			},
 			with: "committed, rejected: read by later", without: "committed, committed",
 		}, ruleTest{
-			rule: ruleReadOnlyAwaitsWriters, name: name + " of a write that is then lost",
+			rule: "history.RuleReadOnlyAwaitsWriters", name: name + " of a write that is then lost",
 			run: func(s *shard) string {
 				writer := s.txn(1, 5).put("x", "1")
 				s.mustAdmit(writer)
@@ -41,7 +41,7 @@ func readOnlyRules() (tests []ruleTest) {
 		})
 	}
 	return append(tests, ruleTest{
-		rule: ruleReadOnlyHorizon, name: "a read that was not logged, below the horizon",
+		rule: "history.RuleReadOnlyHorizon", name: "a read that was not logged, below the horizon",
 		run: func(s *shard) string {
 			reader := s.txn(3, 7).read("x")
 			s.commit(s.txn(1, 5).put("x", "1"))
@@ -51,7 +51,7 @@ func readOnlyRules() (tests []ruleTest) {
 		},
 		with: "rejected: too old", without: "committed",
 	}, ruleTest{
-		rule: ruleReadOnlyGuards, name: "a read that was not logged, as a guard",
+		rule: "history.RuleReadOnlyGuards", name: "a read that was not logged, as a guard",
 		run: func(s *shard) string {
 			reader := s.txn(1, 5).read("x")
 			s.commit(s.txn(2, 10).put("x", "1"))

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -76,21 +77,21 @@ func TestRules(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, format %d", test.name, format), func(t *testing.T) { test.runInFormat(t, format) })
 		}
 	}
-	for rule := range ruleCount {
-		require.True(t, covered[rule], "rule %d has no test", rule)
+	for _, rule := range rulefile.Names(t, ".") {
+		require.True(t, covered[rule], "rule %s has no test", rule)
 	}
 }
 
 func readRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleNeedsNewer, name: "3a, a version from the future",
+		rule: "history.RuleNeedsNewer", name: "3a, a version from the future",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 20).put("x", "from 20"))
 			return describe(s.onePhase(s.txn(2, 10).readByVersion("x").put("y", "computed from 20")))
 		},
 		with: "rejected: needs newer timestamp", without: "committed",
 	}, {
-		rule: RuleStaleRead, name: "3b, a version in between",
+		rule: "history.RuleStaleRead", name: "3b, a version in between",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			s.commit(s.txn(2, 8).put("x", "2"))
@@ -100,7 +101,7 @@ func readRules() []ruleTest {
 		},
 		with: "rejected: stale read, x is 2", without: "committed, x is 1+1",
 	}, {
-		rule: RuleInstalledAfter, name: "3b, installed after the read", also: []omit.Rule{RuleStaleRead},
+		rule: "history.RuleInstalledAfter", name: "3b, installed after the read", also: []omit.Rule{"history.RuleStaleRead"},
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			late := s.txn(3, 10).readByVersion("x").put("x", "1+1")
@@ -110,7 +111,7 @@ func readRules() []ruleTest {
 		},
 		with: "rejected: stale read, x is 2", without: "committed, x is 1+1",
 	}, {
-		rule: RuleVersionGone, name: "3b, a version that was collected",
+		rule: "history.RuleVersionGone", name: "3b, a version that was collected",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			cached := s.txn(3, 20).readByVersion("x").put("y", "x is alive")
@@ -120,14 +121,14 @@ func readRules() []ruleTest {
 		},
 		with: "rejected: stale read", without: "committed",
 	}, {
-		rule: RuleReadHere, name: "3b, at of another shard",
+		rule: "history.RuleReadHere", name: "3b, at of another shard",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			return describe(s.onePhase(s.txn(2, 20).readElsewhere("x", 5, 1_000, 7).put("y", "x is 1")))
 		},
 		with: "rejected: stale read", without: "committed",
 	}, {
-		rule: RuleAbsent, name: "3, an absent key is read like any other",
+		rule: "history.RuleAbsent", name: "3, an absent key is read like any other",
 		run: func(s *shard) string {
 			first := s.txn(1, 10).readByVersion("x").put("x", "first")
 			second := s.txn(2, 20).readByVersion("x").put("x", "second")
@@ -137,7 +138,7 @@ func readRules() []ruleTest {
 		},
 		with: "rejected: stale read, x is first", without: "committed, x is second",
 	}, {
-		rule: RuleConflictWithPrepared, name: "3c, a prepared writer of what was read",
+		rule: "history.RuleConflictWithPrepared", name: "3c, a prepared writer of what was read",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			first, second := s.txn(2, 10, 1, 2).read("x").put("x", "1+1"), s.txn(3, 20).read("x").put("x", "1+2")
@@ -162,19 +163,19 @@ func writeRules() []ruleTest {
 	const bad = "committed, at 20 x is 2 and y says x was 1"
 	return []ruleTest{
 		{
-			rule: RuleReplicatedReadTimestamp, name: "4a, a committed later reader", formats: onlyFormat1(),
+			rule: "history.RuleReplicatedReadTimestamp", name: "4a, a committed later reader", formats: onlyFormat1(),
 			run: laterReader, with: good, without: bad,
 		},
 		{
-			rule: RuleReadTimestampOfWrites, name: "4a, compared with the reads",
+			rule: "history.RuleReadTimestampOfWrites", name: "4a, compared with the reads",
 			run: laterReader, with: good, without: bad,
 		},
 		{
-			rule: RuleReadTimestampAtCommit, name: "4a, a commit that leaves no read timestamp", formats: onlyFormat1(),
+			rule: "history.RuleReadTimestampAtCommit", name: "4a, a commit that leaves no read timestamp", formats: onlyFormat1(),
 			run: laterReader, with: good, without: bad,
 		},
 		{
-			rule: RulePreparedReader, name: "4b, a prepared later reader", formats: onlyFormat1(),
+			rule: "history.RulePreparedReader", name: "4b, a prepared later reader", formats: onlyFormat1(),
 			run: func(s *shard) string {
 				s.commit(s.txn(1, 5).put("x", "1"))
 				reader := s.prepared(s.txn(2, 20, 1, 2).read("x").put("y", "x was 1"))
@@ -185,7 +186,7 @@ func writeRules() []ruleTest {
 			with: good, without: bad,
 		},
 		{
-			rule: RuleUniqueTimestamp, name: "two transactions of one timestamp",
+			rule: "history.RuleUniqueTimestamp", name: "two transactions of one timestamp",
 			run: func(s *shard) string {
 				s.prepared(s.txn(1, 10, 1, 2).put("x", "1").put("y", "1"))
 				v := s.prepare(s.txn(2, 10, 1, 2).put("x", "2").put("y", "2"))
@@ -196,7 +197,7 @@ func writeRules() []ruleTest {
 			with: "rejected: needs newer timestamp, versions of x and y: 2", without: "prepared, versions of x and y: 2",
 		},
 		{
-			rule: RuleOwnSlots, name: "a slot of another shard",
+			rule: "history.RuleOwnSlots", name: "a slot of another shard",
 			run: func(s *shard) string {
 				s.served, s.servesAll = [txn.SlotCount]bool{}, false // as if AssignSlots had assigned other slots
 				return describe(s.onePhase(s.txn(1, 10).put("x", "lost: nobody looks for it here")))
@@ -208,7 +209,7 @@ func writeRules() []ruleTest {
 
 func primaryRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleEqualReadTimestamp, name: "4a, a snapshot at the very timestamp",
+		rule: "history.RuleEqualReadTimestamp", name: "4a, a snapshot at the very timestamp",
 		run: func(s *shard) string {
 			s.primary.RecordSnapshotRead([]string{"x"}, 10)
 			before := s.valueAt("x", 10)
@@ -216,7 +217,7 @@ func primaryRules() []ruleTest {
 		},
 		with: "refused: read by later, at 10 x was - and is -", without: "passed, at 10 x was - and is 1",
 	}, {
-		rule: RuleKeyReadTimestamp, name: "4a, a later snapshot",
+		rule: "history.RuleKeyReadTimestamp", name: "4a, a later snapshot",
 		run: func(s *shard) string {
 			s.primary.RecordSnapshotRead([]string{"x"}, 20)
 			before := s.valueAt("x", 20)
@@ -224,7 +225,7 @@ func primaryRules() []ruleTest {
 		},
 		with: "refused: read by later, at 20 x was - and is -", without: "passed, at 20 x was - and is 1",
 	}, {
-		rule: RuleInFlight, name: "a snapshot against a proposed operation",
+		rule: "history.RuleInFlight", name: "a snapshot against a proposed operation",
 		run: func(s *shard) string {
 			slow := s.txn(1, 10).put("x", "1")
 			_, passed := s.admit(slow)
@@ -239,7 +240,7 @@ func primaryRules() []ruleTest {
 		},
 		with: "the snapshot waits for 01000000000000000000000000000000-1-1.1@10", without: "at 20 x was - and is 1",
 	}, {
-		rule: RuleTerm, name: "admitted in another term",
+		rule: "history.RuleTerm", name: "admitted in another term",
 		run: func(s *shard) string {
 			slow := s.txn(1, 70).put("x", "1")
 			_, passed := s.admit(slow)
@@ -252,7 +253,7 @@ func primaryRules() []ruleTest {
 		},
 		with: "refused: other lead, at 80 x was - and is -", without: "committed, at 80 x was - and is 1",
 	}, {
-		rule: RuleTermSuccession, name: "a late BeginTerm",
+		rule: "history.RuleTermSuccession", name: "a late BeginTerm",
 		run: func(s *shard) string {
 			slow := s.mustAdmit(s.txn(1, 70).put("x", "1"))
 			s.beginTerm(2, 50)
@@ -264,7 +265,7 @@ func primaryRules() []ruleTest {
 		},
 		with: "refused: other lead, at 80 x was - and is -", without: "committed, at 80 x was - and is 1",
 	}, {
-		rule: RuleFloor, name: "at or below the floor of a new primary",
+		rule: "history.RuleFloor", name: "at or below the floor of a new primary",
 		run: func(s *shard) string {
 			s.primary.RecordSnapshotRead([]string{"x"}, 60) // in the memory of a primary that has failed
 			before := s.valueAt("x", 60)
@@ -289,14 +290,14 @@ func (s *shard) snapshotAgainst(writer *txnBuilder, before string, ts txn.Timest
 
 func attemptRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleRecordedVerdict, name: "a duplicate gets the same verdict as the original",
+		rule: "history.RuleRecordedVerdict", name: "a duplicate gets the same verdict as the original",
 		run: func(s *shard) string {
 			t := s.txn(1, 10).readByVersion("x").put("x", "1")
 			return describe(s.onePhase(t)) + ", then " + describe(s.onePhase(t))
 		},
 		with: "committed, then committed", without: "committed, then rejected: read by later",
 	}, {
-		rule: RuleSuperseded, name: "a late copy of an older attempt",
+		rule: "history.RuleSuperseded", name: "a late copy of an older attempt",
 		run: func(s *shard) string {
 			first := s.txn(1, 10, 1, 2).put("x", "1")
 			s.prepare(first.nextAttempt(20))
@@ -304,7 +305,7 @@ func attemptRules() []ruleTest {
 		},
 		with: "aborted: superseded, on the line: 2@20", without: "prepared, on the line: 1@10",
 	}, {
-		rule: RuleRemoveOlderAttempt, name: "attempt 2 against attempt 1 of itself", formats: onlyFormat1(),
+		rule: "history.RuleRemoveOlderAttempt", name: "attempt 2 against attempt 1 of itself", formats: onlyFormat1(),
 		run: func(s *shard) string {
 			first := s.txn(1, 10, 1, 2).read("x").put("x", "1")
 			s.prepare(first)
@@ -312,7 +313,7 @@ func attemptRules() []ruleTest {
 		},
 		with: "prepared, on the line: 2@20", without: "rejected: conflict with prepared, on the line: 1@10",
 	}, {
-		rule: RuleOneCommit, name: "another attempt after the commit",
+		rule: "history.RuleOneCommit", name: "another attempt after the commit",
 		run: func(s *shard) string {
 			first := s.commit(s.txn(1, 10).put("x", "1"))
 			v := s.apply(CommitOnePhase(s.entry(first.nextAttempt(20).Transaction))).Verdict
@@ -320,14 +321,14 @@ func attemptRules() []ruleTest {
 		},
 		with: "refused: invariant, versions 1, broken 1", without: "committed, versions 2, broken 0",
 	}, {
-		rule: RuleTombstone, name: "a late copy after a fence",
+		rule: "history.RuleTombstone", name: "a late copy after a fence",
 		run: func(s *shard) string {
 			t := s.txn(1, 10, 1, 2).put("x", "1")
 			return describe(s.fence(t)) + ", then " + describe(s.prepare(t))
 		},
 		with: "aborted: fenced, then aborted: fenced", without: "aborted: fenced, then prepared",
 	}, {
-		rule: RuleCloseLater, name: "a later attempt after its outcome was reported",
+		rule: "history.RuleCloseLater", name: "a later attempt after its outcome was reported",
 		run: func(s *shard) string {
 			first := s.txn(1, 10, 1, 2).put("x", "1")
 			v := s.apply(Fence{Attempt: first.Attempt, EveryLater: true}).Verdict
@@ -349,7 +350,7 @@ func (s *shard) onLine() string {
 
 func recordRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleForgotten, name: "the outcome of a forgotten commit",
+		rule: "history.RuleForgotten", name: "the outcome of a forgotten commit",
 		run: func(s *shard) string {
 			t := s.commit(s.txn(1, 10).put("x", "1"))
 			s.advance(20, 0, 20)
@@ -357,14 +358,14 @@ func recordRules() []ruleTest {
 		},
 		with: "forgotten: forgotten, x is 1", without: "aborted: fenced, x is 1",
 	}, {
-		rule: RuleRememberCommit, name: "the outcome of a commit",
+		rule: "history.RuleRememberCommit", name: "the outcome of a commit",
 		run: func(s *shard) string {
 			t := s.commit(s.txn(1, 10).put("x", "1"))
 			return describe(s.fence(t)) + ", x is " + s.value("x")
 		},
 		with: "committed, x is 1", without: "aborted: fenced, x is 1",
 	}, {
-		rule: RuleEndKeepsCommit, name: "a late copy after EndTxn",
+		rule: "history.RuleEndKeepsCommit", name: "a late copy after EndTxn",
 		run: func(s *shard) string {
 			t := s.prepared(s.txn(1, 10, 1, 2).put("x", "1"))
 			s.commitTxn(t)
@@ -373,7 +374,7 @@ func recordRules() []ruleTest {
 		},
 		with: "committed, on the line: ", without: "prepared, on the line: 1@10",
 	}, {
-		rule: RuleCommitUntilEnd, name: "a commit below the horizon that not every participant has applied",
+		rule: "history.RuleCommitUntilEnd", name: "a commit below the horizon that not every participant has applied",
 		run: func(s *shard) string {
 			t := s.prepared(s.txn(1, 10, 1, 2).put("x", "1"))
 			s.commitTxn(t)
@@ -394,7 +395,7 @@ func horizonRules() []ruleTest {
 		return between(writer) + ", x is " + s.value("x")
 	}
 	return []ruleTest{{
-		rule: RuleThreshold, name: "a writer below the version horizon",
+		rule: "history.RuleThreshold", name: "a writer below the version horizon",
 		run: func(s *shard) string {
 			return deleted(s, func(writer *txnBuilder) string {
 				s.advance(20, 20, 0)
@@ -405,7 +406,7 @@ func horizonRules() []ruleTest {
 		},
 		with: "rejected: too old, x is -", without: "prepared, x is back from the dead",
 	}, {
-		rule: RuleCompactBelowPrepared, name: "compaction over a prepared writer",
+		rule: "history.RuleCompactBelowPrepared", name: "compaction over a prepared writer",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			writer := s.prepared(s.txn(3, 10, 1, 2).put("x", "back from the dead"))
@@ -416,7 +417,7 @@ func horizonRules() []ruleTest {
 		},
 		with: "horizon 9, x is -", without: "horizon 20, x is back from the dead",
 	}, {
-		rule: RuleCompactionKeepsInstalled, name: "compaction keeps the largest op-number", formats: onlyFormat1(),
+		rule: "history.RuleCompactionKeepsInstalled", name: "compaction keeps the largest op-number", formats: onlyFormat1(),
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 8).put("x", "1"))
 			reader := s.txn(3, 30).read("x").put("y", "x was 1")
@@ -430,7 +431,7 @@ func horizonRules() []ruleTest {
 
 func spanRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleSnapshotHorizon, name: "a snapshot below the version horizon",
+		rule: "history.RuleSnapshotHorizon", name: "a snapshot below the version horizon",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			s.commit(s.txn(2, 8).put("x", "2"))
@@ -440,9 +441,9 @@ func spanRules() []ruleTest {
 		},
 		with: "1, then " + ErrSnapshotTooOld.Error(), without: "1, then -",
 	}, {
-		rule: RuleAttemptSpan, name: "a later attempt of a transaction that a fence has closed",
+		rule: "history.RuleAttemptSpan", name: "a later attempt of a transaction that a fence has closed",
 		run: func(s *shard) string {
-			s = newShardInWith(s.t, s.Format(), Options{Shard: 1, SlotOf: slotOf, AttemptSpan: 20, Omit: s.options.Omit})
+			s = newShardInWith(s.t, s.Format(), omit.In(omit.From(&s.options), Options{Shard: 1, SlotOf: slotOf, AttemptSpan: 20}))
 			t := s.txn(1, 10).put("x", "1")
 			outcome := s.apply(Fence{Attempt: t.Attempt, EveryLater: true}).Verdict
 			s.advance(25, 0, 25)
@@ -451,7 +452,7 @@ func spanRules() []ruleTest {
 		},
 		with: "Outcome: aborted: fenced, attempt 2: aborted: fenced", without: "Outcome: aborted: fenced, attempt 2: committed",
 	}, {
-		rule: RuleHorizonsBelowThreshold, name: "a record horizon above the threshold",
+		rule: "history.RuleHorizonsBelowThreshold", name: "a record horizon above the threshold",
 		run: func(s *shard) string {
 			s.advance(10, 0, 30)
 			t := s.txn(1, 20).put("x", "1")
@@ -460,4 +461,10 @@ func spanRules() []ruleTest {
 		},
 		with: "committed, then committed, x is 1", without: "forgotten: forgotten, then forgotten: forgotten, x is -",
 	}}
+}
+
+// RulesAsPrinted returns the rules that a published report on an earlier system lacks. Its validation does not check
+// writes against later prepared readers, compares read timestamps with the read set, and keeps no record of commits.
+func RulesAsPrinted() []omit.Rule {
+	return []omit.Rule{"history.RulePreparedReader", "history.RuleReadTimestampOfWrites", "history.RuleRememberCommit"}
 }

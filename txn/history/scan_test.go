@@ -30,7 +30,7 @@ func (s *shard) scanned(ts txn.Timestamp) string {
 
 func scanRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleWritersOfRange, name: "a scan beside a prepared insert",
+		rule: "history.RuleWritersOfRange", name: "a scan beside a prepared insert",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("a", "1"))
 			writer := s.prepared(s.txn(2, 10, 1, 2).put("b", "2"))
@@ -40,7 +40,7 @@ func scanRules() []ruleTest {
 		},
 		with: "waits for @10, then ab", without: "a, then ab",
 	}, {
-		rule: RuleRangeReadTimestamp, name: "an insert below a scan",
+		rule: "history.RuleRangeReadTimestamp", name: "an insert below a scan",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("a", "1"))
 			before, slow := s.scanned(20), s.txn(2, 10).put("b", "2")
@@ -54,7 +54,7 @@ func scanRules() []ruleTest {
 		with: "refused: read by later, a, then a", without: "passed, a, then ab",
 	}, {
 		// The insert has a lower timestamp than the reader, and commits first.
-		rule: RuleRangeFingerprint, name: "an insert into what was scanned",
+		rule: "history.RuleRangeFingerprint", name: "an insert into what was scanned",
 		run: func(s *shard) string {
 			s.applyAdmitted(s.mustAdmit(s.txn(1, 5).put("a", "1")))
 			reader := s.txn(2, 20).scan(txn.Range{}).put("count", "1")
@@ -267,7 +267,7 @@ func TestScanBelowTheHorizon(t *testing.T) {
 	if !omit.Enabled {
 		return
 	}
-	s = newShard(t, RuleSnapshotHorizon)
+	s = newShard(t, "history.RuleSnapshotHorizon")
 	s.advance(50, 40, 30)
 	require.Empty(t, s.scanned(39))
 }
@@ -290,7 +290,7 @@ func readableRules() []ruleTest {
 		return fmt.Sprintf("%s, then %s", before, read())
 	}
 	return []ruleTest{{
-		rule: RuleResolved, name: "a read above what is resolved",
+		rule: "history.RuleResolved", name: "a read above what is resolved",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			s.advance(7, 0, 0)
@@ -302,7 +302,7 @@ func readableRules() []ruleTest {
 		with: "not here, then 2", without: "1, then 2",
 	}, {
 		// A replica knows that nothing up to 10 can be admitted any more, while T@8 is prepared, which commits later.
-		rule: RuleResolvedBelowPrepared, name: "a read above a prepared transaction",
+		rule: "history.RuleResolvedBelowPrepared", name: "a read above a prepared transaction",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			writer := s.prepared(s.txn(2, 8, 1, 2).put("x", "2"))
@@ -311,7 +311,7 @@ func readableRules() []ruleTest {
 		},
 		with: "not here, then 2", without: "1, then 2",
 	}, {
-		rule: RuleSnapshotHorizon, name: "a read by any replica below the version horizon",
+		rule: "history.RuleSnapshotHorizon", name: "a read by any replica below the version horizon",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			s.commit(s.txn(2, 15).put("x", "2"))
@@ -335,19 +335,19 @@ func (s *shard) commitPrefetchedScan(between func()) string {
 
 func prefetchedRangeRules() []ruleTest {
 	return []ruleTest{{
-		rule: rulePrefetchedRange, name: "an insert above a prefetched timestamp",
+		rule: "history.RulePrefetchedRange", name: "an insert above a prefetched timestamp",
 		run: func(s *shard) string {
 			return s.commitPrefetchedScan(func() { s.commit(s.txn(1, 30).put("c", "")) })
 		},
 		with: "refused: stale read", without: "passed",
 	}, {
-		rule: rulePrefetchedRangeWriters, name: "a prepared insert above a prefetched timestamp",
+		rule: "history.RulePrefetchedRangeWriters", name: "a prepared insert above a prefetched timestamp",
 		run: func(s *shard) string {
 			return s.commitPrefetchedScan(func() { s.prepared(s.txn(1, 30, 1, 2).put("c", "")) })
 		},
 		with: "refused: needs newer timestamp", without: "passed",
 	}, {
-		rule: rulePrefetchedRangeExpiry, name: "an expiry just above a prefetched timestamp",
+		rule: "history.RulePrefetchedRangeExpiry", name: "an expiry just above a prefetched timestamp",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 10).write(txn.WriteEntry{OID: "c", Kind: txn.Put, Lasts: 50}))
 			return s.commitPrefetchedScan(func() {})

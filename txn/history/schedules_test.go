@@ -21,7 +21,7 @@ func TestScheduleLaterReaderEarlierWriter(t *testing.T) {
 	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
 		run := func(t *testing.T, committed bool, omitted ...omit.Rule) (atA, atB txn.Verdict) {
 			a := newShardIn(t, format, omitted...)
-			b := newShardInWith(t, format, Options{Shard: 2, SlotOf: slotOf, Omit: omit.Of(omitted...)})
+			b := newShardInWith(t, format, omit.In(omit.Of(omitted...), Options{Shard: 2, SlotOf: slotOf}))
 			// T reaches B and is committed there, because its sender assumes that A agrees.
 			slowAtB := b.txn(1, 10, 1, 2).put("y", "T")
 			b.prepared(slowAtB)
@@ -289,7 +289,7 @@ func TestScheduleCopiesOfAPrepareTxn(t *testing.T) {
 		return
 	}
 	// Without the tombstone, the fence has no lasting effect.
-	b = newShardNamed(t, 2, RuleTombstone)
+	b = newShardNamed(t, 2, "history.RuleTombstone")
 	copy1 = b.txn(1, 10, 1, 2).put("y", "1")
 	require.Equal(t, "aborted: fenced", describe(b.fence(copy1)))
 	require.Equal(t, "prepared", describe(b.prepare(copy1)))
@@ -314,7 +314,7 @@ func TestScheduleTwoAttemptsCommit(t *testing.T) {
 		if !omit.Enabled {
 			return
 		}
-		a, v = run(t, RuleOneCommit)
+		a, v = run(t, "history.RuleOneCommit")
 		require.Equal(t, "prepared", describe(v))
 		require.Equal(t, 1, a.Counters().Prepared)
 	})

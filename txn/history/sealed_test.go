@@ -112,7 +112,7 @@ func (s *shard) sealAll() {
 func sealRules() []ruleTest {
 	fenceAll := func(s *shard, b *txnBuilder) { s.apply(Fence{Attempt: b.Attempt, EveryLater: true}) }
 	return []ruleTest{{
-		rule: RuleSealSettled, name: "a commit without its EndTxn in a run below the horizon",
+		rule: "history.RuleSealSettled", name: "a commit without its EndTxn in a run below the horizon",
 		run: func(s *shard) string {
 			t := s.prepared(s.txn(1, 10, 1, 2).put("x", "1"))
 			s.commitTxn(t)
@@ -124,7 +124,7 @@ func sealRules() []ruleTest {
 		},
 		with: "committed", without: "forgotten: forgotten",
 	}, {
-		rule: RuleSealUnchanged, name: "a fence while the run is being built",
+		rule: "history.RuleSealUnchanged", name: "a fence while the run is being built",
 		run: func(s *shard) string {
 			t := s.txn(1, 10).put("x", "1")
 			s.abortTxn(t)
@@ -138,7 +138,7 @@ func sealRules() []ruleTest {
 		},
 		with: "aborted: fenced", without: "committed",
 	}, {
-		rule: RuleReplaceSealed, name: "a commit after a sealed abort",
+		rule: "history.RuleReplaceSealed", name: "a commit after a sealed abort",
 		run: func(s *shard) string {
 			t := s.txn(1, 10).put("x", "1")
 			s.abortTxn(t)
@@ -151,7 +151,7 @@ func sealRules() []ruleTest {
 		},
 		with: "committed, x is 1", without: "aborted: fenced, x is 1",
 	}, {
-		rule: RuleCutAtHorizon, name: "a run that straddles the horizon",
+		rule: "history.RuleCutAtHorizon", name: "a run that straddles the horizon",
 		run: func(s *shard) string {
 			t := s.commit(s.txn(1, 10))
 			s.commit(s.txn(2, 30))
@@ -161,7 +161,7 @@ func sealRules() []ruleTest {
 		},
 		with: "forgotten: forgotten", without: "committed",
 	}, {
-		rule: RuleDecisionsMaxOfFormat, name: "more records than an older release keeps",
+		rule: "history.RuleDecisionsMaxOfFormat", name: "more records than an older release keeps",
 		formats: []uint32{formatFirst, FormatManyDecisions - 1},
 		run: func(s *shard) string {
 			s.recordLimits = recordLimits{before: 1, from: 2}

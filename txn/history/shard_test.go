@@ -45,7 +45,7 @@ func newShard(t testing.TB, omitted ...omit.Rule) *shard { return newShardNamed(
 
 func newShardNamed(t testing.TB, name txn.ShardID, omitted ...omit.Rule) *shard {
 	t.Helper()
-	return newShardWith(t, Options{Shard: name, SlotOf: slotOf, Omit: omit.Of(omitted...)})
+	return newShardWith(t, omit.In(omit.Of(omitted...), Options{Shard: name, SlotOf: slotOf}))
 }
 
 func newShardWith(t testing.TB, options Options) *shard {
@@ -56,7 +56,7 @@ func newShardWith(t testing.TB, options Options) *shard {
 // newShardIn returns a shard with the given log format.
 func newShardIn(t testing.TB, format uint32, omitted ...omit.Rule) *shard {
 	t.Helper()
-	return newShardInWith(t, format, Options{Shard: 1, SlotOf: slotOf, Omit: omit.Of(omitted...)})
+	return newShardInWith(t, format, omit.In(omit.Of(omitted...), Options{Shard: 1, SlotOf: slotOf}))
 }
 
 func newShardInWith(t testing.TB, format uint32, options Options) *shard {
@@ -66,7 +66,7 @@ func newShardInWith(t testing.TB, format uint32, options Options) *shard {
 	}
 	state, err := New(options)
 	require.NoError(t, err)
-	primary, err := NewPrimary(state, PrimaryOptions{Omit: options.Omit})
+	primary, err := NewPrimary(state, omit.In(omit.From(&options), PrimaryOptions{}))
 	require.NoError(t, err)
 	s := &shard{State: state, primary: primary, t: t}
 	s.apply(AssignSlots{MapVersion: 1, Shard: options.Shard, Slots: allSlots()})

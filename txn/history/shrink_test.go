@@ -55,7 +55,7 @@ func TestMemoryOfRemovedKeysIsFreed(t *testing.T) {
 }
 
 func TestMemoryOfSpilledKeysIsFreed(t *testing.T) {
-	s := newSpiller(t, 0, FormatSpill)
+	s := newSpiller(t, "", FormatSpill)
 	installKeys(s.State, 2*evictKeysMax, Version{TS: 1000, Kind: txn.Put}, everyKey)
 	installKeys(s.State, 2*evictKeysMax, Version{TS: 2000, Kind: txn.Delete}, func(i int) bool { return i >= 100 })
 	s.advance(3000, 3000, 0)

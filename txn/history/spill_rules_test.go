@@ -51,24 +51,24 @@ func (s *spiller) keepDeltaFile() {
 
 func spilledReadRules() []ruleTest {
 	return []ruleTest{
-		spillRule(RuleReadBase, "a read of a spilled key", "old", "-", func(s *spiller) string { return s.value("x") }),
-		spillRule(RuleScanBase, "a scan of a spilled key", "x", "", func(s *spiller) string { return s.scanned(20) }),
-		spillRule(RuleReadFrozenRows, "reads during a fold", "new xy", "old x", func(s *spiller) string {
+		spillRule("history.RuleReadBase", "a read of a spilled key", "old", "-", func(s *spiller) string { return s.value("x") }),
+		spillRule("history.RuleScanBase", "a scan of a spilled key", "x", "", func(s *spiller) string { return s.scanned(20) }),
+		spillRule("history.RuleReadFrozenRows", "reads during a fold", "new xy", "old x", func(s *spiller) string {
 			s.logged(s.txn(3, 25).put("y", "1"))
 			s.overwriteX()
 			s.Freeze()
 			return s.value("x") + " " + s.scanned(40)
 		}),
-		spillRule(RuleLoadForAtomicOp, "an append to a spilled key", "older", "er", func(s *spiller) string {
+		spillRule("history.RuleLoadForAtomicOp", "an append to a spilled key", "older", "er", func(s *spiller) string {
 			s.logged(s.txn(2, 30).atomicOp(txn.Append, "x", "er"))
 			return s.value("x")
 		}),
-		spillRule(RuleRowOfDelete, "a delete of a spilled key", "-", "old", func(s *spiller) string {
+		spillRule("history.RuleRowOfDelete", "a delete of a spilled key", "-", "old", func(s *spiller) string {
 			s.logged(s.txn(2, 30).del("x"))
 			s.fold(40)
 			return s.value("x")
 		}),
-		spillRule(RuleRowOfDrop, "a drop of a spilled key", "1 stored", "2 stored", func(s *spiller) string {
+		spillRule("history.RuleRowOfDrop", "a drop of a spilled key", "1 stored", "2 stored", func(s *spiller) string {
 			s.importM(1, 5)
 			s.fold(30)
 			for range 2 { // dropAll would not end without the rule
@@ -77,12 +77,12 @@ func spilledReadRules() []ruleTest {
 			s.fold(40)
 			return fmt.Sprint(len(s.storedKeys()), " stored")
 		}),
-		spillRule(RuleRowOfImport, "an import below the horizon", "equal", "different", func(s *spiller) string {
+		spillRule("history.RuleRowOfImport", "an import below the horizon", "equal", "different", func(s *spiller) string {
 			s.importM(1, 5)
 			s.fold(30)
 			return s.reopen(true)
 		}),
-		spillRule(RuleSnapshotHoldsView, "a hash during a fold", "true", "false", func(s *spiller) string {
+		spillRule("history.RuleSnapshotHoldsView", "a hash during a fold", "true", "false", func(s *spiller) string {
 			want := s.Hash()
 			snap := s.Snapshot()
 			s.overwriteX()
@@ -94,8 +94,8 @@ func spilledReadRules() []ruleTest {
 
 func foldRules() []ruleTest {
 	return []ruleTest{
-		spillRule(RuleFirstFoldWritesAll, "a first fold", "old", "-", func(s *spiller) string { return s.value("x") }),
-		spillRule(RuleThawOnlyFolded, "a freeze during a checkpoint", "new", "old", func(s *spiller) string {
+		spillRule("history.RuleFirstFoldWritesAll", "a first fold", "old", "-", func(s *spiller) string { return s.value("x") }),
+		spillRule("history.RuleThawOnlyFolded", "a freeze during a checkpoint", "new", "old", func(s *spiller) string {
 			snap := s.Snapshot()
 			s.overwriteX()
 			s.Freeze()
@@ -104,25 +104,25 @@ func foldRules() []ruleTest {
 			s.Checkpointed(snap)
 			return s.value("x")
 		}),
-		spillRule(RulePointOfFold, "a compaction after a freeze", "equal", "different", func(s *spiller) string {
+		spillRule("history.RulePointOfFold", "a compaction after a freeze", "equal", "different", func(s *spiller) string {
 			s.advance(25, 25, 0)
 			s.Freeze()
 			s.overwriteX()
 			return s.reopen(true)
 		}),
-		spillRule(RuleRewritePendingRows, "lost delta files", "equal", "different", func(s *spiller) string {
+		spillRule("history.RuleRewritePendingRows", "lost delta files", "equal", "different", func(s *spiller) string {
 			s.overwriteX()
 			s.checkpointNow()
 			s.checkpointNow() // the journal reaches back two checkpoints
 			s.files = nil
 			return s.reopen(true)
 		}),
-		spillRule(RuleUnspillRewrites, "a return to memory", "equal", "an error", func(s *spiller) string {
+		spillRule("history.RuleUnspillRewrites", "a return to memory", "equal", "an error", func(s *spiller) string {
 			s.keepDeltaFile()
 			require.Equal(s.t, "equal", s.reopen(false))
 			return s.reopen(false)
 		}),
-		spillRule(RuleDropOnlyOlderRow, "a key that has moved twice", "equal", "different", func(s *spiller) string {
+		spillRule("history.RuleDropOnlyOlderRow", "a key that has moved twice", "equal", "different", func(s *spiller) string {
 			s.importM(1, 100)
 			s.dropAll(1)
 			s.importM(2, 5)
@@ -130,9 +130,9 @@ func foldRules() []ruleTest {
 			return s.reopen(true)
 		}),
 		{
-			rule: RuleEvictAfterFirstFold, name: "a compaction before the first fold", with: "new", without: "-",
+			rule: "history.RuleEvictAfterFirstFold", name: "a compaction before the first fold", with: "new", without: "-",
 			run: func(options *shard) string {
-				s := newSpiller(options.t, options.options.Omit, FormatSpill)
+				s := newSpiller(options.t, omit.From(&options.options), FormatSpill)
 				s.spill()
 				s.overwriteX()
 				return s.value("x")
@@ -154,21 +154,21 @@ func spilledExpiryRules() []ruleTest {
 		return fmt.Sprint(len(strings.Fields(changes)))
 	}
 	return []ruleTest{
-		spillRule(RuleLazyExpiry, "an expired row", "equal", "different", func(s *spiller) string {
+		spillRule("history.RuleLazyExpiry", "an expired row", "equal", "different", func(s *spiller) string {
 			expiring(s)
 			s.advance(txn.TimestampAt(30), txn.TimestampAt(30), 0)
 			return s.reopen(false)
 		}),
-		spillRule(RuleExpiryIndex, "a watch of a spilled key", "1", "0", func(s *spiller) string {
+		spillRule("history.RuleExpiryIndex", "a watch of a spilled key", "1", "0", func(s *spiller) string {
 			expiring(s)
 			return expiries(s)
 		}),
-		spillRule(RuleCheckExpiryEntry, "a watch of a renewed key", "0", "1", func(s *spiller) string {
+		spillRule("history.RuleCheckExpiryEntry", "a watch of a renewed key", "0", "1", func(s *spiller) string {
 			expiring(s)
 			renew(s)
 			return expiries(s)
 		}),
-		spillRule(RuleReapOnlyExpired, "a fold after a renewal", "lasting", "-", func(s *spiller) string {
+		spillRule("history.RuleReapOnlyExpired", "a fold after a renewal", "lasting", "-", func(s *spiller) string {
 			expiring(s)
 			renew(s)
 			s.fold(txn.TimestampAt(15))
@@ -180,9 +180,9 @@ func spilledExpiryRules() []ruleTest {
 
 func spillFormatRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleUpgradeRewrites, name: "a compaction before an upgrade", with: "equal", without: "different",
+		rule: "history.RuleUpgradeRewrites", name: "a compaction before an upgrade", with: "equal", without: "different",
 		run: func(options *shard) string {
-			s := newSpiller(options.t, options.options.Omit, FormatMoves)
+			s := newSpiller(options.t, omit.From(&options.options), FormatMoves)
 			s.checkpointNow()
 			s.logged(s.txn(1, 20).put("x", "newer"))
 			s.logged(s.txn(2, 10).put("x", "older"))
@@ -191,7 +191,7 @@ func spillFormatRules() []ruleTest {
 			s.apply(BeginTerm{Number: 3, Format: FormatSpill})
 			return s.reopen(true)
 		},
-	}, spillRule(RulePutHidesInstalled, "a put above a later commit", "equal", "different", func(s *spiller) string {
+	}, spillRule("history.RulePutHidesInstalled", "a put above a later commit", "equal", "different", func(s *spiller) string {
 		s.logged(s.txn(2, 50).put("x", "newer"))
 		s.logged(s.txn(3, 30).put("x", "older"))
 		s.fold(40)

@@ -31,7 +31,7 @@ type spiller struct {
 // newSpiller returns a replica of a format that serves all keys but those that begin with "m".
 func newSpiller(t testing.TB, omitted omit.Set, format uint32) *spiller {
 	slot := func(oid string) uint16 { return uint16(strings.Count(oid[:1], "m")) }
-	s := &spiller{shard: movable(t, Options{Shard: 1, SlotOf: slot, Omit: omitted}, []uint16{0})}
+	s := &spiller{shard: movable(t, omit.In(omitted, Options{Shard: 1, SlotOf: slot}), []uint16{0})}
 	s.apply(BeginTerm{Number: 2, Format: format})
 	s.primary.StartServing(2)
 	s.primary.SetDisk(rows.DiskAvailable)
@@ -101,7 +101,7 @@ func (s *spiller) restart(keep bool) error {
 		state.Apply(state.Applied()+1, o)
 	}
 	s.State = state
-	s.primary, err = NewPrimary(state, PrimaryOptions{Omit: options.Omit})
+	s.primary, err = NewPrimary(state, omit.In(omit.From(&options), PrimaryOptions{}))
 	return err
 }
 
@@ -270,7 +270,7 @@ func (r *spillRun) step() {
 func compareSpilled(t testing.TB, seed uint64, compared map[string]int) string {
 	r := spillRun{
 		randomLog: &randomLog{Rand: rand.New(rand.NewPCG(seed, 2)), keys: 2 << (seed % 5), now: 100},
-		plain:     newSpiller(t, 0, FormatMoves).shard, disk: newSpiller(t, 0, FormatMoves), compared: compared,
+		plain:     newSpiller(t, "", FormatMoves).shard, disk: newSpiller(t, "", FormatMoves), compared: compared,
 	}
 	for i := 0; i < 1000 && r.difference == ""; i++ {
 		r.step()
@@ -294,7 +294,7 @@ func TestASpilledStateEqualsOneInMemory(t *testing.T) {
 func spillRules() []ruleTest {
 	tests := slices.Concat(spilledReadRules(), foldRules(), spilledExpiryRules(), spillFormatRules())
 	return append(tests, ruleTest{
-		rule: RuleStoreNotAhead, name: "a snapshot is written after a newer one",
+		rule: "history.RuleStoreNotAhead", name: "a snapshot is written after a newer one",
 		run: func(options *shard) string {
 			s := spilledWithKey(options)
 			old := s.Snapshot()
@@ -308,7 +308,7 @@ func spillRules() []ruleTest {
 
 // spilledWithKey returns a replica whose store has the key x. Reading the key "bad" fails.
 func spilledWithKey(options *shard) *spiller {
-	s := newSpiller(options.t, options.options.Omit, FormatSpill)
+	s := newSpiller(options.t, omit.From(&options.options), FormatSpill)
 	s.engine.BeforeRead = func(key string) error {
 		if key == rows.Data.Key("bad") {
 			return errors.New("bad block")
@@ -335,7 +335,7 @@ func (s *spiller) admission(b *txnBuilder) string {
 
 func spillLimitRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleReadErrorSticks, name: "a damaged block",
+		rule: "history.RuleReadErrorSticks", name: "a damaged block",
 		run: func(options *shard) string {
 			read, scanned := spilledWithKey(options), spilledWithKey(options)
 			read.Read("bad")
@@ -345,15 +345,15 @@ func spillLimitRules() []ruleTest {
 		},
 		with: "bad block bad block bad block", without: "<nil> <nil> <nil>",
 	}, {
-		rule: RuleSpillFormat, name: "a full shard of an older format",
+		rule: "history.RuleSpillFormat", name: "a full shard of an older format",
 		run: func(options *shard) string {
-			s := newSpiller(options.t, options.options.Omit, FormatMoves)
+			s := newSpiller(options.t, omit.From(&options.options), FormatMoves)
 			s.primary.SetMemoryMax(100)
 			return fmt.Sprint(s.admission(s.txn(1, 10).put("x", "1")), ", spills: ", s.primary.SpillStatus().SpillDue)
 		},
 		with: "refused: limit, spills: false", without: "slowed, spills: true",
 	}, {
-		rule: RuleSlowWriters, name: "writes at the memory limit",
+		rule: "history.RuleSlowWriters", name: "writes at the memory limit",
 		run: func(options *shard) string {
 			s := spilledWithKey(options)
 			s.primary.SetMemoryMax(1000)
@@ -367,7 +367,7 @@ func spillLimitRules() []ruleTest {
 		},
 		with: "[slowed admitted slowed admitted]", without: "[admitted admitted admitted admitted]",
 	}, {
-		rule: RuleFullDiskRefusesGrowth, name: "writes to a full disk",
+		rule: "history.RuleFullDiskRefusesGrowth", name: "writes to a full disk",
 		run: func(options *shard) string {
 			s := spilledWithKey(options)
 			s.primary.SetDiskRoom(rows.WriteLimits{Current: rows.DiskFull, Settled: rows.DiskFull})
@@ -378,7 +378,7 @@ func spillLimitRules() []ruleTest {
 		},
 		with: "[disk full admitted admitted]", without: "[admitted admitted admitted]",
 	}, {
-		rule: RuleFullDiskRefusesGrowth, name: "writes to an exhausted disk",
+		rule: "history.RuleFullDiskRefusesGrowth", name: "writes to an exhausted disk",
 		run: func(options *shard) string {
 			s := spilledWithKey(options)
 			s.primary.SetDiskRoom(rows.WriteLimits{Current: rows.DiskExhausted, Settled: rows.DiskExhausted})
@@ -392,7 +392,7 @@ func spillLimitRules() []ruleTest {
 }
 
 func TestSpilledKeysLeaveMemory(t *testing.T) {
-	s := newSpiller(t, 0, FormatSpill)
+	s := newSpiller(t, "", FormatSpill)
 	for i := 1; i <= evictKeysMax+1; i++ {
 		s.logged(s.txn(i, txn.Timestamp(10+i)).put(fmt.Sprint("k", i), "1"))
 	}
@@ -407,7 +407,7 @@ func TestSpilledKeysLeaveMemory(t *testing.T) {
 }
 
 func TestFoldsRemoveExpiredKeysAndReplacedIndexEntries(t *testing.T) {
-	s := newSpiller(t, 0, FormatSpill)
+	s := newSpiller(t, "", FormatSpill)
 	for i := 1; i <= 5; i++ {
 		at := txn.TimestampAt(uint64(i))
 		s.logged(s.txn(i, at).write(txn.WriteEntry{OID: "x", Kind: txn.Put, Lasts: 100}))
@@ -423,7 +423,7 @@ func TestFoldsRemoveExpiredKeysAndReplacedIndexEntries(t *testing.T) {
 }
 
 func TestAPageOfNamesReadsFewLargeValues(t *testing.T) {
-	s, large := newSpiller(t, 0, FormatSpill), strings.Repeat("x", txn.ValueBytesMax)
+	s, large := newSpiller(t, "", FormatSpill), strings.Repeat("x", txn.ValueBytesMax)
 	for i := 1; i <= 6; i++ {
 		s.logged(s.txn(i, txn.Timestamp(10+i)).put(fmt.Sprint("k", i), large))
 	}
@@ -435,7 +435,7 @@ func TestAPageOfNamesReadsFewLargeValues(t *testing.T) {
 
 func TestAPageReadsFewLargeValuesWhoseDeletesAreNotFolded(t *testing.T) {
 	const keys = 20
-	s, large := newSpiller(t, 0, FormatSpill), strings.Repeat("x", txn.ValueBytesMax)
+	s, large := newSpiller(t, "", FormatSpill), strings.Repeat("x", txn.ValueBytesMax)
 	deletes := s.txn(keys+1, 50)
 	for i := range keys {
 		s.logged(s.txn(i+1, txn.Timestamp(10+i)).put(fmt.Sprint("k", i), large))
@@ -450,7 +450,7 @@ func TestAPageReadsFewLargeValuesWhoseDeletesAreNotFolded(t *testing.T) {
 }
 
 func TestAtomicOperationsLoadBoundedMemory(t *testing.T) {
-	s, large := newSpiller(t, 0, FormatSpill), strings.Repeat("x", txn.ValueBytesMax)
+	s, large := newSpiller(t, "", FormatSpill), strings.Repeat("x", txn.ValueBytesMax)
 	all := s.txn(9, 30)
 	for i := 1; i <= 4; i++ {
 		s.logged(s.txn(i, txn.Timestamp(10+i)).put(fmt.Sprint("k", i), large))
@@ -472,7 +472,7 @@ func TestAtomicOperationsLoadBoundedMemory(t *testing.T) {
 
 func TestAWatchPagesThroughTheExpiriesOfOneTimestamp(t *testing.T) {
 	const keys = 3 * pageStepsMax
-	s, reads, expiry := newSpiller(t, 0, FormatSpill), 0, txn.TimestampAt(1000)
+	s, reads, expiry := newSpiller(t, "", FormatSpill), 0, txn.TimestampAt(1000)
 	s.engine.BeforeRead = func(string) error {
 		reads++
 		return nil

@@ -39,7 +39,7 @@ func (b *txnBuilder) writeMany(count int, w txn.WriteEntry) *txnBuilder {
 
 func largeTxnRules() []ruleTest {
 	return []ruleTest{{
-		rule: ruleSizeOfFormat, name: "a large transaction before the upgrade", formats: []uint32{FormatLineage},
+		rule: "history.RuleSizeOfFormat", name: "a large transaction before the upgrade", formats: []uint32{FormatLineage},
 		run: func(s *shard) string {
 			verdict := s.onePhase(s.txn(1, 5).writeMany(txn.KeysMax, txn.WriteEntry{Kind: txn.Put}).read("x"))
 			return fmt.Sprint(verdict.Status, ": ", verdict.Exceeded)
@@ -47,7 +47,7 @@ func largeTxnRules() []ruleTest {
 		with:    "refused: txn: keys of a transaction before `viewline upgrade` is 10001, the limit is 10000",
 		without: "committed: <nil>",
 	}, {
-		rule: rulePauseIsRead, name: "an insert behind a paused validation",
+		rule: "history.RulePauseIsRead", name: "an insert behind a paused validation",
 		run: func(s *shard) (insert string) {
 			s.primary.walkStepsMax = 1
 			s.commit(s.txn(1, 5).put("b", "").put("c", ""))
@@ -58,7 +58,7 @@ func largeTxnRules() []ruleTest {
 		},
 		with: "refused: read by later, passed", without: "committed, passed",
 	}, {
-		rule: ruleWalkRestarts, name: "a lost write behind a paused validation",
+		rule: "history.RuleWalkRestarts", name: "a lost write behind a paused validation",
 		run: func(s *shard) string {
 			s.primary.walkStepsMax = 1
 			s.commit(s.txn(1, 5).put("b", ""))

@@ -107,9 +107,9 @@ func TestRandomHistoriesWithWatches(t *testing.T) {
 func TestRandomHistoriesWithWatchesCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string][]omit.Rule{
-		"read timestamps": {ruleWatchIsRead},
-		"in flight":       {ruleWatchAwaitsInFlight},
-		"earlier writers": {ruleWatchAwaitsEarlierWriters},
+		"read timestamps": {"history.RuleWatchIsRead"},
+		"in flight":       {"history.RuleWatchAwaitsInFlight"},
+		"earlier writers": {"history.RuleWatchAwaitsEarlierWriters"},
 		"barrier":         nil,
 	} {
 		t.Run(name, func(t *testing.T) {

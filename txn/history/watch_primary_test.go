@@ -20,7 +20,7 @@ func (s *shard) watchKey(key string, after, upTo txn.Timestamp) Changes {
 func watchReadRules() []ruleTest {
 	const milli = txn.Timestamp(1 << txn.CounterBits)
 	return []ruleTest{{
-		rule: ruleWatchIsRead, name: "a commit below a mark",
+		rule: "history.RuleWatchIsRead", name: "a commit below a mark",
 		run: func(s *shard) string {
 			s.watchKey("a", 1, 20)
 			s.commit(s.txn(1, 15).put("b", "1"))
@@ -28,7 +28,7 @@ func watchReadRules() []ruleTest {
 		},
 		with: "refused: read by later", without: "committed",
 	}, {
-		rule: ruleSplitPageIsRead, name: "a commit at the timestamp of a split page",
+		rule: "history.RuleSplitPageIsRead", name: "a commit at the timestamp of a split page",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, milli).putWithTTL("a", "1", 2).putWithTTL("b", "1", 2))
 			page, err := s.primary.Changes(Watch{After: milli, Ranges: []txn.Range{{}}, Bytes: 1, Split: true}, 9*milli)
@@ -38,7 +38,7 @@ func watchReadRules() []ruleTest {
 		},
 		with: "-, refused: read by later", without: "1, committed",
 	}, {
-		rule: ruleWatchAwaitsInFlight, name: "a mark above a write in flight",
+		rule: "history.RuleWatchAwaitsInFlight", name: "a mark above a write in flight",
 		run: func(s *shard) string {
 			s.prepared(s.txn(1, 18, 1, 2).put("a", "1"))
 			s.mustAdmit(s.txn(2, 15).put("a", "2").put("b", "2"))
@@ -48,7 +48,7 @@ func watchReadRules() []ruleTest {
 		},
 		with: "14 [a a b]", without: "17 [a]",
 	}, {
-		rule: ruleWatchObserves, name: "a read after a reported expiry",
+		rule: "history.RuleWatchObserves", name: "a read after a reported expiry",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, milli).putWithTTL("a", "1", 2))
 			require.Len(s.t, s.watchKey("a", milli, 9*milli).Found, 1)

@@ -33,7 +33,7 @@ func watchRules() []ruleTest {
 		return first + "| " + second
 	}
 	return []ruleTest{{
-		rule: RuleThreshold, name: "a commit below a watcher's resolved timestamp",
+		rule: "history.RuleThreshold", name: "a commit below a watcher's resolved timestamp",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 10).put("a", "1"))
 			s.advance(20, 0, 0)
@@ -41,7 +41,7 @@ func watchRules() []ruleTest {
 		},
 		with: "a@10 | -", without: "a@10 | 1",
 	}, {
-		rule: RuleClosed, name: "a commit below a proposed resolved timestamp",
+		rule: "history.RuleClosed", name: "a commit below a proposed resolved timestamp",
 		run: func(s *shard) string {
 			s.primary.CloseTimestamp(20)
 			slow := s.txn(2, 15).put("b", "1")
@@ -56,7 +56,7 @@ func watchRules() []ruleTest {
 		with: "refused: needs newer timestamp", without: "others read 1, then it is aborted: too old",
 	}, {
 		// The watcher receives the change at 20 and resumes there. Then T@15, which was prepared all along, commits.
-		rule: RuleResolvedBelowPrepared, name: "a watcher passes a prepared transaction",
+		rule: "history.RuleResolvedBelowPrepared", name: "a watcher passes a prepared transaction",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 10).put("a", "1"))
 			slow := s.prepared(s.txn(2, 15, 1, 2).put("b", "1"))
@@ -65,7 +65,7 @@ func watchRules() []ruleTest {
 		},
 		with: "a@10 | b@15 ", without: "a@10 | ",
 	}, {
-		rule: RuleWholeTransactions, name: "a page that ends within a transaction",
+		rule: "history.RuleWholeTransactions", name: "a page that ends within a transaction",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 10).put("a", "1").put("b", "1"))
 			s.commit(s.txn(2, 15).put("c", "1").put("d", "1"))
@@ -74,7 +74,7 @@ func watchRules() []ruleTest {
 		},
 		with: "a@10 b@10 | c@15 d@15 ", without: "a@10 | c@15 ",
 	}, {
-		rule: RuleSnapshotHorizon, name: "a watcher that was disconnected for too long",
+		rule: "history.RuleSnapshotHorizon", name: "a watcher that was disconnected for too long",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 10).put("a", "1"))
 			s.commit(s.txn(2, 15).put("a", "2"))
@@ -107,7 +107,7 @@ func earlierWriterRules() []ruleTest {
 		return before + "|" + next()
 	}
 	return []ruleTest{{
-		rule: ruleWatchAwaitsEarlierWriters, name: "a watched atomic operation above an undecided write",
+		rule: "history.RuleWatchAwaitsEarlierWriters", name: "a watched atomic operation above an undecided write",
 		run: func(s *shard) string {
 			writer := s.txn(1, milli, 1, 2).atomicOp(txn.Append, "k", "a")
 			s.applyAdmitted(s.mustAdmit(writer))
@@ -116,7 +116,7 @@ func earlierWriterRules() []ruleTest {
 		},
 		with: "|ab@3", without: "b@3|",
 	}, {
-		rule: ruleWatchAwaitsEarlierWriters, name: "the expiry of an undecided write at the start of a watch",
+		rule: "history.RuleWatchAwaitsEarlierWriters", name: "the expiry of an undecided write at the start of a watch",
 		run: func(s *shard) string {
 			writer := s.txn(1, milli, 1, 2).putWithTTL("k", "a", 4)
 			s.applyAdmitted(s.mustAdmit(writer))
@@ -124,7 +124,7 @@ func earlierWriterRules() []ruleTest {
 		},
 		with: "|-@5", without: "|",
 	}, {
-		rule: ruleWatchAwaitsEarlierWriters, name: "a watched expiry that an undecided write cancels",
+		rule: "history.RuleWatchAwaitsEarlierWriters", name: "a watched expiry that an undecided write cancels",
 		run: func(s *shard) string {
 			s.applyAdmitted(s.mustAdmit(s.txn(1, milli).putWithTTL("k", "a", 4)))
 			writer := s.txn(2, 2*milli, 1, 2).put("k", "b")

@@ -152,7 +152,7 @@ func (d *dyingClerk) begin(without omit.Set) {
 		parts[i] = commit.Part{Shard: number, Writes: []txn.WriteEntry{{OID: oid, Kind: txn.Put}}}
 	}
 	var err error
-	d.machine, err = commit.New(commit.Options{Omit: without}, txn.TxnID{Sequence: 2, Home: 1}, parts, 1)
+	d.machine, err = commit.New(omit.In(without, commit.Options{}), txn.TxnID{Sequence: 2, Home: 1}, parts, 1)
 	require.NoError(d.t, err)
 	d.alive = true
 	d.perform(d.machine.Start())
@@ -257,7 +257,7 @@ func (d *dyingClerk) inDoubt(without omit.Set) {
 					return true
 				}
 			}
-			machine, err := terminate.New(terminate.Options{Omit: without}, txn.ShardID(i+1), p.Txn.Attempt, p.Txn.Participants)
+			machine, err := terminate.New(omit.In(without, terminate.Options{}), txn.ShardID(i+1), p.Txn.Attempt, p.Txn.Participants)
 			require.NoError(d.t, err)
 			started := &terminator{machine: machine, shard: i, attempt: p.Txn.Attempt}
 			started.take(machine.Start())
@@ -403,7 +403,7 @@ func testTwoRounds(t *testing.T, format uint32, faultsMax int) {
 		{shards: 3, attempts: 1, faults: 4},
 	} {
 		g.format, g.faults = format, min(g.faults, faultsMax)
-		counts, problem := exploreSchedules(t, g, 0, 0)
+		counts, problem := exploreSchedules(t, g, "", "")
 		require.Empty(t, problem, "%+v", g)
 		t.Logf("%+v: %+v", g, counts)
 		require.NotZero(t, counts.committed)
@@ -419,12 +419,12 @@ func testTwoRounds(t *testing.T, format uint32, faultsMax int) {
 func TestAFailedClerkExposesEachMutant(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, without := range map[string]struct{ clerk, shard omit.Set }{
-		"every prepared, clerk":           {clerk: omit.Of(commit.RuleEveryPrepared)},
-		"aborted before the next attempt": {clerk: omit.Of(commit.RuleAbortedBeforeNext)},
-		"lost copy fenced":                {clerk: omit.Of(commit.RuleLostCopyFenced)},
-		"whole list":                      {clerk: omit.Of(commit.RuleAllParticipants)},
-		"every prepared, terminator":      {shard: omit.Of(terminate.RuleEveryPrepared)},
-		"committed everywhere":            {shard: omit.Of(terminate.RuleCommittedEverywhere)},
+		"every prepared, clerk":           {clerk: omit.Of("commit.RuleEveryPrepared")},
+		"aborted before the next attempt": {clerk: omit.Of("commit.RuleAbortedBeforeNext")},
+		"lost copy fenced":                {clerk: omit.Of("commit.RuleLostCopyFenced")},
+		"whole list":                      {clerk: omit.Of("commit.RuleAllParticipants")},
+		"every prepared, terminator":      {shard: omit.Of("terminate.RuleEveryPrepared")},
+		"committed everywhere":            {shard: omit.Of("terminate.RuleCommittedEverywhere")},
 	} {
 		g := scenario{format: history.FormatNewest, shards: 2, attempts: 2, faults: 3, failures: 1}
 		_, problem := exploreSchedules(t, g, without.clerk, without.shard)

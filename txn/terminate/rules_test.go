@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 )
 
 // TestEachRuleIsNeeded runs, for each rule, a script that a machine follows only with the rule.
@@ -17,39 +18,39 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		make   maker
 		script script
 	}{
-		{"every prepared", RuleEveryPrepared, terminator, script{
+		{"every prepared", "terminate.RuleEveryPrepared", terminator, script{
 			{"start", "Fence 1, Fence 2"},
 			{"prepared 1", ""},
 		}},
-		{"no timeout", RuleNoTimeout, terminator, script{
+		{"no timeout", "terminate.RuleNoTimeout", terminator, script{
 			{"start", "Fence 1, Fence 2"},
 			{"lost 2", "WantTimer 20"},
 			{"timer", "Fence 2"},
 			{"lost 2", "WantTimer 40"},
 		}},
-		{"forgotten not aborted", RuleForgottenNotAborted, outcome, script{
+		{"forgotten not aborted", "terminate.RuleForgottenNotAborted", outcome, script{
 			{"start", "Fence 1 and later"},
 			{"forgotten 1", "Answer forgotten, Done"},
 		}},
-		{"own asked after forgotten", RuleOwnFencedAfterForgotten, terminator, script{
+		{"own asked after forgotten", "terminate.RuleOwnFencedAfterForgotten", terminator, script{
 			{"start", "Fence 1, Fence 2"},
 			{"prepared 1", ""},
 			{"forgotten 2", "Fence 1"},
 			{"committed 1", "Answer committed, CommitTxn 2"},
 		}},
-		{"committed everywhere", RuleCommittedEverywhere, terminator, script{
+		{"committed everywhere", "terminate.RuleCommittedEverywhere", terminator, script{
 			{"start", "Fence 1, Fence 2"},
 			{"committed 2", "Answer committed, CommitTxn 1"},
 		}},
-		{"end when applied", RuleEndWhenApplied, terminator, script{
+		{"end when applied", "terminate.RuleEndWhenApplied", terminator, script{
 			{"start", "Fence 1, Fence 2"},
 			{"prepared 2", ""},
 			{"prepared 1", "Answer committed, CommitTxn 1, CommitTxn 2"},
 		}},
-		{"every later fenced", RuleEveryLaterFenced, outcome, script{
+		{"every later fenced", "terminate.RuleEveryLaterFenced", outcome, script{
 			{"start", "Fence 1 and later"},
 		}},
-		{"outcome asks all", RuleOutcomeFencesAll, outcome, script{
+		{"outcome asks all", "terminate.RuleOutcomeFencesAll", outcome, script{
 			{"start", "Fence 1 and later"},
 			{"home 1", "Fence 2"},
 			{"aborted 2", "Answer aborted, AbortTxn 1"},
@@ -59,11 +60,11 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			require.NoError(t, runScript(test.make(t, Options{}), test.script))
 			if omit.Enabled {
-				require.Error(t, runScript(test.make(t, Options{Omit: omit.Of(test.rule)}), test.script))
+				require.Error(t, runScript(test.make(t, omit.In(omit.Of(test.rule), Options{})), test.script))
 			}
 		})
 	}
-	for rule := range ruleCount {
-		require.True(t, covered[rule], "rule %d has no test", rule)
+	for _, rule := range rulefile.Names(t, ".") {
+		require.True(t, covered[rule], "rule %s has no test", rule)
 	}
 }

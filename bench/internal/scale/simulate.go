@@ -4,12 +4,13 @@ package scale
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/parts/wire"
 	"github.com/viewline/viewline/internal/verify/sim/virtual"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -70,8 +71,7 @@ func newSimulation(model costs, shape topology) *simulation {
 		s.spawn(h, func() error {
 			router, err := h.openRouter()
 			if err == nil {
-				var none omit.Set
-				s.clerks[i] = clerk.Over(router, clerk.Options{Coordinators: []string{address(0)}}, none, none)
+				s.clerks[i], _ = clerk.Dial(route.With(context.Background(), router), clerk.Options{Coordinators: []string{address(0)}}) // cannot fail
 			}
 			return err
 		})

@@ -90,7 +90,7 @@ func TestIncrementWithoutVerifyingItsBase(t *testing.T) {
 		_, err := Run(t.Context(), c, store, Options{})
 		require.NoError(t, err)
 		rollBack()
-		omit.Of(RuleVerifyBase).Apply(&options)
+		omit.Of("backup.RuleVerifyBase").Apply(&options)
 		_, err = Run(t.Context(), c, store, options)
 		require.NoError(t, err)
 		require.Equal(t, map[string]string{"a": "lost"}, stored(t, store))
@@ -116,7 +116,7 @@ func TestLossDuringABackup(t *testing.T) {
 		clustertest.Run(t, small(), func(t *testing.T, source *cluster.Cluster) {
 			c, store := clustertest.Clerk(t, source), newMemoryStore()
 			options := loseDuringACopy(t, source, c)
-			omit.Of(RuleVerifyAtEnd).Apply(&options)
+			omit.Of("backup.RuleVerifyAtEnd").Apply(&options)
 			_, err := Run(t.Context(), c, store, options)
 			require.NoError(t, err)
 			require.Contains(t, stored(t, store), account(0))
@@ -167,9 +167,9 @@ func TestWatchRecordsOnlyTheAnchoredHistory(t *testing.T) {
 		})
 		return keys
 	}
-	require.Equal(t, []string{"kept"}, watched(0))
+	require.Equal(t, []string{"kept"}, watched(""))
 	if omit.Enabled {
-		require.Contains(t, watched(omit.Of(RuleWatchAgain)), "lost")
+		require.Contains(t, watched(omit.Of("backup.RuleWatchAgain")), "lost")
 	}
 }
 

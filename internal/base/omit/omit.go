@@ -4,36 +4,67 @@
 // in through an overlay; see internal/testing/mutants.
 package omit
 
+import "strings"
+
 // Enabled reports whether this build contains the mutants.
 const Enabled = false
 
-// RulesMax is the number of rules that one package can have.
-const RulesMax = 255
+// Rule names a rule of a package's testdata/rules.txt, such as "history.RuleFloor".
+type Rule string
 
-// Rule identifies a rule within its package, which declares its rules in rules.go.
-type Rule uint8
+// Set holds disabled rules, separated by commas. The empty Set disables none.
+type Set string
 
-// Set holds up to eight disabled rules, one in each byte, as its number plus 1. The zero Set disables none.
-type Set uint64
-
-// Of returns the Set of the given rules.
+// Of returns the Set of the given rules. It panics if a name does not have the form of a Rule; a test of
+// internal/testing/mutants checks that each name of that form exists.
 func Of(rules ...Rule) Set {
-	var set Set
-	for _, rule := range rules {
-		if set>>56 != 0 {
-			panic("omit: more than eight rules in a Set")
+	names := make([]string, len(rules))
+	for i, rule := range rules {
+		if !strings.Contains(string(rule), ".Rule") {
+			panic("omit: " + rule + " is not the name of a rule")
 		}
-		set = set<<8 | Set(rule+1)
+		names[i] = string(rule)
 	}
-	return set
+	return Set(strings.Join(names, ","))
 }
 
 // mutant is a value whose type has mutants.
 type mutant interface{ SetOmitted(Set) }
 
-// Apply disables rules in a value whose options have no Set. The overlay gives such a value the method SetOmitted.
+// Apply disables rules in a value, to which the overlay must give the method SetOmitted.
 func (s Set) Apply(value any) {
 	if Enabled {
 		value.(mutant).SetOmitted(s)
 	}
+}
+
+// In returns a value in which the rules are disabled. A pointer's target is changed; any other value is copied.
+func In[T any](rules Set, value T) T {
+	if Enabled {
+		if pointer, ok := any(value).(mutant); ok {
+			pointer.SetOmitted(rules)
+		} else {
+			rules.Apply(&value)
+		}
+	}
+	return value
+}
+
+// InEach disables the rules in each value of a slice, and returns the slice.
+func InEach[T any](rules Set, values []T) []T {
+	for i := range values {
+		values[i] = In(rules, values[i])
+	}
+	return values
+}
+
+// holder is a value from which tests copy the disabled rules.
+type holder interface{ Omitted() Set }
+
+// From returns the disabled rules of a value, to which the overlay must give the method Omitted.
+func From(value any) Set {
+	if Enabled {
+		return value.(holder).Omitted()
+	}
+	return ""
 }

@@ -237,7 +237,7 @@ func (f *ForcePlan) choose() error {
 	for i, member := range f.initialMembers {
 		first[i] = member.Replica
 	}
-	plan := force.NewPlan(force.FirstMembers(first, config.WitnessOf(f.initialMembers)), found, 0)
+	plan := force.NewPlan(force.FirstMembers(first, config.WitnessOf(f.initialMembers)), found)
 	f.plan, f.Epoch, f.Members = plan, uint64(plan.Members.Epoch), len(plan.Members.Members)
 	f.Needed, f.View, f.Op, f.Known = plan.Needed, uint64(plan.View), uint64(plan.Op), uint64(plan.Known)
 	ordered := make([]ForcedReplica, len(f.Replicas))

@@ -130,7 +130,7 @@ func (r *Reconciler) Apply(response *pb.HeartbeatResponse) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	replicas := r.inventory()
-	for _, task := range plan.NewInventory(plan.Options{}).Tasks(replicas, wire.Each(response.GetAssignments(), wire.ParseAssignment)) {
+	for _, task := range plan.NewInventory().Tasks(replicas, wire.Each(response.GetAssignments(), wire.ParseAssignment)) {
 		if task.Retired {
 			r.startJob(task.Group, func(context.Context) error { return r.delete(task) })
 		} else {

@@ -37,7 +37,7 @@ func TestAWithdrawnCoordinatorRefusesItsOwnNode(t *testing.T) {
 	}
 	require.Equal(t, pb.Code_CODE_UNAVAILABLE, ask().GetError().GetCode())
 	if omit.Enabled {
-		omit.Of(ruleLocalChecksHost).Apply(srv)
+		omit.Of("rpc.RuleLocalChecksHost").Apply(srv)
 		require.Nil(t, ask())
 	}
 }

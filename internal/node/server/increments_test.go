@@ -406,7 +406,7 @@ func TestIncrementsAcrossLosses(t *testing.T) {
 	require.NoError(t, err)
 	counts := map[string]int{}
 	for seed := range seeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { require.NoError(t, playIncrements(t, seed, 0, counts)) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { require.NoError(t, playIncrements(t, seed, "", counts)) })
 	}
 	t.Log(counts)
 }
@@ -414,7 +414,7 @@ func TestIncrementsAcrossLosses(t *testing.T) {
 func TestIncrementsNeedTheHistoryOfTheirBase(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for seed := range uint64(40) {
-		if wrong := playIncrements(t, seed, omit.Of(backup.RuleVerifyBase), map[string]int{}); wrong != nil {
+		if wrong := playIncrements(t, seed, omit.Of("backup.RuleVerifyBase"), map[string]int{}); wrong != nil {
 			t.Logf("seed %d: %v", seed, wrong)
 			return
 		}

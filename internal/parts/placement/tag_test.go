@@ -38,9 +38,9 @@ func TestPinsOverrideTags(t *testing.T) {
 
 // TestBetweenHasTheSlotOfEveryTaggedKey: a scan that omitted a key's slot would miss the key.
 func TestBetweenHasTheSlotOfEveryTaggedKey(t *testing.T) {
-	require.NoError(t, compareSlotsOfRanges(t, 0))
+	require.NoError(t, compareSlotsOfRanges(t, ""))
 	if omit.Enabled {
-		require.Error(t, compareSlotsOfRanges(t, omit.Of(placement.RuleRangeTag)))
+		require.Error(t, compareSlotsOfRanges(t, omit.Of("placement.RuleRangeTag")))
 	}
 }
 

@@ -19,7 +19,7 @@ func TestShardsThatCanSpillArePlacedByDiskSpace(t *testing.T) {
 		"spilled while loading":      {dataMiB: 1000, oldMiB: 900, freeMiB: 20_000},
 		"too many recent data":       {dataMiB: 1000, oldMiB: 899, freeMiB: 20_000, blocked: "and needs 101 MiB"},
 	} {
-		w := grownWorld(Options{}, 2, "b", "c")
+		w := grownWorld("", 2, "b", "c")
 		for _, g := range []*modelGroup{w.groups[1], w.groups[2]} {
 			g.CanSpill, g.DataBytes, g.TableBytes = true, c.dataMiB<<20, c.tableMiB<<20
 			g.SpillableBytes = c.oldMiB << 20
@@ -39,7 +39,7 @@ func TestShardsThatCanSpillArePlacedByDiskSpace(t *testing.T) {
 
 // An upgrade checks only replicas, so a spare node can be left with an older release.
 func TestABlockedRepairNamesANodeWithAnOlderRelease(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	spare := w.addNode("d")
 	w.run(1)
 	format := spare.ShardFormat + 1

@@ -64,7 +64,7 @@ type observation struct {
 }
 
 // New returns the Planner of a new term.
-func New(Options) *Planner {
+func New() *Planner {
 	return &Planner{nodes: map[roster.NodeID]*observation{}, pinnedUntil: map[uint32]uint64{}, views: map[uint32]view{}}
 }
 

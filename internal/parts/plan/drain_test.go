@@ -11,7 +11,7 @@ import (
 
 func TestSeveralNodesDrainTogetherOrNotAtAll(t *testing.T) {
 	const six = "n0:1,n1:1,n2:1,n3:1,n4:1,n5:1"
-	w := newWorld(Options{}, 1, 9)
+	w := newWorld("", 1, 9)
 	w.growTo(9, 1)
 	w.settle(t, false)
 	anyDraining := func() bool {

@@ -14,7 +14,7 @@ func rivalOf(w *world, n *modelNode) func() Response {
 }
 
 func TestACopyIsRefusedOnceItsOriginalIsHeardBesideIt(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	heartbeat := rivalOf(w, w.nodes[2])
 	w.newTerm()
 	require.Zero(t, heartbeat().Change.Nodes, "the new primary has not heard the original yet")
@@ -28,7 +28,7 @@ func TestACopyIsRefusedOnceItsOriginalIsHeardBesideIt(t *testing.T) {
 }
 
 func TestAStoppedNodeIsRegisteredAtItsNewAddress(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	heartbeat := rivalOf(w, w.nodes[2])
 	w.nodes[2].down = true
 	require.Zero(t, heartbeat().Change.Nodes)

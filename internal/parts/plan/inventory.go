@@ -6,7 +6,7 @@ import "github.com/viewline/viewline/internal/parts/roster"
 type Inventory struct{}
 
 // NewInventory returns an Inventory.
-func NewInventory(Options) Inventory { return Inventory{} }
+func NewInventory() Inventory { return Inventory{} }
 
 // Tasks returns the assignments that need work, at most one for each group: the node deletes a retired one, and creates
 // any other. replicas are as in the node's Report. The node must durably record a replica there before it opens it, and

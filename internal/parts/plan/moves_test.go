@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/roster"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
@@ -27,8 +28,8 @@ func (w *world) checkRefused(left Report) {
 
 // simulateMoves moves one node among a few addresses. Moves are interrupted at any point, while messages are delayed
 // and replaced primaries answer. The world checks that the current directory is never refused.
-func simulateMoves(options Options, seed uint64) *world {
-	w := newWorld(options, seed, 1)
+func simulateMoves(omitted omit.Set, seed uint64) *world {
+	w := newWorld(omitted, seed, 1)
 	w.addNode("b")
 	n := w.addNode("c")
 	w.run(20)
@@ -70,6 +71,6 @@ func simulateMoves(options Options, seed uint64) *world {
 func TestSimulatedMoves(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
 	for seed := range max(*seedCount, testutil.Size[uint64](50, 500)) {
-		require.NoError(t, simulateMoves(Options{}, seed).violation, "seed %d", seed)
+		require.NoError(t, simulateMoves("", seed).violation, "seed %d", seed)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/health"
 	"github.com/viewline/viewline/internal/parts/roster"
 	"github.com/viewline/viewline/internal/testing/testutil"
@@ -48,14 +49,14 @@ func (w *world) separate() *Replica {
 }
 
 // drawWorld returns a cluster of three nodes and two to five shards.
-func drawWorld(options Options, seed uint64) (*world, *rand.Rand) {
+func drawWorld(omitted omit.Set, seed uint64) (*world, *rand.Rand) {
 	random := rand.New(rand.NewPCG(seed, 2))
-	return grownWorld(options, 2+random.IntN(4), "b", "c"), random
+	return grownWorld(omitted, 2+random.IntN(4), "b", "c"), random
 }
 
 // hoverAboveHalf checks that a pair stays where it is while its shard's load hovers around two thirds.
-func hoverAboveHalf(options Options, seed uint64) *world {
-	w, random := drawWorld(options, seed)
+func hoverAboveHalf(omitted omit.Set, seed uint64) *world {
+	w, random := drawWorld(omitted, seed)
 	w.share(1, 70)
 	w.runTerms(400)
 	w.check(w.isPaired(1), "the primaries are apart")
@@ -69,8 +70,8 @@ func hoverAboveHalf(options Options, seed uint64) *world {
 }
 
 // alternate lets two shards on different nodes take turns at a share of the load, and checks that no primary moves.
-func alternate(options Options, seed uint64, percentMin, percentMax, secondsMax int) *world {
-	w, random := grownWorld(options, 2, "b", "c"), rand.New(rand.NewPCG(seed, 2))
+func alternate(omitted omit.Set, seed uint64, percentMin, percentMax, secondsMax int) *world {
+	w, random := grownWorld(omitted, 2, "b", "c"), rand.New(rand.NewPCG(seed, 2))
 	w.share(1, 50)
 	w.runTerms(400)
 	before := w.transfers
@@ -82,8 +83,8 @@ func alternate(options Options, seed uint64, percentMin, percentMax, secondsMax 
 	return w
 }
 
-func transferCoordinator(options Options) *world {
-	w := grownWorld(options, 1, "b", "c")
+func transferCoordinator(omitted omit.Set) *world {
+	w := grownWorld(omitted, 1, "b", "c")
 	w.check(w.isPaired(1), "the only shard is not beside the coordinator")
 	former := w.separate()
 	former.PrimaryChosen = true
@@ -97,9 +98,9 @@ func transferCoordinator(options Options) *world {
 
 func TestAVaryingLoadMovesNoPair(t *testing.T) {
 	for seed := range testutil.Size[uint64](2, 12) {
-		require.NoError(t, hoverAboveHalf(Options{}, seed).violation, "seed %d", seed)
-		require.NoError(t, alternate(Options{}, seed, 50, 62, 200).violation, "small shifts, seed %d", seed)
-		require.NoError(t, alternate(Options{}, seed, 70, 100, 50).violation, "short bursts, seed %d", seed)
+		require.NoError(t, hoverAboveHalf("", seed).violation, "seed %d", seed)
+		require.NoError(t, alternate("", seed, 50, 62, 200).violation, "small shifts, seed %d", seed)
+		require.NoError(t, alternate("", seed, 70, 100, 50).violation, "short bursts, seed %d", seed)
 	}
 }
 
@@ -109,7 +110,7 @@ func TestThePairFollowsTheLoad(t *testing.T) {
 	for seed := range testutil.Size[uint64](2, 12) {
 		random := rand.New(rand.NewPCG(seed, 3))
 		shards := 1 + random.IntN(5)
-		w := grownWorld(Options{}, shards, []string{"b", "c", "d", "e"}[:2+random.IntN(3)]...)
+		w := grownWorld("", shards, []string{"b", "c", "d", "e"}[:2+random.IntN(3)]...)
 		for range 3 {
 			shard, before := uint32(1+random.IntN(shards)), w.groups[0].View
 			w.share(shard, 70+random.IntN(30))
@@ -134,7 +135,7 @@ func TestHealthAndOperatorsComeBeforeThePair(t *testing.T) {
 			w.check(w.command(Command{Action: SetPolicy, Policy: roster.Policy{Mode: roster.Repair}}) == nil, "policy")
 		},
 	} {
-		w := grownWorld(Options{}, 1, "b", "c")
+		w := grownWorld("", 1, "b", "c")
 		obstruct(w, w.primaryNode(1))
 		w.separate()
 		view := w.groups[0].View

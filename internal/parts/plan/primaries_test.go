@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/base/omit"
 )
 
 func (w *world) primariesOn(n *modelNode) (count int) {
@@ -20,8 +22,8 @@ func fillDisk(_ *world, n *modelNode) {
 }
 
 // spareNode puts all primaries on one node, and impairs another. That must get none from balancing or from a drain.
-func spareNode(options Options, impair func(*world, *modelNode)) *world {
-	w := grownWorld(options, 5, "b", "c")
+func spareNode(omitted omit.Set, impair func(*world, *modelNode)) *world {
+	w := grownWorld(omitted, 5, "b", "c")
 	spared := w.backup()
 	impair(w, spared)
 	w.newTerm()
@@ -39,7 +41,7 @@ func spareNode(options Options, impair func(*world, *modelNode)) *world {
 }
 
 func TestThePrimaryOfASpilledShardNeedsTheHeadroom(t *testing.T) {
-	w := spareNode(Options{}, func(w *world, n *modelNode) {
+	w := spareNode("", func(w *world, n *modelNode) {
 		n.DiskBytes = 100 << 30
 		n.DiskFreeBytes = 9 << 30
 		for _, g := range w.groups {
@@ -50,7 +52,7 @@ func TestThePrimaryOfASpilledShardNeedsTheHeadroom(t *testing.T) {
 }
 
 func TestEquallySlowNodesShareThePrimaries(t *testing.T) {
-	w := grownWorld(Options{}, 5, "b", "c")
+	w := grownWorld("", 5, "b", "c")
 	idle := w.backup()
 	for _, n := range w.nodes {
 		n.ReadsSlowly = true
@@ -60,7 +62,7 @@ func TestEquallySlowNodesShareThePrimaries(t *testing.T) {
 }
 
 func TestChosenPrimariesMoveOnlyForADrain(t *testing.T) {
-	w := grownWorld(Options{}, 5, "b", "c")
+	w := grownWorld("", 5, "b", "c")
 	w.backup()
 	chosen := w.nodes[0]
 	for i := range chosen.Replicas {

@@ -92,7 +92,7 @@ func (w *world) settleEvenly(t *testing.T, zones int, failovers bool) (copies, w
 func TestEveryNodeGetsItsShareOfShards(t *testing.T) {
 	for _, size := range []struct{ nodes, shards int }{{6, 2}, {9, 3}, {9, 9}} {
 		for seed := range uint64(4) {
-			w, zones := newWorld(Options{}, seed, 1), 1+2*int(seed%2)
+			w, zones := newWorld("", seed, 1), 1+2*int(seed%2)
 			w.growTo(3, zones)
 			w.settle(t, false)
 			w.growTo(size.nodes, zones)
@@ -108,7 +108,7 @@ func TestGrowthEndsEvenAndWastesFewCopies(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
 	var copies, wasted int
 	for seed := range testutil.Size[uint64](22, 66) {
-		w, zones := newWorld(Options{}, seed, 1+int(seed%11)), 1+2*int(seed%2)
+		w, zones := newWorld("", seed, 1+int(seed%11)), 1+2*int(seed%2)
 		w.growTo(3+w.random.IntN(3), zones)
 		w.settle(t, false)
 		for phase := range 3 {
@@ -128,7 +128,7 @@ func TestGrowthEndsEvenAndWastesFewCopies(t *testing.T) {
 // inheritedWorld returns a cluster with the given nodes for each group, in the roster that release 1.1.0 would have.
 func inheritedWorld(t *testing.T, nodes int, holders ...[]int) *world {
 	t.Helper()
-	w := newWorld(Options{}, 1, len(holders)-1)
+	w := newWorld("", 1, len(holders)-1)
 	w.nodes[0].InitialPolicy.Mode = roster.Off
 	w.growTo(nodes, 1)
 	w.run(5)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/base/sys/diskspace"
 	"github.com/viewline/viewline/internal/parts/plan/balance"
 )
@@ -16,8 +17,8 @@ import (
 const modelDiskBytes = 100 << 30
 
 // filledWorld returns three nodes whose shards have some GiB in memory together. At 47, the disks are nearly full.
-func filledWorld(options Options, shards int, gib uint64) *world {
-	w := grownWorld(options, shards, "b", "c")
+func filledWorld(omitted omit.Set, shards int, gib uint64) *world {
+	w := grownWorld(omitted, shards, "b", "c")
 	for id := 1; id <= shards; id++ {
 		g := w.groups[uint32(id)]
 		g.DataBytes = gib << 30 / uint64(shards)
@@ -54,8 +55,8 @@ func (w *world) nextAutoStep() balance.Decision {
 	return balance.NewAuto(balance.Tuning{}, time.Unix(0, 0)).Next(c, time.Unix(3600, 0))
 }
 
-func growByOneNode(options Options) *world {
-	w := filledWorld(options, 1, 40)
+func growByOneNode(omitted omit.Set) *world {
+	w := filledWorld(omitted, 1, 40)
 	w.join(1)
 	step := w.nextAutoStep()
 	w.check(step.Blocked && strings.Contains(step.Detail, "add 2 more nodes"), "the step is %q", step.Detail)
@@ -63,8 +64,8 @@ func growByOneNode(options Options) *world {
 }
 
 // fitParts moves slots of 1 GiB, each of which needs 2.25 of the 14.7 GiB that the nodes have to spare.
-func fitParts(options Options) *world {
-	w := filledWorld(options, 2, 40)
+func fitParts(omitted omit.Set) *world {
+	w := filledWorld(omitted, 2, 40)
 	small := slices.Repeat([]float64{0.05}, 8)
 	for name, c := range map[string]struct {
 		shares  []float64
@@ -86,8 +87,8 @@ func fitParts(options Options) *world {
 }
 
 // balanceOntoASmallDisk adds a node that has room for two checkpoints of a shard, but not for any write after that.
-func balanceOntoASmallDisk(options Options) *world {
-	w := filledWorld(options, 2, 20)
+func balanceOntoASmallDisk(omitted omit.Set) *world {
+	w := filledWorld(omitted, 2, 20)
 	n := w.addNode("d")
 	n.DiskBytes = 21 << 30
 	n.DiskFreeBytes = n.DiskBytes
@@ -97,7 +98,7 @@ func balanceOntoASmallDisk(options Options) *world {
 }
 
 func TestOneNodeHelpsWhileTheDisksHaveRoom(t *testing.T) {
-	w := filledWorld(Options{}, 1, 33)
+	w := filledWorld("", 1, 33)
 	w.join(1)
 	step := w.nextAutoStep()
 	require.NotNil(t, step.Problem, step.Detail)
@@ -108,7 +109,7 @@ func TestTheNodesThatARefusalAsksForAreEnough(t *testing.T) {
 	refusals := 0
 	for shards := 1; shards <= 3; shards++ {
 		for added := 1; added <= 2; added++ {
-			w := filledWorld(Options{}, shards, 47)
+			w := filledWorld("", shards, 47)
 			w.join(added)
 			if _, advice, refused := strings.Cut(w.nextAutoStep().Detail, "or add "); refused {
 				refusals++

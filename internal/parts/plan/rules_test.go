@@ -11,19 +11,20 @@ import (
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/roster"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 )
 
 // checkNoTask checks that a node with one replica ignores outdated assignments.
-func checkNoTask(options Options, replica Replica, assignments ...roster.Assignment) *world {
-	w := newWorld(options, 1, 1)
-	tasks := NewInventory(options).Tasks([]Replica{replica}, assignments)
+func checkNoTask(omitted omit.Set, replica Replica, assignments ...roster.Assignment) *world {
+	w := newWorld(omitted, 1, 1)
+	tasks := omit.In(omitted, NewInventory()).Tasks([]Replica{replica}, assignments)
 	w.check(len(tasks) == 0, "the node has the tasks %+v", tasks)
 	return w
 }
 
 // checkNotRetired checks that replica 4 keeps its assignment, although its group does not report it as a member.
-func checkNotRetired(options Options, report GroupReport) *world {
-	w := newWorld(options, 1, 1)
+func checkNotRetired(omitted omit.Set, report GroupReport) *world {
+	w := newWorld(omitted, 1, 1)
 	r := &round{planner: w.primary.planner, hosts: []*host{{health: Dead}}}
 	r.cleanUp(&group{report: &report, assignments: []roster.Assignment{{Group: 1, Replica: 4}}})
 	w.check(len(r.plan.Change.Retire) == 0, "the replica is retired")
@@ -42,8 +43,8 @@ func (w *world) backup() *modelNode {
 }
 
 // noRepair checks that a fault, in a cluster of three nodes and a spare one, causes no assignment.
-func noRepair(options Options, fault func(w *world, n *modelNode)) *world {
-	w := spareWorld(options)
+func noRepair(omitted omit.Set, fault func(w *world, n *modelNode)) *world {
+	w := spareWorld(omitted)
 	before := w.assigned
 	fault(w, w.backup())
 	w.run(5)
@@ -52,8 +53,8 @@ func noRepair(options Options, fault func(w *world, n *modelNode)) *world {
 }
 
 // spareWorld returns three nodes with all replicas, and a fourth that gets some only for a repair or a drain.
-func spareWorld(options Options) *world {
-	w := grownWorld(options, 1, "b", "c")
+func spareWorld(omitted omit.Set) *world {
+	w := grownWorld(omitted, 1, "b", "c")
 	w.check(w.command(Command{Action: SetPolicy, Policy: roster.Policy{Mode: roster.Repair}}) == nil, "policy")
 	w.addNode("d")
 	w.run(5)
@@ -67,20 +68,20 @@ func (w *world) checkBlocked(cause, remedy string) {
 	}), "no step is blocked by %q: %+v", cause, w.primary.plan.Steps)
 }
 
-var scenarios = map[omit.Rule]func(Options) *world{
-	RuleCreateOnce: func(options Options) *world {
-		return checkNoTask(options, Replica{Group: 1, Replica: 2}, roster.Assignment{Group: 1, Replica: 2})
+var scenarios = map[omit.Rule]func(omit.Set) *world{
+	"plan.RuleCreateOnce": func(omitted omit.Set) *world {
+		return checkNoTask(omitted, Replica{Group: 1, Replica: 2}, roster.Assignment{Group: 1, Replica: 2})
 	},
-	RuleDeleteOnlyRetired: func(options Options) *world {
-		return checkNoTask(options, Replica{Group: 1, Replica: 2, Present: true})
+	"plan.RuleDeleteOnlyRetired": func(omitted omit.Set) *world {
+		return checkNoTask(omitted, Replica{Group: 1, Replica: 2, Present: true})
 	},
-	RuleRetireSpentID: func(options Options) *world {
-		return checkNotRetired(options, GroupReport{LargestReplica: 3, Settled: true})
+	"plan.RuleRetireSpentID": func(omitted omit.Set) *world {
+		return checkNotRetired(omitted, GroupReport{LargestReplica: 3, Settled: true})
 	},
-	RuleRetireSettled: func(options Options) *world { return checkNotRetired(options, GroupReport{LargestReplica: 5}) },
-	RuleOneReplicaPerNode: func(options Options) *world {
+	"plan.RuleRetireSettled": func(omitted omit.Set) *world { return checkNotRetired(omitted, GroupReport{LargestReplica: 5}) },
+	"plan.RuleOneReplicaPerNode": func(omitted omit.Set) *world {
 		// Two members are lost. A new node has the zone of one, but must replace the other, whose address it has.
-		w := grownWorld(options, 1, "b", "c", "d", "e")
+		w := grownWorld(omitted, 1, "b", "c", "d", "e")
 		w.setPolicy(roster.Policy{Replicas: 5})
 		w.run(50)
 		w.nodes[3].down = true
@@ -88,8 +89,8 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.run(100)
 		return w
 	},
-	RuleLeftBehindIsRefused: func(options Options) *world {
-		w := grownWorld(options, 1, "b", "c")
+	"plan.RuleLeftBehindIsRefused": func(omitted omit.Set) *world {
+		w := grownWorld(omitted, 1, "b", "c")
 		n := w.backup()
 		left := w.move(n, "x:1")
 		w.run(30)
@@ -98,8 +99,8 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.checkRefused(left)
 		return w
 	},
-	RuleOrderNamesEpoch: func(options Options) *world {
-		w := newWorld(options, 1, 1)
+	"plan.RuleOrderNamesEpoch": func(omitted omit.Set) *world {
+		w := newWorld(omitted, 1, 1)
 		for _, zone := range []string{"b", "c", "d", "e"} {
 			w.addNode(zone)
 		}
@@ -112,8 +113,8 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.execute(w.holder(late.Group, w.groups[late.Group].primary), late)
 		return w
 	},
-	RuleShrinkToHealthy: func(options Options) *world {
-		w := grownWorld(options, 1, "b", "c", "d", "e")
+	"plan.RuleShrinkToHealthy": func(omitted omit.Set) *world {
+		w := grownWorld(omitted, 1, "b", "c", "d", "e")
 		w.check(w.command(Command{Action: SetPolicy, Policy: roster.Policy{Replicas: 5}}) == nil, "policy")
 		w.run(50)
 		n := w.backup()
@@ -131,8 +132,8 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.checkConverged()
 		return w
 	},
-	RuleRemovedForGood: func(options Options) *world {
-		w := grownWorld(options, 1, "b", "c")
+	"plan.RuleRemovedForGood": func(omitted omit.Set) *world {
+		w := grownWorld(omitted, 1, "b", "c")
 		n := w.backup()
 		n.down = true
 		w.run(5)
@@ -142,14 +143,14 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.check(n.down, "a removed node goes on")
 		return w
 	},
-	RuleDisplaceSilent: func(options Options) *world {
-		return noRepair(options, func(w *world, n *modelNode) {
+	"plan.RuleDisplaceSilent": func(omitted omit.Set) *world {
+		return noRepair(omitted, func(w *world, n *modelNode) {
 			w.addNode("d").Address = n.Address
 			w.run(30)
 		})
 	},
-	RuleTimeoutGrows: func(options Options) *world {
-		return noRepair(options, func(w *world, n *modelNode) {
+	"plan.RuleTimeoutGrows": func(omitted omit.Set) *world {
+		return noRepair(omitted, func(w *world, n *modelNode) {
 			for range 20 { // a slow node
 				n.down = true
 				w.run(8)
@@ -159,29 +160,29 @@ var scenarios = map[omit.Rule]func(Options) *world{
 			w.check(w.suspicions > 0 && w.suspicions <= 2, "%d suspicions", w.suspicions)
 		})
 	},
-	RuleHeardIsAlive: func(options Options) *world {
-		return noRepair(options, func(w *world, n *modelNode) {
+	"plan.RuleHeardIsAlive": func(omitted omit.Set) *world {
+		return noRepair(omitted, func(w *world, n *modelNode) {
 			n.cut = true
 			w.run(60)
 		})
 	},
-	RuleHeldIsAlive: func(options Options) *world {
-		return noRepair(options, func(w *world, n *modelNode) {
+	"plan.RuleHeldIsAlive": func(omitted omit.Set) *world {
+		return noRepair(omitted, func(w *world, n *modelNode) {
 			w.check(w.command(Command{Action: Hold, Node: n.Address, HoldMillis: 100_000}) == nil, "hold")
 			n.down = true
 			w.run(60)
 		})
 	},
-	RulePauseIsNotSilence: func(options Options) *world {
-		return noRepair(options, func(w *world, n *modelNode) {
+	"plan.RulePauseIsNotSilence": func(omitted omit.Set) *world {
+		return noRepair(omitted, func(w *world, n *modelNode) {
 			n.down = true // it resumes a little after the others
 			w.tick(w.primary, 3600_000)
 			w.run(5)
 			n.down = false
 		})
 	},
-	RuleFreeMemory: func(options Options) *world {
-		w := grownWorld(options, 1, "b", "c")
+	"plan.RuleFreeMemory": func(omitted omit.Set) *world {
+		w := grownWorld(omitted, 1, "b", "c")
 		w.groups[1].DataBytes = 1000
 		small := w.addNode("d")
 		small.MemoryBytes, w.backup().down = 999, true
@@ -189,8 +190,8 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.check(replicaOf(small.Replicas, 0).Present && !replicaOf(small.Replicas, 1).Present, "a node that is too small has %+v", small.Replicas)
 		return w
 	},
-	RuleFreeDisk: func(options Options) *world {
-		w := grownWorld(options, 1, "b", "c")
+	"plan.RuleFreeDisk": func(omitted omit.Set) *world {
+		w := grownWorld(omitted, 1, "b", "c")
 		w.groups[1].DataBytes = 30 << 20
 		small := w.addNode("d")
 		small.DiskBytes, small.DiskFreeBytes, w.backup().down = 24<<20, 22<<20, true
@@ -199,8 +200,8 @@ var scenarios = map[omit.Rule]func(Options) *world{
 			"a small disk has %+v", small.Replicas)
 		return w
 	},
-	RuleRetireReplaced: func(options Options) *world {
-		w := spareWorld(options)
+	"plan.RuleRetireReplaced": func(omitted omit.Set) *world {
+		w := spareWorld(omitted)
 		drained, spare := w.backup(), w.nodes[3]
 		w.check(w.command(Command{Action: Drain, Node: drained.Address}) == nil, "drain")
 		for replicaOf(spare.Replicas, 1).Replica == 0 || !w.groups[1].has(replicaOf(spare.Replicas, 1).Replica) {
@@ -215,16 +216,16 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.checkConverged()
 		return w
 	},
-	RuleOwnProblemCounts: func(options Options) *world {
-		w := grownWorld(options, 1, "b", "c")
+	"plan.RuleOwnProblemCounts": func(omitted omit.Set) *world {
+		w := grownWorld(omitted, 1, "b", "c")
 		w.backup().Replicas[1].Problem = "is rejecting operations: the disk is full"
 		w.run(40)
 		w.check(w.command(Command{Action: Stop, Node: w.nodes[0].Address}) != nil, "the group needs both other nodes")
 		w.checkBlocked("the disk is full", "viewline nodes drain")
 		return w
 	},
-	RuleFailedIsLost: func(options Options) *world {
-		w := spareWorld(options)
+	"plan.RuleFailedIsLost": func(omitted omit.Set) *world {
+		w := spareWorld(omitted)
 		damaged := w.backup()
 		damaged.Replicas[1].Failed = true
 		w.run(5)
@@ -241,8 +242,8 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.checkConverged()
 		return w
 	},
-	RuleLearnerStalls: func(options Options) *world {
-		w := spareWorld(options)
+	"plan.RuleLearnerStalls": func(omitted omit.Set) *world {
+		w := spareWorld(omitted)
 		w.nodes[3].unreachable, w.backup().down = true, true
 		w.run(60)
 		w.checkBlocked("add a replica on "+w.nodes[3].Address, "viewline nodes remove "+w.nodes[3].Address)
@@ -251,8 +252,8 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.checkConverged()
 		return w
 	},
-	RuleTargetHasCopies: func(options Options) *world {
-		w := grownWorld(options, 1, "b", "c")
+	"plan.RuleTargetHasCopies": func(omitted omit.Set) *world {
+		w := grownWorld(omitted, 1, "b", "c")
 		lost := w.backup()
 		lost.down = true
 		w.run(5)
@@ -265,30 +266,30 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		w.check(len(w.primary.planner.Shards(w.cluster())) == 0, "three replicas may not")
 		return w
 	},
-	RuleDrainHasTargets: func(options Options) *world {
-		w := grownWorld(options, 3, "b", "c", "d")
+	"plan.RuleDrainHasTargets": func(omitted omit.Set) *world {
+		w := grownWorld(omitted, 3, "b", "c", "d")
 		w.check(w.command(Command{Action: Drain, Node: w.nodes[0].Address}) == nil, "the first drain is refused")
 		w.check(w.command(Command{Action: Drain, Node: w.nodes[1].Address}) != nil, "the second drain has no target")
 		w.run(60)
 		w.checkConverged()
 		return w
 	},
-	RulePairIsHeld:         func(options Options) *world { return hoverAboveHalf(options, 1) },
-	RulePairNeedsMostLoad:  func(options Options) *world { return alternate(options, 1, 50, 62, 200) },
-	RulePairWaits:          func(options Options) *world { return alternate(options, 1, 70, 100, 50) },
-	RuleChosenPrimaryStays: transferCoordinator,
-	RulePrimaryNeedsRoom:   func(options Options) *world { return spareNode(options, fillDisk) },
-	RulePrimaryReadsFast: func(options Options) *world {
-		return spareNode(options, func(_ *world, n *modelNode) { n.ReadsSlowly = true })
+	"plan.RulePairIsHeld":         func(omitted omit.Set) *world { return hoverAboveHalf(omitted, 1) },
+	"plan.RulePairNeedsMostLoad":  func(omitted omit.Set) *world { return alternate(omitted, 1, 50, 62, 200) },
+	"plan.RulePairWaits":          func(omitted omit.Set) *world { return alternate(omitted, 1, 70, 100, 50) },
+	"plan.RuleChosenPrimaryStays": transferCoordinator,
+	"plan.RulePrimaryNeedsRoom":   func(omitted omit.Set) *world { return spareNode(omitted, fillDisk) },
+	"plan.RulePrimaryReadsFast": func(omitted omit.Set) *world {
+		return spareNode(omitted, func(_ *world, n *modelNode) { n.ReadsSlowly = true })
 	},
-	RuleVacatedNodeStays: func(options Options) *world {
-		return spareNode(options, func(_ *world, n *modelNode) { n.Replicas[1].PrimaryChosen = true })
+	"plan.RuleVacatedNodeStays": func(omitted omit.Set) *world {
+		return spareNode(omitted, func(_ *world, n *modelNode) { n.Replicas[1].PrimaryChosen = true })
 	},
-	RuleGoalFitsRoom:        growByOneNode,
-	RulePartFitsRoom:        fitParts,
-	RuleBalanceLeavesMargin: balanceOntoASmallDisk,
-	RuleTransferGains: func(options Options) *world {
-		w := grownWorld(options, 5, "b", "c")
+	"plan.RuleGoalFitsRoom":        growByOneNode,
+	"plan.RulePartFitsRoom":        fitParts,
+	"plan.RuleBalanceLeavesMargin": balanceOntoASmallDisk,
+	"plan.RuleTransferGains": func(omitted omit.Set) *world {
+		w := grownWorld(omitted, 5, "b", "c")
 		w.groups[1].Load, w.groups[2].Load = 10_000, 10_000 // a single hot shard would be paired, and never move
 		w.run(400)
 		before := w.transfers
@@ -299,19 +300,19 @@ var scenarios = map[omit.Rule]func(Options) *world{
 }
 
 func TestEachRuleIsNeeded(t *testing.T) {
-	require.Len(t, scenarios, int(ruleCount))
-	for rule := range ruleCount {
+	require.Len(t, scenarios, len(rulefile.Names(t, ".")))
+	for _, rule := range rulefile.Names(t, ".") {
 		t.Run(fmt.Sprint(rule), func(t *testing.T) {
-			require.NoError(t, scenarios[rule](Options{}).violation)
+			require.NoError(t, scenarios[rule]("").violation)
 			if omit.Enabled {
-				require.Error(t, scenarios[rule](Options{Omit: omit.Of(rule)}).violation, "the scenario passes without the rule")
+				require.Error(t, scenarios[rule](omit.Of(rule)).violation, "the scenario passes without the rule")
 			}
 		})
 	}
 }
 
 func TestAPowerCutOfAllNodesStartsNoRepair(t *testing.T) {
-	require.NoError(t, noRepair(Options{}, func(w *world, late *modelNode) {
+	require.NoError(t, noRepair("", func(w *world, late *modelNode) {
 		w.now += 3600_000
 		w.newTerm()
 		late.down = true
@@ -321,7 +322,7 @@ func TestAPowerCutOfAllNodesStartsNoRepair(t *testing.T) {
 }
 
 func TestADeadNodeStaysDeadInTheNextTerm(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	n := w.backup()
 	health := func() Health {
 		node, _ := w.state.Roster().Node(n.Node)
@@ -339,11 +340,11 @@ func TestADeadNodeStaysDeadInTheNextTerm(t *testing.T) {
 }
 
 func TestASecondNodeGetsNothing(t *testing.T) {
-	require.Empty(t, grownWorld(Options{}, 4, "b").nodes[1].Replicas)
+	require.Empty(t, grownWorld("", 4, "b").nodes[1].Replicas)
 }
 
 func TestReplicasAndPrimariesAreSpreadEvenly(t *testing.T) {
-	w := grownWorld(Options{}, 29, "b", "c", "a", "b", "c")
+	w := grownWorld("", 29, "b", "c", "a", "b", "c")
 	w.checkConverged()
 	require.NoError(t, w.violation)
 	nodes, _ := w.primary.planner.Describe(w.cluster())
@@ -354,7 +355,7 @@ func TestReplicasAndPrimariesAreSpreadEvenly(t *testing.T) {
 }
 
 func TestADrainMovesPrimariesFirstAndTheCoordinatorLast(t *testing.T) {
-	w := newWorld(Options{}, 1, 2)
+	w := newWorld("", 1, 2)
 	w.addNode("b")
 	w.addNode("c")
 	w.run(20)
@@ -379,7 +380,7 @@ func TestADrainMovesPrimariesFirstAndTheCoordinatorLast(t *testing.T) {
 }
 
 func TestCommandsThatAreRefused(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	down := w.backup()
 	down.down = true
 	w.run(5)
@@ -400,7 +401,7 @@ func TestCommandsThatAreRefused(t *testing.T) {
 }
 
 func TestAnOlderReleaseAndACopiedDirectoryAreRefused(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	w.groups[1].Format = 9
 	w.run(2)
 	older, copied := w.addNode("d").Report, w.nodes[0].Report
@@ -410,7 +411,7 @@ func TestAnOlderReleaseAndACopiedDirectoryAreRefused(t *testing.T) {
 }
 
 func TestARepairPassesOverANodeThatCannotCreateReplicas(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	w.addNode("d").Problem = "read-only file system"
 	w.backup().down = true
 	w.run(60)
@@ -425,7 +426,7 @@ func TestARepairPassesOverANodeThatCannotCreateReplicas(t *testing.T) {
 }
 
 func TestAHealthyDrainBlocksNoStep(t *testing.T) {
-	w := spareWorld(Options{})
+	w := spareWorld("")
 	require.NoError(t, w.command(Command{Action: Drain, Node: w.nodes[0].Address}))
 	for range 40 {
 		w.step()
@@ -436,7 +437,7 @@ func TestAHealthyDrainBlocksNoStep(t *testing.T) {
 }
 
 func TestANodeIsNotDrainedWhileANewTermAwaitsItsReport(t *testing.T) {
-	w := spareWorld(Options{})
+	w := spareWorld("")
 	n := w.backup()
 	n.Problem = "slow"
 	require.NoError(t, w.command(Command{Action: Drain, Node: n.Address}))
@@ -447,7 +448,7 @@ func TestANodeIsNotDrainedWhileANewTermAwaitsItsReport(t *testing.T) {
 }
 
 func TestALearnerOnASuspectNodeHasAStep(t *testing.T) {
-	w := grownWorld(Options{}, 3, "b", "c")
+	w := grownWorld("", 3, "b", "c")
 	n := w.addNode("d")
 	n.unreachable = true
 	w.run(5)
@@ -458,7 +459,7 @@ func TestALearnerOnASuspectNodeHasAStep(t *testing.T) {
 }
 
 func TestANodeThatCannotDeleteItsFailedReplicasCanBeRemoved(t *testing.T) {
-	w := spareWorld(Options{})
+	w := spareWorld("")
 	n := w.backup()
 	n.Problem, n.Replicas[0].Failed, n.Replicas[1].Failed = "file too large", true, true
 	w.run(80)
@@ -470,7 +471,7 @@ func TestANodeThatCannotDeleteItsFailedReplicasCanBeRemoved(t *testing.T) {
 }
 
 func TestProblemsAndMissingReportsDoNotReleaseTheThrottle(t *testing.T) {
-	w := newWorld(Options{}, 1, 64)
+	w := newWorld("", 1, 64)
 	for _, zone := range []string{"b", "c"} { // a group needs both, so the throttle of either would hold it back
 		w.addNode(zone).Problem = "timeout"
 	}
@@ -484,7 +485,7 @@ func TestProblemsAndMissingReportsDoNotReleaseTheThrottle(t *testing.T) {
 }
 
 func TestALargeCopyGetsMoreTime(t *testing.T) {
-	w := spareWorld(Options{})
+	w := spareWorld("")
 	w.groups[1].DataBytes = 1 << 30
 	source := w.backup()
 	w.nodes[3].unreachable = true
@@ -506,7 +507,7 @@ func BenchmarkNext(b *testing.B) {
 	for i := range zones {
 		zones[i] = fmt.Sprint(i % 3)
 	}
-	w := grownWorld(Options{}, 256, zones...)
+	w := grownWorld("", 256, zones...)
 	for b.Loop() {
 		w.primary.planner.Next(w.cluster())
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestAutoShardsNeedEveryNodeAndYieldToThePlanner(t *testing.T) {
-	w := newWorld(Options{}, 1, 2)
+	w := newWorld("", 1, 2)
 	w.addNode("b")
 	last := w.addNode("c")
 	enable := func(mode roster.Mode) error {

@@ -40,7 +40,7 @@ func TestThePlanTheNodesAndARefusalNameASickNode(t *testing.T) {
 		"cannot reach the coordinator": func(n *modelNode) { n.cut = true },
 	} {
 		t.Run(cause, func(t *testing.T) {
-			w := grownWorld(Options{}, 1, "b", "c")
+			w := grownWorld("", 1, "b", "c")
 			n := w.backup()
 			fault(n)
 			w.run(6)
@@ -55,7 +55,7 @@ func TestThePlanTheNodesAndARefusalNameASickNode(t *testing.T) {
 }
 
 func TestACrashedNodeIsNotCalledCutOff(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	n := w.backup()
 	n.down = true
 	for range 8 {
@@ -69,7 +69,7 @@ func TestAMajorityOfHungOrFailedDisksHasLostNoData(t *testing.T) {
 		hungDisk:      (*modelNode).hang,
 		"has stopped": func(n *modelNode) { n.Replicas[1].Failed = true },
 	} {
-		w := grownWorld(Options{}, 1, "b", "c")
+		w := grownWorld("", 1, "b", "c")
 		fault(w.nodes[1])
 		fault(w.nodes[2])
 		w.run(60)
@@ -79,7 +79,7 @@ func TestAMajorityOfHungOrFailedDisksHasLostNoData(t *testing.T) {
 }
 
 func TestAMajorityOfDamagedReplicasNeedsARestore(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	for _, n := range w.nodes[1:] {
 		n.Replicas[1].Failed, n.Replicas[1].Damaged = true, true
 	}
@@ -89,7 +89,7 @@ func TestAMajorityOfDamagedReplicasNeedsARestore(t *testing.T) {
 }
 
 func TestAReplicaWhoseDiskStaysHungIsRebuilt(t *testing.T) {
-	w := spareWorld(Options{})
+	w := spareWorld("")
 	n := w.backup()
 	n.hang()
 	w.run(5)
@@ -100,7 +100,7 @@ func TestAReplicaWhoseDiskStaysHungIsRebuilt(t *testing.T) {
 }
 
 func TestThePlanNamesBothEndsOfABrokenLink(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	n := w.backup()
 	n.Replicas[1].Cause, n.Replicas[1].Problem = health.PrimaryUnheard, "has not heard from its primary for 6 s"
 	w.run(2)

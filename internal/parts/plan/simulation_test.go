@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/roster"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
@@ -27,7 +28,7 @@ func TestSimulation(t *testing.T) {
 	}
 	assigned := 0
 	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
-		w := simulate(Options{}, seed)
+		w := simulate("", seed)
 		require.NoError(t, w.violation, "replay with: go test ./internal/parts/plan -run TestSimulation -seed %d -seeds 1", seed)
 		assigned += w.assigned
 	}
@@ -35,9 +36,9 @@ func TestSimulation(t *testing.T) {
 }
 
 // simulate injects faults and commands for a while, then heals the cluster, and checks that it converges.
-func simulate(options Options, seed uint64) *world {
+func simulate(omitted omit.Set, seed uint64) *world {
 	zones := []string{"a", "b", "c"}
-	w := newWorld(options, seed, 1+int(seed%4))
+	w := newWorld(omitted, seed, 1+int(seed%4))
 	for i := range 2 + w.random.IntN(4) {
 		w.addNode(zones[(i+1)%3])
 	}
@@ -154,7 +155,7 @@ func (w *world) removeShard(id uint32) error {
 
 // Commands and clients find the members in the map, which learns of a change after the planner may have.
 func TestAGroupIsIncompleteUntilTheMapHasItsMembers(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	c := w.cluster()
 	_, incomplete := w.primary.planner.Describe(c)
 	require.Empty(t, incomplete)

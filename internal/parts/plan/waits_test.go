@@ -17,7 +17,7 @@ func (w *world) setPolicy(policy roster.Policy) {
 func (w *world) drain(n *modelNode) error { return w.command(Command{Action: Drain, Node: n.Address}) }
 
 func TestAWaitSaysThatThePlanIsOff(t *testing.T) {
-	w := spareWorld(Options{})
+	w := spareWorld("")
 	n := w.backup()
 	require.NoError(t, w.drain(n))
 	w.setPolicy(roster.Policy{Mode: roster.Off})
@@ -31,7 +31,7 @@ func TestAWaitSaysThatThePlanIsOff(t *testing.T) {
 }
 
 func TestALostReplicaLeavesItsMemoryToItsReplacement(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	n := w.backup()
 	w.groups[1].DataBytes, n.MemoryBytes, n.Replicas[1].Present = 600<<20, 1<<30, false
 	w.run(40)
@@ -41,7 +41,7 @@ func TestALostReplicaLeavesItsMemoryToItsReplacement(t *testing.T) {
 
 // Each shard has a learner on one node, and needs its second one on the node that the other shard's learner keeps busy.
 func TestGrowingGroupsDoNotWaitForEachOther(t *testing.T) {
-	w := grownWorld(Options{}, 2, "a", "a")
+	w := grownWorld("", 2, "a", "a")
 	w.setPolicy(roster.Policy{Mode: roster.Repair})
 	w.groups[1].DataBytes, w.groups[2].DataBytes = copyBytesMax, copyBytesMax
 	for range 6 {
@@ -68,7 +68,7 @@ func TestGrowingGroupsDoNotWaitForEachOther(t *testing.T) {
 }
 
 func TestALearnerOnAFullDiskNeedsARemoval(t *testing.T) {
-	w := spareWorld(Options{})
+	w := spareWorld("")
 	source, target := w.backup(), w.nodes[3]
 	target.unreachable = true
 	require.NoError(t, w.drain(source))
@@ -85,7 +85,7 @@ func TestALearnerOnAFullDiskNeedsARemoval(t *testing.T) {
 
 // learnerWorld returns a world whose fourth node has learners that cannot become members, and that nothing needs.
 func learnerWorld(t *testing.T) (w *world, target *modelNode) {
-	w = spareWorld(Options{})
+	w = spareWorld("")
 	source, target := w.backup(), w.nodes[3]
 	target.unreachable = true
 	require.NoError(t, w.drain(source))
@@ -145,7 +145,7 @@ func TestARepairPrefersANewReplicaToALearnerOnADrainingNode(t *testing.T) {
 
 // The only node that could take the replicas keeps its former ones until the node to be drained is healthy.
 func TestADrainDoesNotWaitForACopyThatIsKept(t *testing.T) {
-	w := spareWorld(Options{})
+	w := spareWorld("")
 	source, target := w.backup(), w.nodes[3]
 	require.NoError(t, w.drain(source))
 	for w.groups[1].LargestReplica < 4 {
@@ -160,7 +160,7 @@ func TestADrainDoesNotWaitForACopyThatIsKept(t *testing.T) {
 }
 
 func TestADamagedLearnerIsRebuilt(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	n := w.wipe(w.backup())
 	for len(n.Replicas) < 2 {
 		w.step()
@@ -173,7 +173,7 @@ func TestADamagedLearnerIsRebuilt(t *testing.T) {
 }
 
 func TestAGroupWithoutAPrimaryNamesAFullDisk(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	for _, n := range w.nodes {
 		n.DiskBytes, n.unreachable = 1<<30, true
 	}
@@ -187,7 +187,7 @@ func TestABlockedGrowthNamesOnlyTheNodeAtFault(t *testing.T) {
 		"is not created":   func(n *modelNode) { n.Problem = "read-only file system" },
 		"does not respond": func(n *modelNode) { n.unreachable = true },
 	} {
-		w := spareWorld(Options{})
+		w := spareWorld("")
 		sound, faulty := w.nodes[3], w.addNode("e")
 		fault(faulty)
 		w.run(5)
@@ -208,7 +208,7 @@ func TestABlockedGrowthNamesOnlyTheNodeAtFault(t *testing.T) {
 
 // Removing a node cannot restore a majority, and destroys a copy of the slots.
 func TestAShardWithoutAPrimaryIsNotToldToRemoveNodes(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c")
+	w := grownWorld("", 1, "b", "c")
 	w.groups[1].slow = true
 	w.run(20)
 	w.checkBlocked("no primary has reported", "start those")

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/parts/roster"
 )
@@ -18,7 +19,7 @@ const tickMillis = 1000
 
 // world runs the real Planner, Inventory and coordinator state against a model of nodes and groups.
 type world struct {
-	options Options
+	omitted omit.Set
 	random  *rand.Rand
 	now     uint64
 	state   *state.State
@@ -67,9 +68,9 @@ type modelGroup struct {
 }
 
 // newWorld returns a cluster of one node with all groups.
-func newWorld(options Options, seed uint64, shards int) *world {
+func newWorld(omitted omit.Set, seed uint64, shards int) *world {
 	w := &world{
-		options: options, random: rand.New(rand.NewPCG(seed, 1)), state: state.New(state.Options{}),
+		omitted: omitted, random: rand.New(rand.NewPCG(seed, 1)), state: state.New(),
 		groups: map[uint32]*modelGroup{}, created: map[[2]uint32]bool{},
 	}
 	first := w.addNode("a")
@@ -88,8 +89,8 @@ func newWorld(options Options, seed uint64, shards int) *world {
 }
 
 // grownWorld returns a settled cluster with a node in each of the zones after the first.
-func grownWorld(options Options, shards int, zones ...string) *world {
-	w := newWorld(options, 1, shards)
+func grownWorld(omitted omit.Set, shards int, zones ...string) *world {
+	w := newWorld(omitted, 1, shards)
 	for _, zone := range zones {
 		w.addNode(zone)
 	}
@@ -106,7 +107,7 @@ func (w *world) check(holds bool, format string, arguments ...any) {
 func (w *world) cluster() Cluster { return Cluster{Roster: w.state.Roster(), Map: w.state.Map()} }
 
 func (w *world) newTerm() {
-	w.primary, w.deposed = &term{planner: New(w.options), cluster: w.cluster(), plan: &Plan{}}, w.primary
+	w.primary, w.deposed = &term{planner: omit.In(w.omitted, New()), cluster: w.cluster(), plan: &Plan{}}, w.primary
 }
 
 func (w *world) addNode(zone string) *modelNode {
@@ -298,7 +299,7 @@ func (w *world) receive(n *modelNode, process uint64, response Response) {
 	if process == n.Process {
 		n.History = n.History.Confirm(n.Address, response.RosterVersion)
 	}
-	for _, task := range NewInventory(w.options).Tasks(n.Replicas, response.Assignments) {
+	for _, task := range omit.In(w.omitted, NewInventory()).Tasks(n.Replicas, response.Assignments) {
 		switch {
 		case n.Problem != "":
 		case task.Retired:

@@ -7,7 +7,7 @@ import (
 )
 
 func TestZonesThatGroupsDependOn(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "c", "a")
+	w := grownWorld("", 1, "b", "c", "a")
 	dependents := func() map[string]int { return w.primary.planner.ZoneDependents(w.cluster()) }
 	require.Equal(t, map[string]int{"a": 0, "b": 0, "c": 0}, dependents())
 
@@ -24,7 +24,7 @@ func TestZonesThatGroupsDependOn(t *testing.T) {
 }
 
 func TestDefaultZonesAreNotReported(t *testing.T) {
-	w := newWorld(Options{}, 1, 1)
+	w := newWorld("", 1, 1)
 	w.nodes[0].Zone = "n0"
 	w.addNode("::1").Address = "[::1]:7001"
 	w.run(5)
@@ -33,7 +33,7 @@ func TestDefaultZonesAreNotReported(t *testing.T) {
 }
 
 func TestANodeWithoutAZoneCountsInEveryZone(t *testing.T) {
-	w := grownWorld(Options{}, 1, "b", "n2")
+	w := grownWorld("", 1, "b", "n2")
 	require.False(t, IsExplicitZone(w.nodes[2].Address, w.nodes[2].Zone))
 	require.Equal(t, map[string]int{"a": 2, "b": 2}, w.primary.planner.ZoneDependents(w.cluster()))
 }

@@ -75,7 +75,7 @@ func (s laneStage) holds(q *request, now int64) bool {
 }
 
 func TestCommitIsHeldOnlyBehindOlderCommits(t *testing.T) {
-	s := newLaneStage(0)
+	s := newLaneStage("")
 	s.send(s.commit(20, 5), s.commit(30, 1))
 	assert.False(t, s.holds(s.commit(10, 9), 0))
 	assert.False(t, s.holds(s.commit(20, 4), 0))
@@ -89,15 +89,15 @@ func TestCommitIsHeldOnlyBehindOlderCommits(t *testing.T) {
 		s.send(readOfHot(10), readOfHot(20))
 		return s.holds(s.commit(30, 1), 0)
 	}
-	assert.False(t, isHeldBehindReads(0))
+	assert.False(t, isHeldBehindReads(""))
 	if omit.Enabled {
-		assert.True(t, isHeldBehindReads(omit.Of(RuleCommitsHaveOwnLanes)))
+		assert.True(t, isHeldBehindReads(omit.Of("route.RuleCommitsHaveOwnLanes")))
 	}
 }
 
 func TestCommitsThatArriveYoungestFirstLeaveHalfOfTheSlots(t *testing.T) {
 	const slots = 20
-	s := newLaneStage(0)
+	s := newLaneStage("")
 	fill := func() (sent []*request) {
 		for {
 			q := s.node.pick(s.group, slots, 0, 0)
@@ -135,12 +135,12 @@ func TestFlowOfALane(t *testing.T) {
 		held      bool
 		rule      omit.Set // reverses the result
 	}{
-		"flows":            {[]*pb.Response{passed}, 19, false, omit.Of(RuleFlowingLaneIsNotLimited)},
-		"has stopped":      {[]*pb.Response{passed}, 20, true, 0},
-		"awaits decisions": {[]*pb.Response{passed, awaited}, 10, true, 0},
-		"awaits a turn":    {[]*pb.Response{{QueuedMicros: 1}}, 10, true, 0},
-		"expires":          {[]*pb.Response{expired}, 10, true, 0},
-		"some wait":        {[]*pb.Response{awaited, passed}, 10, true, omit.Of(RuleWaitPrevails)},
+		"flows":            {[]*pb.Response{passed}, 19, false, omit.Of("route.RuleFlowingLaneIsNotLimited")},
+		"has stopped":      {[]*pb.Response{passed}, 20, true, ""},
+		"awaits decisions": {[]*pb.Response{passed, awaited}, 10, true, ""},
+		"awaits a turn":    {[]*pb.Response{{QueuedMicros: 1}}, 10, true, ""},
+		"expires":          {[]*pb.Response{expired}, 10, true, ""},
+		"some wait":        {[]*pb.Response{awaited, passed}, 10, true, omit.Of("route.RuleWaitPrevails")},
 	} {
 		isHeld := func(omitted omit.Set) bool {
 			s := newLaneStage(omitted)
@@ -151,8 +151,8 @@ func TestFlowOfALane(t *testing.T) {
 			}
 			return s.holds(s.commit(4, 1), c.now)
 		}
-		assert.Equal(t, c.held, isHeld(0), name)
-		if omit.Enabled && c.rule != 0 {
+		assert.Equal(t, c.held, isHeld(""), name)
+		if omit.Enabled && c.rule != "" {
 			assert.NotEqual(t, c.held, isHeld(c.rule), name)
 		}
 	}

@@ -289,11 +289,11 @@ func TestLaneRules(t *testing.T) {
 		g.others.push(read(0))
 		return g.pick(n, 2, 2, 0) == nil
 	}
-	require.False(t, holdsReadWithoutPriority(5, 0))
-	require.True(t, holdsReadWithoutPriority(0, 0))
+	require.False(t, holdsReadWithoutPriority(5, ""))
+	require.True(t, holdsReadWithoutPriority(0, ""))
 	if omit.Enabled {
-		require.True(t, holdsReadWithoutPriority(5, omit.Of(RuleLanes)))
-		require.False(t, holdsReadWithoutPriority(0, omit.Of(RuleLaneWithoutPriorityIsLimited)))
+		require.True(t, holdsReadWithoutPriority(5, omit.Of("route.RuleLanes")))
+		require.False(t, holdsReadWithoutPriority(0, omit.Of("route.RuleLaneWithoutPriorityIsLimited")))
 	}
 }
 

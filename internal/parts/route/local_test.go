@@ -84,7 +84,7 @@ func (s localScenario) play(t *testing.T, omitted omit.Set) (outcome localOutcom
 			defer cancel()
 			began := time.Now()
 			got, err := r.Timestamp(ctx)
-			require.True(t, err == nil || omitted != 0, "%v", err)
+			require.True(t, err == nil || omitted != "", "%v", err)
 			require.GreaterOrEqual(t, r.Bound(), got)
 			outcome.takes += time.Since(began)
 			return got
@@ -110,44 +110,44 @@ func localScenarios() map[string]localScenario {
 	return map[string]localScenario{
 		"the primary": {
 			address: "c1", response: issued,
-			want: localOutcome{fromLocal, 0, 1}, rules: []omit.Rule{route.RuleLocalFirst},
+			want: localOutcome{fromLocal, 0, 1}, rules: []omit.Rule{"route.RuleLocalFirst"},
 		},
 		"a backup is not used": {
 			address: "c3", response: redirect(5, "c2"),
-			want: localOutcome{fromC1, 0, 0}, rules: []omit.Rule{route.RuleLocalOnlyIfPrimary},
+			want: localOutcome{fromC1, 0, 0}, rules: []omit.Rule{"route.RuleLocalOnlyIfPrimary"},
 		},
 		"withdrawn or closed": {
 			address: "c1", response: unavailable,
-			want: localOutcome{fromC1, 0, 1}, rules: []omit.Rule{route.RuleRefusedLocalUsesNetwork},
+			want: localOutcome{fromC1, 0, 1}, rules: []omit.Rule{"route.RuleRefusedLocalUsesNetwork"},
 		},
 		"withdrawn and slow": {
 			address: "c1", response: unavailable, delay: slow,
-			want: localOutcome{fromC1, slow, 1}, rules: []omit.Rule{route.RulePollOnlyForOtherNodes},
+			want: localOutcome{fromC1, slow, 1}, rules: []omit.Rule{"route.RulePollOnlyForOtherNodes"},
 		},
 		"deposed": {
 			address: "c1", response: redirect(6, "c2"),
-			want: localOutcome{fromC2, 0, 1}, rules: []omit.Rule{route.RuleLocalRedirects},
+			want: localOutcome{fromC2, 0, 1}, rules: []omit.Rule{"route.RuleLocalRedirects"},
 		},
 		"hung": {
 			address: "c1", response: issued, hung: true, twice: true, want: localOutcome{fromC1, overdue, 1},
-			rules: []omit.Rule{route.RuleOverdueLocalUsesNetwork, route.RuleSkipHungLocal},
+			rules: []omit.Rule{"route.RuleOverdueLocalUsesNetwork", "route.RuleSkipHungLocal"},
 		},
 		"a hung backup of a slow primary": {
 			address: "c3", response: unavailable, hung: true, delay: slow,
-			want: localOutcome{fromC1, slow, 1}, rules: []omit.Rule{route.RuleOnePollAtATime},
+			want: localOutcome{fromC1, slow, 1}, rules: []omit.Rule{"route.RuleOnePollAtATime"},
 		},
 		"a backup of a slow primary": {
 			address: "c3", response: redirect(5, "c1"), delay: slow, twice: true,
 			want:  localOutcome{fromC1, 2 * slow, 2},
-			rules: []omit.Rule{route.RuleOverdueAllowsRoundTrips, route.RuleLocalRedirectIsNewer},
+			rules: []omit.Rule{"route.RuleOverdueAllowsRoundTrips", "route.RuleLocalRedirectIsNewer"},
 		},
 		"it has replaced a silent primary": {
 			address: "c3", response: issued, delay: silent, twice: true, want: localOutcome{fromLocal, overdue, 2},
-			rules: []omit.Rule{route.RulePollLocal, route.RuleLocalReplacesPrimary},
+			rules: []omit.Rule{"route.RulePollLocal", "route.RuleLocalReplacesPrimary"},
 		},
 		"it knows the successor of a silent primary": {
 			address: "c3", response: redirect(6, "c2"), delay: silent,
-			want: localOutcome{fromC2, overdue, 1}, rules: []omit.Rule{route.RulePollLocal, route.RuleLocalRedirects},
+			want: localOutcome{fromC2, overdue, 1}, rules: []omit.Rule{"route.RulePollLocal", "route.RuleLocalRedirects"},
 		},
 	}
 }
@@ -155,7 +155,7 @@ func localScenarios() map[string]localScenario {
 func TestLocalTimestamps(t *testing.T) {
 	for name, s := range localScenarios() {
 		t.Run(name, func(t *testing.T) {
-			require.Equal(t, s.want, s.play(t, 0))
+			require.Equal(t, s.want, s.play(t, ""))
 			if omit.Enabled {
 				for i, rule := range s.rules {
 					got := s.play(t, omit.Of(rule))

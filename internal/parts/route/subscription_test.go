@@ -49,12 +49,12 @@ func TestSubscriptionLeavesOnlyASilentNode(t *testing.T) {
 		updates, leaves bool
 		rule            omit.Rule
 	}{
-		"silent":                 {primary: "c1", leaves: true, rule: route.RuleSilenceEndsSubscription},
-		"another node is silent": {primary: "a", rule: route.RuleOtherSilenceKeepsSubscription},
-		"it still sends updates": {primary: "c1", updates: true, rule: route.RuleUpdateKeepsSubscription},
+		"silent":                 {primary: "c1", leaves: true, rule: "route.RuleSilenceEndsSubscription"},
+		"another node is silent": {primary: "a", rule: "route.RuleOtherSilenceKeepsSubscription"},
+		"it still sends updates": {primary: "c1", updates: true, rule: "route.RuleUpdateKeepsSubscription"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.Equal(t, c.leaves, leavesC1(t, c.primary, c.updates, 0))
+			require.Equal(t, c.leaves, leavesC1(t, c.primary, c.updates, ""))
 			if omit.Enabled {
 				require.Equal(t, !c.leaves, leavesC1(t, c.primary, c.updates, omit.Of(c.rule)))
 			}

@@ -5,7 +5,8 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -13,9 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestEveryRuleHasATestAndAComment fails if no test disables some rule, or if its comment does not state it.
-// The searches of the simulators do not count.
-func TestEveryRuleHasATestAndAComment(t *testing.T) {
+// TestEveryRuleHasATest fails if no test disables some rule. The searches of the simulators do not count.
+func TestEveryRuleHasATest(t *testing.T) {
 	module := os.DirFS("../../..")
 	packages, err := loadPackages(module)
 	require.NoError(t, err)
@@ -27,13 +27,34 @@ func TestEveryRuleHasATestAndAComment(t *testing.T) {
 		}
 		own := referencesOfTests(t, module, p.directory)
 		for _, r := range p.rules {
-			qualified := path.Base(p.directory) + ".Rule" + r.name
-			assert.True(t, own[r.constant] || own["ruleCount"] || own[qualified] || others[qualified],
-				"no test disables %s of %s", r.constant, p.directory)
-			assert.True(t, strings.HasPrefix(r.comment, r.constant+":"),
-				"the comment of %s in %s must start with its name and a colon", r.constant, p.directory)
+			literal := strconv.Quote(string(r.Name))
+			isTested := own[literal] || others[literal] || own["rulefile.Names"]
+			assert.True(t, isTested, "no test disables %s of %s", r.Constant, p.directory)
 		}
 	}
+}
+
+// TestTestsNameExistingRules fails if a test misspells a rule, or names one that has been deleted.
+func TestTestsNameExistingRules(t *testing.T) {
+	module := os.DirFS("../../..")
+	packages, err := loadPackages(module)
+	require.NoError(t, err)
+	exists := map[string]bool{"p.RuleA": true} // the example of this package's tests
+	for _, p := range packages {
+		for _, r := range p.rules {
+			exists[string(r.Name)] = true
+		}
+	}
+	literal := regexp.MustCompile(`"(\w+\.Rule\w*)"`)
+	require.NoError(t, walkPackages(module, func(directory string) error {
+		files, err := parseFiles(module, directory, true)
+		for _, file := range files {
+			for _, match := range literal.FindAllStringSubmatch(file.text, -1) {
+				assert.True(t, exists[match[1]], "%s: there is no rule %s", file.name, match[1])
+			}
+		}
+		return err
+	}))
 }
 
 // referencesOfTests returns the names that a package's tests or their helper functions refer to, for the tests that
@@ -65,11 +86,11 @@ func referencesOfTests(t *testing.T, module fs.FS, directory string) map[string]
 	return references
 }
 
-// identifiers lists the names in a node, both with and without their qualifiers.
+// identifiers lists the literals in a node, and its names both with and without their qualifiers.
 func identifiers(file *sourceFile, node ast.Node) (names []string) {
 	ast.Inspect(node, func(node ast.Node) bool {
 		switch node.(type) {
-		case *ast.Ident, *ast.SelectorExpr:
+		case *ast.Ident, *ast.SelectorExpr, *ast.BasicLit:
 			names = append(names, file.source(node))
 		}
 		return true

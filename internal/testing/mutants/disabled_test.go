@@ -3,11 +3,6 @@ package main
 import (
 	"flag"
 	"fmt"
-	"go/ast"
-	"go/constant"
-	"go/parser"
-	"go/token"
-	"go/types"
 	"os"
 	"strings"
 	"testing"
@@ -28,32 +23,11 @@ func TestEveryRuleWasDisabled(t *testing.T) {
 	packages, err := loadPackages(os.DirFS("../../.."))
 	require.NoError(t, err)
 	for _, p := range packages {
-		for _, file := range p.files {
-			for name, number := range ruleNumbers(t, file) {
-				record := fmt.Sprintf("rule %v github.com/viewline/viewline/%s.", number, p.directory)
-				if !strings.Contains(string(records), record) {
-					t.Errorf("%s of %s was never disabled", name, p.directory)
-				}
+		for _, r := range p.rules {
+			record := fmt.Sprintf("%s github.com/viewline/viewline/%s.", r.Name, p.directory)
+			if !strings.Contains(string(records), record) {
+				t.Errorf("%s of %s was never disabled", r.Constant, p.directory)
 			}
 		}
 	}
-}
-
-// ruleNumbers evaluates the rules that a file declares.
-func ruleNumbers(t *testing.T, file *sourceFile) map[string]constant.Value {
-	t.Helper()
-	rules := file.rules()
-	if len(rules) == 0 {
-		return nil
-	}
-	set := token.NewFileSet()
-	syntax, err := parser.ParseFile(set, file.name, strings.ReplaceAll(file.text, "omit.Rule", "uint8"), 0)
-	require.NoError(t, err)
-	config := types.Config{Error: func(error) {}} // the constants need neither imports nor other files
-	checked, _ := config.Check("", set, []*ast.File{syntax}, nil)
-	numbers := map[string]constant.Value{}
-	for _, r := range rules {
-		numbers[r.constant] = checked.Scope().Lookup(r.constant).(*types.Const).Val()
-	}
-	return numbers
 }

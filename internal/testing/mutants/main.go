@@ -7,8 +7,9 @@
 //
 // # Markers
 //
-// A package declares its rules as constants of type omit.Rule, in rules.go. A comment marks each statement that implements one, either at the end
-// of the statement's line or on the line above. The marker omits the prefix Rule, and may follow other text:
+// A package states its rules in testdata/rules.txt; see package rulefile. A comment marks each statement that
+// implements one, either at the end of the statement's line or on the line above. The marker omits the prefix Rule, and
+// may follow other text:
 //
 //	if m.First > r.log.last()+1 { // rule: NoGap
 //
@@ -34,10 +35,8 @@
 //   - "in newStore", "in Store.fold", "in Store": a declaration, which must contain the text once. Without "-"
 //     lines, the edit adds fields to a struct, or statements to the start of a function.
 //
-// The overlay also adds testdata/mutants.go to the package. It holds the omits methods and other code that only
-// mutants need.
-//
-// A package that must not export its rules, such as clerk, gives them the prefix rule. Each of them then needs an edit.
+// The overlay also adds a constant for each rule, and testdata/mutants.go, to the package. That file holds the omits
+// and SetOmitted methods, and other code that only mutants need.
 //
 // The command fails if an edit does not match exactly one place, if a marker names no rule, or if a rule has no
 // marker. `make mutants` ends with a test of this package, which fails if some rule was never disabled.

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 )
 
 // edit is one entry of testdata/mutants.txt.
@@ -58,22 +58,32 @@ func (p *sourcePackage) mutate(sources map[string]string) error {
 	if p.helpers != "" {
 		sources[path.Join(p.directory, "mutants.go")] = p.helpers
 	}
+	if len(p.rules) > 0 {
+		sources[path.Join(p.directory, "mutant_rules.go")] = p.constants()
+	}
 	return errors.Join(failures...)
+}
+
+// constants returns a file that declares the rules, so that the compiler checks their names in the mutants.
+func (p *sourcePackage) constants() string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "package %s\n\n", p.files[0].syntax.Name)
+	for _, r := range p.rules {
+		fmt.Fprintf(&text, "const %s = %q\n", r.Constant, r.Name)
+	}
+	return text.String()
 }
 
 // checkRules checks that the markers and the rules match.
 func (p *sourcePackage) checkRules() (failures []error) {
-	if len(p.rules) > omit.RulesMax {
-		failures = append(failures, fmt.Errorf("%s has %d rules; the limit is %d", p.directory, len(p.rules), omit.RulesMax))
-	}
 	for _, m := range p.markers {
-		if !slices.ContainsFunc(p.rules, func(r rule) bool { return r.name == m.rule }) {
+		if !slices.ContainsFunc(p.rules, func(r rulefile.Rule) bool { return r.Constant == "Rule"+m.rule }) {
 			failures = append(failures, fmt.Errorf("%s: there is no Rule%s", m.file.location(m.statement.Pos()), m.rule))
 		}
 	}
 	for _, r := range p.rules {
-		if !slices.ContainsFunc(p.markers, func(m *marker) bool { return m.rule == r.name }) {
-			failures = append(failures, fmt.Errorf("%s: Rule%s has no marker", p.directory, r.name))
+		if !slices.ContainsFunc(p.markers, func(m *marker) bool { return "Rule"+m.rule == r.Constant }) {
+			failures = append(failures, fmt.Errorf("%s: %s has no marker", p.directory, r.Constant))
 		}
 	}
 	return failures

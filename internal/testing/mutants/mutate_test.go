@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"go/format"
 	"os"
 	"path/filepath"
@@ -16,7 +15,7 @@ import (
 // example returns a module with one package, whose only rule is RuleA.
 func example(body, edits string) fstest.MapFS {
 	return fstest.MapFS{
-		"p/rules.go":             {Data: []byte("package p\nconst (\nRuleA omit.Rule = iota\nruleCount\n)\n")},
+		"p/testdata/rules.txt":   {Data: []byte("RuleA: a rule.\n")},
 		"p/p.go":                 {Data: []byte("package p\ntype T struct {\nx int\n}\nfunc (r *T) f() bool {\n" + body + "\n}\n")},
 		"p/testdata/mutants.txt": {Data: []byte(edits)},
 		"p/testdata/mutants.go":  {Data: []byte("package p\n")},
@@ -46,6 +45,7 @@ func TestMutate(t *testing.T) {
 			require.NoError(t, err)
 			require.Contains(t, strings.Join(strings.Fields(string(formatted)), " "), test.want)
 			require.Contains(t, sources, "p/mutants.go")
+			require.Contains(t, sources["p/mutant_rules.go"], `const RuleA = "p.RuleA"`)
 		})
 	}
 }
@@ -68,16 +68,6 @@ func TestMutateRejects(t *testing.T) {
 	}
 }
 
-func TestTooManyRules(t *testing.T) {
-	module, rules := example("g() // rule: A", ""), "package p\nconst (\nRuleA omit.Rule = iota\n"
-	for i := range 255 {
-		rules += fmt.Sprintf("RuleA%d\n", i)
-	}
-	module["p/rules.go"].Data = []byte(rules + ")\n")
-	_, err := mutateModule(module)
-	require.ErrorContains(t, err, "p has 256 rules; the limit is 255")
-}
-
 // TestOverlayOfThisModule detects an edit that no longer matches the code, without the cost of `make mutants`.
 func TestOverlayOfThisModule(t *testing.T) {
 	directory := t.TempDir()
@@ -93,4 +83,11 @@ func TestOverlayOfThisModule(t *testing.T) {
 		_, err = format.Source(text)
 		require.NoError(t, err, mutated)
 	}
+}
+
+func TestRuleWithoutStatementIsRejected(t *testing.T) {
+	module := example("g() // rule: A", "")
+	module["p/testdata/rules.txt"].Data = []byte("# Heading.\nRuleA:\n")
+	_, err := mutateModule(module)
+	require.ErrorContains(t, err, "p/testdata/rules.txt:2: expected `RuleName: statement`")
 }

@@ -10,13 +10,15 @@ import (
 	"path"
 	"regexp"
 	"strings"
+
+	"github.com/viewline/viewline/internal/testing/rulefile"
 )
 
 // sourcePackage is a package with rules or mutants, without its tests.
 type sourcePackage struct {
 	directory string
 	files     []*sourceFile
-	rules     []rule
+	rules     []rulefile.Rule
 	markers   []*marker
 	// edits and helpers are the contents of testdata/mutants.txt and testdata/mutants.go.
 	edits, helpers string
@@ -29,9 +31,6 @@ type sourceFile struct {
 	splices    []splice
 }
 
-// rule is a constant of type omit.Rule. Its name lacks the constant's prefix, which is Rule or rule.
-type rule struct{ constant, name, comment string }
-
 // marker attaches a rule to a statement.
 type marker struct {
 	rule      string
@@ -42,7 +41,7 @@ type marker struct {
 	edited    bool // an edit replaces the default mutant
 }
 
-// loadPackages parses the packages that have rules.go or testdata/mutants.txt.
+// loadPackages parses the packages that have testdata/rules.txt or testdata/mutants.txt.
 func loadPackages(module fs.FS) (packages []*sourcePackage, err error) {
 	err = walkPackages(module, func(directory string) error {
 		optional := func(name string) string {
@@ -50,7 +49,10 @@ func loadPackages(module fs.FS) (packages []*sourcePackage, err error) {
 			return string(text)
 		}
 		p := &sourcePackage{directory: directory, edits: optional("testdata/mutants.txt"), helpers: optional("testdata/mutants.go")}
-		if p.edits == "" && !strings.Contains(optional("rules.go"), "omit.Rule") {
+		if p.rules, err = rulefile.Parse(directory, optional(rulefile.Name)); err != nil {
+			return err
+		}
+		if p.edits == "" && len(p.rules) == 0 {
 			return nil
 		}
 		packages = append(packages, p)
@@ -62,7 +64,7 @@ func loadPackages(module fs.FS) (packages []*sourcePackage, err error) {
 			if err != nil {
 				return err
 			}
-			p.rules, p.markers = append(p.rules, file.rules()...), append(p.markers, markers...)
+			p.markers = append(p.markers, markers...)
 		}
 		return nil
 	})
@@ -104,26 +106,6 @@ func parseFiles(module fs.FS, directory string, tests bool) (files []*sourceFile
 		files = append(files, &sourceFile{name: name, text: string(text), positions: set.File(syntax.Pos()), syntax: syntax})
 	}
 	return files, nil
-}
-
-// rules returns the constants of each block that starts with an omit.Rule.
-func (f *sourceFile) rules() (rules []rule) {
-	for _, declaration := range f.syntax.Decls {
-		block, ok := declaration.(*ast.GenDecl)
-		if !ok || block.Tok != token.CONST || len(block.Specs) == 0 {
-			continue
-		}
-		if kind := block.Specs[0].(*ast.ValueSpec).Type; kind == nil || f.source(kind) != "omit.Rule" {
-			continue
-		}
-		for _, spec := range block.Specs {
-			constant := spec.(*ast.ValueSpec)
-			if name := constant.Names[0].Name; name != "ruleCount" && strings.HasPrefix(strings.ToLower(name), "rule") {
-				rules = append(rules, rule{constant: name, name: name[len("rule"):], comment: constant.Doc.Text()})
-			}
-		}
-	}
-	return rules
 }
 
 func (f *sourceFile) markers() (markers []*marker, err error) {

@@ -66,12 +66,12 @@ func persistsLostMeta(t *testing.T, omitted omit.Set) bool {
 }
 
 func TestPersistWritesWhatAFailedSyncHasDropped(t *testing.T) {
-	require.True(t, persistsLostMeta(t, 0))
+	require.True(t, persistsLostMeta(t, ""))
 }
 
 func TestRewriteMetaIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	require.False(t, persistsLostMeta(t, omit.Of(RuleRewriteMeta)))
+	require.False(t, persistsLostMeta(t, omit.Of("boltfile.RuleRewriteMeta")))
 }
 
 // failingReader fails one of its reads.

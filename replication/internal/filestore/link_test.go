@@ -112,8 +112,8 @@ func requestedVerification(t *testing.T, omitted omit.Set) error {
 }
 
 func TestDamageOfALinkedFileIsReported(t *testing.T) {
-	require.NoError(t, relinkedDamage(t, 0))
-	require.NoError(t, requestedVerification(t, 0))
+	require.NoError(t, relinkedDamage(t, ""))
+	require.NoError(t, requestedVerification(t, ""))
 }
 
 func TestLinkSurvivesAFaultAtEveryOperation(t *testing.T) {

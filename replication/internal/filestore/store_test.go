@@ -115,7 +115,7 @@ func list(t testing.TB, fs FS) []string {
 
 func newStore(fs FS, omitted omit.Set) *Store {
 	s := New(fs)
-	if omitted != 0 {
+	if omitted != "" {
 		omitted.Apply(s)
 	}
 	return s
@@ -445,19 +445,19 @@ func corruptStream(t *testing.T, omitted omit.Set) error {
 	return nil
 }
 
-func TestCrashAtEveryOperationRecovers(t *testing.T) { require.NoError(t, crashes(t, 0)) }
-func TestHeldFilesAreNotRemoved(t *testing.T)        { require.NoError(t, holds(t, 0)) }
-func TestDamageIsDetectedAndRepaired(t *testing.T)   { require.NoError(t, damage(t, 0)) }
+func TestCrashAtEveryOperationRecovers(t *testing.T) { require.NoError(t, crashes(t, "")) }
+func TestHeldFilesAreNotRemoved(t *testing.T)        { require.NoError(t, holds(t, "")) }
+func TestDamageIsDetectedAndRepaired(t *testing.T)   { require.NoError(t, damage(t, "")) }
 
 func TestEachRuleIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	scenarios := [ruleCount]func(*testing.T, omit.Set) error{
-		RuleSyncContent: crashes, RuleSyncNames: crashes, RuleSyncBeforeSweep: crashes, RuleHeld: holds,
-		RuleVerifyRead: damage, RuleVerifyReceived: corruptStream, RuleKeepIntact: damage, RuleScrub: unnoticedDamage,
-		RuleNoRelink: relinkedDamage, RuleVerifyOnRequest: requestedVerification,
+	scenarios := map[omit.Rule]func(*testing.T, omit.Set) error{
+		"filestore.RuleSyncContent": crashes, "filestore.RuleSyncNames": crashes, "filestore.RuleSyncBeforeSweep": crashes, "filestore.RuleHeld": holds,
+		"filestore.RuleVerifyRead": damage, "filestore.RuleVerifyReceived": corruptStream, "filestore.RuleKeepIntact": damage, "filestore.RuleScrub": unnoticedDamage,
+		"filestore.RuleNoRelink": relinkedDamage, "filestore.RuleVerifyOnRequest": requestedVerification,
 	}
 	for rule, scenario := range scenarios {
-		require.NoError(t, scenario(t, 0), "rule %d", rule)
-		require.Error(t, scenario(t, omit.Of(omit.Rule(rule))), "rule %d", rule)
+		require.NoError(t, scenario(t, ""), "rule %s", rule)
+		require.Error(t, scenario(t, omit.Of(rule)), "rule %s", rule)
 	}
 }

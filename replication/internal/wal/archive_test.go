@@ -133,7 +133,7 @@ func TestArchive(t *testing.T) {
 func TestArchiveWithoutItsLink(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	l := newArchivingLog(t)
-	omit.Of(RuleArchiveLinked).Apply(l.Log)
+	omit.Of("wal.RuleArchiveLinked").Apply(l.Log)
 	l.installCheckpoint()
 	require.True(t, l.has(6), "the abandoned branch is served")
 }

@@ -9,7 +9,7 @@ import (
 func TestArchiveRead(t *testing.T) {
 	log := entries("a", 1, 1, 1, 1, 1, 1)
 	for _, broken := range mutantModes() {
-		b := backup1(t, log, omitIf(broken, RuleArchiveCommitted)...)
+		b := backup1(t, log, omitIf(broken, "core.RuleArchiveCommitted")...)
 		b.SetArchive(true)
 		b.Replica.config.BufferBytesMax = len(log[0].Payload)
 		b.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 6, Commit: 5})
@@ -45,7 +45,7 @@ func adoptHalf(b *harness) []Entry {
 
 func TestLongTransferIgnoresOldLogs(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := backup1(t, entries("a", 1), omitIf(broken, RuleAdoptInView)...)
+		b := backup1(t, entries("a", 1), omitIf(broken, "core.RuleAdoptInView")...)
 		log := adoptHalf(b)
 		b.crash()
 		b.step(suffix(KindStartView, 2, 4, log[:1], 1))
@@ -68,7 +68,7 @@ func TestDamageLosesTheCommitNumberOfAdoptedEntries(t *testing.T) {
 func TestArchiveReadEndsBelowTheLog(t *testing.T) {
 	stored := entries("a", 1, 1, 1, 1)
 	for _, broken := range mutantModes() {
-		b := backup1(t, stored, omitIf(broken, RuleArchiveBelowLog)...)
+		b := backup1(t, stored, omitIf(broken, "core.RuleArchiveBelowLog")...)
 		b.SetArchive(true)
 		b.Replica.config.BufferBytesMax = 1
 		b.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 4, Commit: 3})
@@ -96,7 +96,7 @@ func receiveThree(b *harness, log []Entry, commit OpNumber) {
 func TestLongTransferAdoptsOnlyCommittedEntries(t *testing.T) {
 	log := entries("a", 1, 4, 4, 4, 4, 4)
 	for _, broken := range mutantModes() {
-		b := backup1(t, log[:1], omitIf(broken, RuleAdoptCommitted)...)
+		b := backup1(t, log[:1], omitIf(broken, "core.RuleAdoptCommitted")...)
 		receiveThree(b, log, 2)
 		require.Equal(t, log[:2], b.committed[:2])
 		require.Equal(t, broken, len(b.committed) > 2, "an uncommitted entry is applied")
@@ -107,7 +107,7 @@ func TestLongTransferAdoptsOnlyCommittedEntries(t *testing.T) {
 func TestLongTransferKeepsAcknowledgedEntries(t *testing.T) {
 	log := entries("a", 1, 1, 1, 1, 1, 4)
 	for _, broken := range mutantModes() {
-		b := backup1(t, log[:5], omitIf(broken, RuleAdoptKeepsSuffix)...)
+		b := backup1(t, log[:5], omitIf(broken, "core.RuleAdoptKeepsSuffix")...)
 		receiveThree(b, log, 6)
 		b.crash()
 		require.Equal(t, broken, b.Status().Op < 5)

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/viewline/viewline/internal/base/omit"
 )
 
 // MembersMax bounds the size of a group.
@@ -110,9 +108,6 @@ type Config struct {
 
 	// Forced means that an operator has started this replica although it lacks acknowledged operations.
 	Forced bool
-
-	// Omit disables safety rules in a mutation test. It has no effect in a normal build.
-	Omit omit.Set
 }
 
 func (c Config) withDefaults() Config {

@@ -17,7 +17,7 @@
 //   - A primary "leads", that is, accepts proposals and reads, only after a quorum has the log that its view inherited.
 //   - A replica that finds a broken invariant stops (Replica.Failure).
 //
-// A "rule:" comment marks the code that implements a safety rule of rules.go.
+// A "rule:" comment marks the code that implements a safety rule of testdata/rules.txt.
 //
 // # Reading order
 //

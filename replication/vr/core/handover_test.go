@@ -159,7 +159,7 @@ func TestHandoverAndReads(t *testing.T) {
 func TestHandoverCompletesAcceptedProposals(t *testing.T) {
 	dropped := func(rules omit.Set) bool {
 		s := newScriptedGroup(t, []string{"3"})
-		s.config.Omit = rules
+		rules.Apply(&s.config)
 		for _, r := range s.replicas {
 			s.start(r)
 		}
@@ -167,9 +167,9 @@ func TestHandoverCompletesAcceptedProposals(t *testing.T) {
 		s.run("propose r2 a", "deliver", "handover r2 r3", "propose r2 b", "deliver COMMIT")
 		return strings.Contains(s.run("deliver COMMITOK", "deliver"), "drops its proposals")
 	}
-	require.False(t, dropped(omit.Set(0)))
+	require.False(t, dropped(""))
 	if omit.Enabled {
-		require.True(t, dropped(omit.Of(RuleHandoverFinished)))
+		require.True(t, dropped(omit.Of("core.RuleHandoverFinished")))
 	}
 }
 

@@ -46,9 +46,9 @@ func omitIf(broken bool, rule omit.Rule) []omit.Rule {
 func newHarness(t *testing.T, self ReplicaID, restored Restored, rules ...omit.Rule) *harness {
 	t.Helper()
 	random := rand.New(rand.NewPCG(1, uint64(self)))
-	b := &harness{T: t, config: Config{
-		Self: self, Members: []ReplicaID{1, 2, 3}, Rand: random.Uint64, Omit: omit.Of(rules...),
-	}, hard: restored.HardState, log: restored.Entries}
+	b := &harness{T: t, config: omit.In(omit.Of(rules...), Config{
+		Self: self, Members: []ReplicaID{1, 2, 3}, Rand: random.Uint64,
+	}), hard: restored.HardState, log: restored.Entries}
 	b.restart(restored)
 	return b
 }

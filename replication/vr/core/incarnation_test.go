@@ -65,7 +65,7 @@ func TestWipedReplicaIsALearnerUntilReadmitted(t *testing.T) {
 	}
 
 	if omit.Enabled {
-		broken := wiped3(t, Restored{}, RuleWipedNeedsIncarnation)
+		broken := wiped3(t, Restored{}, "core.RuleWipedNeedsIncarnation")
 		require.Equal(t, StatusNormal, broken.Status().Status, "it votes as if it had promised nothing")
 	}
 }
@@ -88,7 +88,7 @@ func TestUnadmittedIncarnationDoesNotCount(t *testing.T) {
 	require.ErrorIs(t, err, ErrNewcomer, "the learner has another incarnation")
 
 	if omit.Enabled {
-		broken := primary2(t, RuleWipedNeedsIncarnation)
+		broken := primary2(t, "core.RuleWipedNeedsIncarnation")
 		_, err = broken.Propose(1, [][]byte{[]byte("a")})
 		require.NoError(t, err)
 		broken.drain()
@@ -116,7 +116,7 @@ func TestEarlierIncarnationIsRefused(t *testing.T) {
 	require.Equal(t, learnerSet{{id: 3, incarnation: 1, op: 1}}, b.learners)
 
 	if omit.Enabled {
-		broken := readmitting2(t, RuleIncarnation)
+		broken := readmitting2(t, "core.RuleIncarnation")
 		broken.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
 		broken.step(old)
 		require.Equal(t, ViewNumber(7), broken.Status().View)
@@ -140,7 +140,7 @@ func TestSupersededIncarnationLeaves(t *testing.T) {
 	require.Empty(t, b.ticks(100))
 
 	if omit.Enabled {
-		broken := newHarness(t, 3, Restored{}, RuleIncarnation)
+		broken := newHarness(t, 3, Restored{}, "core.RuleIncarnation")
 		broken.step(suffix(KindStartView, 2, 1, entries("a", 1), 1))
 		broken.step(tell)
 		require.NotEqual(t, StatusLeft, broken.Status().Status)

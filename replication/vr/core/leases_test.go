@@ -87,7 +87,7 @@ func TestLeaseIsCountedFromSending(t *testing.T) {
 	require.True(t, last)
 	require.False(t, over)
 	if omit.Enabled {
-		for _, rule := range []omit.Rule{RuleLeaseFromSending, RuleLeaseMargin} {
+		for _, rule := range []omit.Rule{"core.RuleLeaseFromSending", "core.RuleLeaseMargin"} {
 			_, over = reads(rule)
 			require.True(t, over)
 		}
@@ -157,7 +157,7 @@ func TestLeaseNeedsAQuorum(t *testing.T) {
 	require.False(t, one)
 	require.True(t, two)
 	if omit.Enabled {
-		one, _ = reads(RuleLeaseQuorum)
+		one, _ = reads("core.RuleLeaseQuorum")
 		require.True(t, one)
 	}
 }
@@ -183,7 +183,7 @@ func TestLeaseOnlyWhenLeading(t *testing.T) {
 	}
 	require.False(t, reads())
 	if omit.Enabled {
-		require.True(t, reads(RuleLeaseLeads))
+		require.True(t, reads("core.RuleLeaseLeads"))
 	}
 }
 
@@ -214,7 +214,7 @@ func TestLeaseIsDropped(t *testing.T) {
 		})
 	}
 	if omit.Enabled {
-		b := leasedPrimary(t, RuleLeaseDropped)
+		b := leasedPrimary(t, "core.RuleLeaseDropped")
 		b.grantLease(b.heartbeat())
 		ends["a later view"](b)
 		require.True(t, b.read())
@@ -233,7 +233,7 @@ func TestClockIsReadAfterTheRequest(t *testing.T) {
 	}
 	require.False(t, reads())
 	if omit.Enabled {
-		require.True(t, reads(RuleLeaseClock))
+		require.True(t, reads("core.RuleLeaseClock"))
 	}
 
 	b := leasedPrimary(t)
@@ -282,7 +282,7 @@ func TestGrantDelaysViewChanges(t *testing.T) {
 			require.EqualValues(t, 3, b.Status().View, "the primary itself has left, and its lease with it")
 
 			if omit.Enabled {
-				b = granted(RuleLeaseGrant)
+				b = granted("core.RuleLeaseGrant")
 				leave.From = 3
 				b.step(leave)
 				require.EqualValues(t, 3, b.Status().View)
@@ -341,7 +341,7 @@ func TestNoViewChangeForALeaseAfterAStart(t *testing.T) {
 		require.EqualValues(t, 3, b.Status().View, "the old primary has left, perhaps by a restart")
 
 		if omit.Enabled {
-			b, _ = started(backup, RuleLeaseAfterStart)
+			b, _ = started(backup, "core.RuleLeaseAfterStart")
 			leave.From = 3
 			b.step(leave)
 			require.EqualValues(t, 3, b.Status().View)

@@ -70,7 +70,7 @@ func TestNoAcknowledgementAcrossAGap(t *testing.T) {
 	require.Equal(t, OpNumber(2), ofKind(sent, KindGetState)[0].First)
 
 	if omit.Enabled {
-		broken := backup1(t, log[:1], RuleNoGap)
+		broken := backup1(t, log[:1], "core.RuleNoGap")
 		require.Equal(t, OpNumber(3), ofKind(broken.step(suffix(KindPrepare, 2, 1, log, 3)), KindPrepareOK)[0].Op)
 	}
 }
@@ -88,7 +88,7 @@ func TestCommitNumberAboveTheLog(t *testing.T) {
 // PREPAREOK is sent only after the acknowledged entries are durable.
 func TestPrepareOKWaitsForTheDisk(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := backup1(t, nil, omitIf(broken, RulePrepareOKDurable)...)
+		b := backup1(t, nil, omitIf(broken, "core.RulePrepareOKDurable")...)
 		require.NoError(t, b.Step(withTo(suffix(KindPrepare, 2, 1, entries("a", 1), 1), 1)))
 		ready := b.Ready()
 		require.True(t, ready.MustSync)
@@ -104,7 +104,7 @@ func withTo(m Message, to ReplicaID) Message {
 // An acknowledgement from an earlier view of the same primary says nothing about the current log.
 func TestPrepareOKCountsInItsOwnView(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := primary2(t, omitIf(broken, RulePrepareOKView)...)
+		b := primary2(t, omitIf(broken, "core.RulePrepareOKView")...)
 		// Views 2 and 3 pass; view 4 is replica 2's again.
 		b.step(Message{Kind: KindStartViewChange, From: 1, View: 4})
 		b.step(Message{Kind: KindDoViewChange, From: 1, View: 4, LastNormalView: 1, First: 1})
@@ -200,7 +200,7 @@ func TestCheckQuorum(t *testing.T) {
 	require.Empty(t, ofKind(b.ticks(2*b.Replica.config.HeartbeatTicks), KindCommit))
 
 	if omit.Enabled {
-		broken := primary2(t, RuleCheckQuorum)
+		broken := primary2(t, "core.RuleCheckQuorum")
 		broken.ticks(broken.Replica.config.ViewChangeTicksMin + 1)
 		require.True(t, broken.leads)
 	}
@@ -221,7 +221,7 @@ func TestReadWaitsForItsRound(t *testing.T) {
 	require.Len(t, b.reads, 2)
 
 	if omit.Enabled {
-		broken := primary2(t, RuleReadRound)
+		broken := primary2(t, "core.RuleReadRound")
 		require.NoError(t, broken.ReadBarrier(1, 1))
 		broken.drain()
 		require.Len(t, broken.reads, 1)

@@ -27,7 +27,7 @@ func TestAPromiseComesAfterItsWrite(t *testing.T) {
 	require.False(t, b.Process(&In{}, &second))
 
 	if omit.Enabled {
-		broken := backup1(t, nil, RulePrepareOKDurable)
+		broken := backup1(t, nil, "core.RulePrepareOKDurable")
 		require.True(t, broken.Process(&In{Messages: []Message{prepare}}, &first))
 		require.Equal(t, KindPrepareOK, first.Messages[0].Message.Kind, "without the rule it leaves at once")
 	}
@@ -124,7 +124,7 @@ func TestCommitWithoutThePrimarysDisk(t *testing.T) {
 // The primary's own log counts only as far as it is durable.
 func TestDeferredEntriesDoNotCount(t *testing.T) {
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleOwnLogDurable)
+		rules := omitIf(broken, "core.RuleOwnLogDurable")
 		b := primary2(t, rules...)
 		deferred(b, "a")
 		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 1})

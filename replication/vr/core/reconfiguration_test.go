@@ -40,7 +40,7 @@ func reconfiguring2(t *testing.T, next []Member, rules ...omit.Rule) *harness {
 // The primary accepts no operation after a RECONFIGURATION (VRR 7.1).
 func TestNothingFollowsAReconfiguration(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := reconfiguring2(t, membersOf(1, 2), omitIf(broken, RuleReconfigurationIsLast)...)
+		b := reconfiguring2(t, membersOf(1, 2), omitIf(broken, "core.RuleReconfigurationIsLast")...)
 		_, err := b.Propose(1, [][]byte{[]byte("b")})
 		require.Equal(t, !broken, err != nil)
 		if !broken {
@@ -79,7 +79,7 @@ func TestOneReconfigurationAtATime(t *testing.T) {
 	require.ErrorIs(t, err, ErrReconfiguring)
 	require.ErrorIs(t, b.HandOver(1), ErrReconfiguring)
 	if omit.Enabled {
-		b = reconfiguring2(t, membersOf(1, 2), RuleOneReconfiguration)
+		b = reconfiguring2(t, membersOf(1, 2), "core.RuleOneReconfiguration")
 		_, err = b.Reconfigure(membersOf(1, 2, 3, 4), false)
 		require.NoError(t, err)
 		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 3})
@@ -97,7 +97,7 @@ func TestAnEpochBeginsWhenTheOldGroupHasCommittedIt(t *testing.T) {
 	responses := ofKind(sent, KindCommit)[0]
 	require.Equal(t, Message{Kind: KindCommit, From: 2, To: 1, View: 1, Op: 2, Commit: 2, Past: DurableState{View: 1, Normal: 1, Op: 2}}, responses, "the old members are notified in their own epoch")
 	if omit.Enabled {
-		broken := reconfiguring2(t, membersOf(2, 3, 4), RuleEpochIsCommitted)
+		broken := reconfiguring2(t, membersOf(2, 3, 4), "core.RuleEpochIsCommitted")
 		require.Equal(t, EpochNumber(1), broken.Status().Epoch)
 	}
 }
@@ -130,7 +130,7 @@ func TestLearnersMustCatchUpFirst(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotPrimary, "the primary has lost its quorum by now")
 
 	if omit.Enabled {
-		broken := primary2(t, RuleLearnersReady)
+		broken := primary2(t, "core.RuleLearnersReady")
 		_, err = broken.Reconfigure(membersOf(1, 2, 3, 4), false)
 		require.NotErrorIs(t, err, ErrNewcomer)
 	}
@@ -145,7 +145,7 @@ func TestTheNextEpochHasAQuorum(t *testing.T) {
 	_, err = b.Reconfigure(membersOf(1, 2), true)
 	require.NoError(t, err)
 	if omit.Enabled {
-		broken := primary2(t, RuleNextQuorum)
+		broken := primary2(t, "core.RuleNextQuorum")
 		_, err = broken.Reconfigure(membersOf(2, 3), false)
 		require.NoError(t, err)
 	}
@@ -179,7 +179,7 @@ func TestInvalidMembersAreRefused(t *testing.T) {
 // An id is never reused, because messages from its first owner could count for the second.
 func TestNoIDIsUsedTwice(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := reconfiguring2(t, membersOf(1, 2, 4), omitIf(broken, RuleIDsAreNew)...)
+		b := reconfiguring2(t, membersOf(1, 2, 4), omitIf(broken, "core.RuleIDsAreNew")...)
 		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
 		require.Equal(t, EpochNumber(1), b.Status().Epoch)
 		b.step(Message{Kind: KindStartViewChange, Epoch: 1, From: 1, View: 4})
@@ -298,7 +298,7 @@ func TestMessagesOfAnotherEpochAreIgnored(t *testing.T) {
 	require.Equal(t, Message{Kind: KindGetCommitted, From: 2, To: 4, Epoch: 1, View: 2, Op: 2}, ofKind(sent, KindGetCommitted)[0])
 
 	if omit.Enabled {
-		broken := reconfiguring2(t, membersOf(1, 2, 4), RuleEpochOfMessage)
+		broken := reconfiguring2(t, membersOf(1, 2, 4), "core.RuleEpochOfMessage")
 		broken.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
 		broken.step(Message{Kind: KindStartViewChange, From: 1, View: 9})
 		require.Equal(t, ViewNumber(9), broken.Status().View)
@@ -308,7 +308,7 @@ func TestMessagesOfAnotherEpochAreIgnored(t *testing.T) {
 // An epoch is durable before any of its messages is sent, and survives a restart.
 func TestAnEpochIsDurableFirst(t *testing.T) {
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleEpochDurable)
+		rules := omitIf(broken, "core.RuleEpochDurable")
 		b := reconfiguring2(t, membersOf(1, 2), rules...)
 		require.NoError(t, b.Step(Message{Kind: KindPrepareOK, From: 1, To: 2, View: 1, Op: 2}))
 		ready := b.Ready()
@@ -346,7 +346,7 @@ func TestRemovedMembersStayUntilTheEpochStarts(t *testing.T) {
 	require.Len(t, ofKind(b.step(Message{Kind: KindProbe, From: 3, View: 1}), KindStartEpoch), 1, "a replica in the old epoch is notified")
 
 	if omit.Enabled {
-		broken := reconfiguring2(t, membersOf(1, 3, 4), RuleOldMembersStay)
+		broken := reconfiguring2(t, membersOf(1, 3, 4), "core.RuleOldMembersStay")
 		broken.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
 		require.Equal(t, StatusLeft, broken.Status().Status)
 	}
@@ -361,7 +361,7 @@ func TestLearnersGetOnlyCommittedEntries(t *testing.T) {
 		if broken {
 			given = 3
 		}
-		b := backup1(t, log, omitIf(broken, RuleLearnCommitted)...)
+		b := backup1(t, log, omitIf(broken, "core.RuleLearnCommitted")...)
 		b.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 3, Commit: 1})
 		response := ofKind(b.step(ask), KindNewCommitted)[0]
 		require.Len(t, response.Entries, given)

@@ -31,7 +31,7 @@ func recoveryResponse(from ReplicaID, view ViewNumber, nonce uint64, log []Entry
 func TestRecoveryNeedsAQuorumOfResponses(t *testing.T) {
 	log := entries("a", 1, 1)
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleRecoveryQuorum)
+		rules := omitIf(broken, "core.RuleRecoveryQuorum")
 		b, asked := recovering1(t, nil, 0, rules...)
 		sent := b.step(recoveryResponse(2, 1, asked.Nonce, log))
 		sent = append(sent, b.step(recoveryResponse(2, 1, asked.Nonce, log))...)
@@ -54,9 +54,9 @@ func TestRecoveryComesFromThePrimary(t *testing.T) {
 
 	if omit.Enabled {
 		// Without the rule, a backup's log is accepted although it may lack acknowledged entries.
-		broken, asked := recovering1(t, nil, 0, RuleRecoveryPrimary)
+		broken, asked := recovering1(t, nil, 0, "core.RuleRecoveryPrimary")
 		broken.step(recoveryResponse(3, 1, asked.Nonce, log[:1]))
-		backup := newHarness(t, 3, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log}, RuleRecoveryPrimary)
+		backup := newHarness(t, 3, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log}, "core.RuleRecoveryPrimary")
 		require.Equal(t, OpNumber(2), ofKind(backup.step(asked), KindRecoveryResponse)[0].Op)
 	}
 	backup := newHarness(t, 3, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log})
@@ -67,7 +67,7 @@ func TestRecoveryComesFromThePrimary(t *testing.T) {
 func TestRecoveryNamesTheLeastView(t *testing.T) {
 	log := entries("a", 1, 1)
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleRecoveryLeastView)
+		rules := omitIf(broken, "core.RuleRecoveryLeastView")
 		b := newHarness(t, 1, Restored{HardState: HardState{View: 2, LastNormalView: 1}, Recover: true}, rules...)
 		asked := ofKind(b.drain(), KindRecovery)[0]
 		require.Equal(t, ViewNumber(2), asked.View)
@@ -87,7 +87,7 @@ func TestRecoveryNamesTheLeastView(t *testing.T) {
 // acknowledgements (VRR 4.3, step 1).
 func TestRecoveryIgnoresResponsesToEarlierAttempts(t *testing.T) {
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleRecoveryNonce)
+		rules := omitIf(broken, "core.RuleRecoveryNonce")
 		b, asked := recovering1(t, nil, 0, rules...)
 		b.restart(Restored{HardState: b.hard, Recover: true})
 		again := ofKind(b.drain(), KindRecovery)[0]
@@ -102,7 +102,7 @@ func TestRecoveryIgnoresResponsesToEarlierAttempts(t *testing.T) {
 func TestRecoveredLogIsThePrimarys(t *testing.T) {
 	log := entries("a", 1, 1, 1)
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleRecoveryHash)
+		rules := omitIf(broken, "core.RuleRecoveryHash")
 		b, asked := recovering1(t, log[:1], 1, rules...)
 		b.step(recoveryResponse(3, 1, asked.Nonce, nil))
 		sent := b.step(recoveryResponse(2, 1, asked.Nonce, log))
@@ -165,7 +165,7 @@ func TestRecoveringReplicaDoesNotParticipate(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotPrimary)
 
 	if omit.Enabled {
-		broken, _ := recovering1(t, log[:1], 1, RuleRecoveringTakesNoPart)
+		broken, _ := recovering1(t, log[:1], 1, "core.RuleRecoveringTakesNoPart")
 		require.NotEmpty(t, ofKind(broken.step(Message{Kind: KindStartViewChange, From: 2, View: 2}), KindStartViewChange))
 	}
 }
@@ -229,13 +229,14 @@ func TestWhichRestartsNeedRecovery(t *testing.T) {
 		require.Equal(t, c.status, replica.Status().Status, c.why)
 	}
 	if omit.Enabled {
-		config.Omit = omit.Of(RuleRecover)
+		omit.Of("core.RuleRecover").Apply(&config)
 		replica, err := New(config, Restored{HardState: normal, Recover: true})
 		require.NoError(t, err)
 		require.Equal(t, StatusNormal, replica.Status().Status)
 	}
 
-	config.Omit, config.Members = 0, []ReplicaID{1}
+	config.Members = []ReplicaID{1}
+	omit.Of().Apply(&config)
 	_, err := New(config, Restored{HardState: normal, Recover: true})
 	require.ErrorIs(t, err, ErrRestored)
 	require.ErrorContains(t, err, "no other replica to recover from")
@@ -292,7 +293,7 @@ func TestADamagedReplicaRecovers(t *testing.T) {
 	require.Len(t, b.replaced, 1)
 
 	if omit.Enabled {
-		broken := damaged1(t, log[:1], 2, RuleRepair)
+		broken := damaged1(t, log[:1], 2, "core.RuleRepair")
 		require.NotEmpty(t, ofKind(broken.step(Message{Kind: KindStartViewChange, From: 2, View: 2}), KindStartViewChange))
 	}
 }

@@ -11,7 +11,7 @@ import (
 // had promised nothing.
 func TestRolledBackReplicaStops(t *testing.T) {
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleOldStorageStops)
+		rules := omitIf(broken, "core.RuleOldStorageStops")
 		primary := primary2(t, rules...)
 		_, err := primary.Propose(1, [][]byte{[]byte("a"), []byte("b")})
 		require.NoError(t, err)
@@ -46,7 +46,7 @@ func TestRolledBackReplicaStops(t *testing.T) {
 // state.
 func TestVoteOfARolledBackReplicaIsIgnored(t *testing.T) {
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleOldStorageStops)
+		rules := omitIf(broken, "core.RuleOldStorageStops")
 		b := primary2(t, rules...)
 		_, err := b.Propose(1, [][]byte{[]byte("a"), []byte("b")})
 		require.NoError(t, err)

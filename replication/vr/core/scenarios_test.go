@@ -195,7 +195,7 @@ func TestAsyncOneCrashAtATime(t *testing.T) {
 	for _, broken := range mutantModes() {
 		s := newScriptedGroup(t, []string{"3"})
 		if broken {
-			s.config.Omit = omit.Of(RuleRecover)
+			omit.Of("core.RuleRecover").Apply(&s.config)
 		}
 		s.run("begin", "propose r2 1 2 3 4 5 6 7 8 9", "deliver", "tick 2 r2", "deliver", "cut r3")
 		require.Contains(t, s.run("propose r2 acknowledged", "deliver"), "r2 applies 10/v1=acknowledged")

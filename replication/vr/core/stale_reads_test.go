@@ -58,8 +58,8 @@ func TestAgeIsMeasuredFromTheClockReading(t *testing.T) {
 	}
 	require.Equal(t, &StaleRead{Token: 1, OK: true, Age: 1000}, read(), "900 by a clock that is slower by a tenth")
 	if omit.Enabled {
-		require.EqualValues(t, 0, read(RuleStaleFromStamp).Age)
-		require.EqualValues(t, 900, read(RuleStaleMargin).Age)
+		require.EqualValues(t, 0, read("core.RuleStaleFromStamp").Age)
+		require.EqualValues(t, 900, read("core.RuleStaleMargin").Age)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestReadingsOfAnotherClockAreIgnored(t *testing.T) {
 	}
 	require.False(t, known())
 	if omit.Enabled {
-		require.True(t, known(RuleStaleClock))
+		require.True(t, known("core.RuleStaleClock"))
 	}
 }
 
@@ -139,7 +139,7 @@ func TestFreshnessDependsOnAppliedEntries(t *testing.T) {
 	require.False(t, before)
 	require.True(t, after)
 	if omit.Enabled {
-		before, _ = answered(RuleStaleApplied)
+		before, _ = answered("core.RuleStaleApplied")
 		require.True(t, before)
 	}
 }
@@ -196,7 +196,7 @@ func TestRoundConfirmsOnlyEarlierReadings(t *testing.T) {
 	require.EqualValues(t, 900, b.echoFor(1), "only round 3 can confirm the readings of round 2, and no backup has responded to it")
 
 	if omit.Enabled {
-		early := primaryOfFive(t, RuleStaleRound)
+		early := primaryOfFive(t, "core.RuleStaleRound")
 		require.Zero(t, early.echoFor(1))
 		early.step(commitOKWithReading(3, 1, 500))
 		early.step(commitOKWithReading(1, 1, 900))
@@ -211,7 +211,7 @@ func TestReadingIsConfirmedBeforeItsEcho(t *testing.T) {
 	require.Zero(t, b.echoFor(1))
 
 	if omit.Enabled {
-		b = primaryOfFive(t, RuleStaleConfirmed)
+		b = primaryOfFive(t, "core.RuleStaleConfirmed")
 		b.heartbeat()
 		b.step(commitOKWithReading(1, 1, 900))
 		require.EqualValues(t, 900, b.echoFor(1))
@@ -299,7 +299,7 @@ func TestOnlyALeadingPrimaryConfirmsReadings(t *testing.T) {
 	}
 	require.Zero(t, confirmed())
 	if omit.Enabled {
-		require.EqualValues(t, 801, confirmed(RuleStaleLeads))
+		require.EqualValues(t, 801, confirmed("core.RuleStaleLeads"))
 	}
 }
 

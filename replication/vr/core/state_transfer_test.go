@@ -31,7 +31,7 @@ func TestStateTransferRemovesNothingFirst(t *testing.T) {
 	require.Equal(t, ViewNumber(1), b.Status().LastNormalView)
 
 	if omit.Enabled {
-		broken := backup1(t, old, RuleKeepBeforeTransfer)
+		broken := backup1(t, old, "core.RuleKeepBeforeTransfer")
 		broken.step(later)
 		require.Equal(t, OpNumber(0), broken.Status().Op)
 	}
@@ -54,7 +54,7 @@ func TestStateTransferIsAtomic(t *testing.T) {
 	require.Equal(t, whole, b.log)
 
 	if omit.Enabled {
-		broken := backup1(t, entries("a", 1, 1), RuleWholeInherited)
+		broken := backup1(t, entries("a", 1, 1), "core.RuleWholeInherited")
 		first = newStateFor(t, broken.step(suffix(KindPrepare, 3, 2, whole, 4)), whole)
 		first.Entries = first.Entries[:1]
 		broken.step(first)
@@ -97,7 +97,7 @@ func TestCommitOfALaterViewIsNotThisLogs(t *testing.T) {
 // NEWSTATE is accepted only as the response to the pending request.
 func TestUnrequestedNewStateIsIgnored(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := backup1(t, entries("a", 1), omitIf(broken, RuleNewStateAsked)...)
+		b := backup1(t, entries("a", 1), omitIf(broken, "core.RuleNewStateAsked")...)
 		b.step(Message{Kind: KindStartViewChange, From: 3, View: 2})
 		late := suffix(KindNewState, 2, 1, entries("a", 1, 1), 2)
 		late.Nonce = 99
@@ -109,7 +109,7 @@ func TestUnrequestedNewStateIsIgnored(t *testing.T) {
 // A PREPARE of a later view is not appended to a log of this one.
 func TestPrepareOfALaterViewIsNotAppended(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := backup1(t, entries("dead", 1), omitIf(broken, RulePrepareView)...)
+		b := backup1(t, entries("dead", 1), omitIf(broken, "core.RulePrepareView")...)
 		sent := b.step(suffix(KindPrepare, 3, 2, entries("live", 2, 2), 2))
 		require.Equal(t, broken, len(ofKind(sent, KindPrepareOK)) > 0)
 	}

@@ -13,7 +13,7 @@ func TestChoiceOfLog(t *testing.T) {
 	long, right := entries("old", 1, 1, 1), entries("new", 1, 2)
 	for _, broken := range mutantModes() {
 		// Replica 1 is primary of view 3, and has the long log of view 1.
-		b := backup1(t, long, omitIf(broken, RuleLogChoice)...)
+		b := backup1(t, long, omitIf(broken, "core.RuleLogChoice")...)
 		b.step(Message{Kind: KindStartViewChange, From: 3, View: 3})
 		m := suffix(KindDoViewChange, 3, 3, right, 1)
 		m.LastNormalView = 2
@@ -27,7 +27,7 @@ func TestChoiceOfLog(t *testing.T) {
 // A duplicate DOVIEWCHANGE is not a second vote.
 func TestDoViewChangeCountsOnce(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := newHarness(t, 2, Restored{}, omitIf(broken, RuleOneDoViewChange)...)
+		b := newHarness(t, 2, Restored{}, omitIf(broken, "core.RuleOneDoViewChange")...)
 		b.config.Members = []ReplicaID{1, 2, 3, 4, 5}
 		b.restart(Restored{})
 		// View 6 is replica 2's in a group of five.
@@ -43,7 +43,7 @@ func TestDoViewChangeCountsOnce(t *testing.T) {
 func TestStartViewOnce(t *testing.T) {
 	log := entries("a", 1, 1)
 	for _, broken := range mutantModes() {
-		b := backup1(t, log[:1], omitIf(broken, RuleStartViewOnce)...)
+		b := backup1(t, log[:1], omitIf(broken, "core.RuleStartViewOnce")...)
 		b.step(suffix(KindPrepare, 2, 1, log, 2))
 		require.Equal(t, OpNumber(2), b.Status().Op)
 		b.step(suffix(KindStartView, 2, 1, log[:1], 1))
@@ -55,7 +55,7 @@ func TestStartViewOnce(t *testing.T) {
 func TestSuffixIsJoinedOnlyWhereItLinks(t *testing.T) {
 	dead, live := entries("dead", 1, 1), entries("live", 1, 2, 2)
 	for _, broken := range mutantModes() {
-		b := backup1(t, dead, omitIf(broken, RuleLink)...)
+		b := backup1(t, dead, omitIf(broken, "core.RuleLink")...)
 		sent := b.step(suffix(KindStartView, 3, 2, live, 3))
 		require.Equal(t, broken, len(ofKind(sent, KindPrepareOK)) > 0, "it must not acknowledge what it does not have")
 		if !broken {
@@ -73,7 +73,7 @@ func TestSuffixIsJoinedOnlyWhereItLinks(t *testing.T) {
 // A view-number is durable before any message of that view is sent.
 func TestViewIsDurableFirst(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := backup1(t, nil, omitIf(broken, RuleViewDurable)...)
+		b := backup1(t, nil, omitIf(broken, "core.RuleViewDurable")...)
 		require.NoError(t, b.Step(Message{Kind: KindStartViewChange, From: 3, To: 1, View: 2}))
 		ready := b.Ready()
 		require.Equal(t, ViewNumber(2), ready.HardState.View)
@@ -93,7 +93,7 @@ func TestPrimaryNeverResumesItsView(t *testing.T) {
 	require.Equal(t, ViewNumber(2), b.Status().View)
 
 	if omit.Enabled {
-		broken := primary2(t, RuleNeverResume)
+		broken := primary2(t, "core.RuleNeverResume")
 		broken.crash()
 		require.Equal(t, ViewNumber(1), broken.Status().View)
 		require.Equal(t, StatusNormal, broken.Status().Status)
@@ -113,7 +113,7 @@ func TestRestartKeepsThePromise(t *testing.T) {
 // Inherited operations are committed by PREPAREOKs of the new view, and the primary leads only then.
 func TestLeadsOnlyWithEverythingInherited(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := newHarness(t, 2, Restored{}, omitIf(broken, RuleInheritedLogCommitted)...)
+		b := newHarness(t, 2, Restored{}, omitIf(broken, "core.RuleInheritedLogCommitted")...)
 		b.step(Message{Kind: KindStartViewChange, From: 1, View: 4})
 		m := suffix(KindDoViewChange, 1, 4, entries("a", 1, 1), 1)
 		m.LastNormalView = 1
@@ -175,7 +175,7 @@ func TestProbeGatesTheTimer(t *testing.T) {
 	require.Equal(t, ViewNumber(2), b.Status().View)
 
 	if omit.Enabled {
-		broken := backup1(t, nil, RuleProbe)
+		broken := backup1(t, nil, "core.RuleProbe")
 		require.NotEmpty(t, ofKind(broken.ticks(200), KindStartViewChange))
 	}
 }

@@ -86,7 +86,7 @@ func TestAWitnessNeverLeads(t *testing.T) {
 	require.ErrorIs(t, primary.HandOver(3), ErrNoMember)
 
 	if omit.Enabled {
-		broken := witness3(t, Restored{}, RuleWitnessNeverLeads)
+		broken := witness3(t, Restored{}, "core.RuleWitnessNeverLeads")
 		require.Equal(t, ReplicaID(3), broken.active.primaryOf(2))
 	}
 }
@@ -102,7 +102,7 @@ func TestWitnessKeepsEntriesAboveTheFloor(t *testing.T) {
 
 	log := entries("a", 1, 1, 1, 1, 1, 1)
 	for _, broken := range mutantModes() {
-		w := witness3(t, Restored{}, omitIf(broken, RuleWitnessKeeps)...)
+		w := witness3(t, Restored{}, omitIf(broken, "core.RuleWitnessKeeps")...)
 		w.step(suffix(KindStartView, 2, 1, log, 1))
 		sent := w.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 6, Commit: 6, Kept: 3})
 		require.Zero(t, ofKind(sent, KindCommitOK)[0].Kept, "a witness reports no checkpoint")
@@ -118,7 +118,7 @@ func TestWitnessKeepsEntriesAboveTheFloor(t *testing.T) {
 // Active members keep their logs down to the floor, because a witness may need those entries again.
 func TestActiveMembersKeepTheirLogsForAWitness(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := primaryWithWitness(t, omitIf(broken, RuleActivesKeep)...)
+		b := primaryWithWitness(t, omitIf(broken, "core.RuleActivesKeep")...)
 		b.commitOps(6)
 		b.checkpoint(2)
 		b.checkpoint(4)
@@ -136,7 +136,7 @@ func TestActiveMembersKeepTheirLogsForAWitness(t *testing.T) {
 // the newest checkpoint.
 func TestRecoveringWitnessRefetchesFromTheFloor(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := primaryWithFloor2(t, omitIf(broken, RuleWitnessBase)...)
+		b := primaryWithFloor2(t, omitIf(broken, "core.RuleWitnessBase")...)
 		ask := Message{Kind: KindGetState, From: 3, View: 1, First: 1, Nonce: 7}
 		require.Equal(t, OpNumber(6), ofKind(b.step(ask), KindNewState)[0].Checkpoint.Op)
 		ask.Agree = true
@@ -183,7 +183,7 @@ func TestFloorIsFrozenDuringReconfiguration(t *testing.T) {
 	for _, broken := range mutantModes() {
 		rules, kept := []omit.Rule{}, OpNumber(2)
 		if broken {
-			rules, kept = []omit.Rule{RuleFloorStands}, 6
+			rules, kept = []omit.Rule{"core.RuleFloorStands"}, 6
 		}
 		b := primaryWithWitness(t, rules...)
 		b.commitOps(6)
@@ -229,7 +229,7 @@ func TestWitnessRecoversInAGroupOfTwo(t *testing.T) {
 // them and it is offered a checkpoint, it keeps them, because a third member may lack them.
 func TestWitnessKeepsEntriesBelowTheSourceLog(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := primaryWithFloor2(t, omitIf(broken, RuleWitnessOwn)...)
+		b := primaryWithFloor2(t, omitIf(broken, "core.RuleWitnessOwn")...)
 		for _, own := range [][]Entry{b.log[:5], b.log[:1], entries("of another branch", 1, 1, 1, 1, 1)} {
 			w := witness3(t, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: own})
 			asked := ofKind(w.step(Message{Kind: KindCommit, From: 2, View: 3, Op: 6, Round: 1}), KindGetState)[0]
@@ -319,7 +319,7 @@ func TestRemovedMemberWaitsForAQuorumWithAWitness(t *testing.T) {
 // Removed members wait for the active members of the new epoch.
 func TestRemovedMemberWaitsForActiveMembers(t *testing.T) {
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleActivesBegin)
+		rules := omitIf(broken, "core.RuleActivesBegin")
 		b := primary2(t, rules...)
 		next := membersOf(1, 3, 4)
 		next[2].Witness = true
@@ -354,7 +354,7 @@ func TestAWitnessJoins(t *testing.T) {
 	_, err = b.Reconfigure(membersOf(1, 2, 4), true)
 	require.ErrorIs(t, err, ErrNewcomer, "it has no state")
 	for _, broken := range mutantModes() {
-		b := primary2(t, omitIf(broken, RuleActivesReady)...)
+		b := primary2(t, omitIf(broken, "core.RuleActivesReady")...)
 		b.step(Message{Kind: KindGetCommitted, From: 4, Agree: true})
 		away := append(membersOf(2, 3), Member{ID: 4, Witness: true}) // replica 3 is not in the view
 		_, err = b.Reconfigure(away, true)

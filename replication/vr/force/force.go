@@ -9,27 +9,7 @@
 // does not cover more than f failures (docs/internals/PAPER.md).
 package force
 
-import (
-	"github.com/viewline/viewline/internal/base/omit"
-	"github.com/viewline/viewline/replication/vr/core"
-)
-
-// The safety rules of a force. Mutation tests disable them (docs/internals/MUTATIONS.md).
-const (
-	// RuleLogView: a possibly incomplete log is ranked by the view of its last operation, not by its last-normal view.
-	RuleLogView omit.Rule = iota
-	// RuleExactlyAQuorum: exactly f+1 replicas start with their own data, so that every view change includes all of
-	// them and hence the best log.
-	RuleExactlyAQuorum
-	// RuleNewestEpoch: the members are those of the newest membership on any of the disks.
-	RuleNewestEpoch
-	// RuleMembersOnly: only a member of that epoch starts, with the incarnation that the epoch names.
-	RuleMembersOnly
-	// RuleBehind: the log of a member that has not entered that epoch is ranked by the view of its last operation.
-	RuleBehind
-	// RuleWitnessJoins: a witness starts with an empty log if its log begins after all surviving states.
-	RuleWitnessJoins
-)
+import "github.com/viewline/viewline/replication/vr/core"
 
 // DiskState describes the surviving data of one replica.
 type DiskState struct {
@@ -74,8 +54,8 @@ func (s *DiskState) SetLog(checkpoint core.CheckpointMeta, entries []core.Entry)
 	}
 }
 
-// LogView returns the view by which the log is ranked within the disk's epoch. The parameter is for mutation tests.
-func (s *DiskState) LogView(_ omit.Set) core.ViewNumber {
+// LogView returns the view by which the log is ranked within the disk's epoch.
+func (s *DiskState) LogView() core.ViewNumber {
 	if s.Whole { // rule: LogView
 		return s.HardState.LastNormalView
 	}

@@ -78,17 +78,17 @@ func TestPlan(t *testing.T) {
 		{"the longest of one view", []DiskState{disk(1, 3, 5, 3), disk(2, 3, 9, 3), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 3, 1}, 2, 9},
 		{"the latest before the longest", []DiskState{disk(1, 3, 9, 3), disk(2, 4, 5, 4), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 1, 3}, 2, 5},
 		{"a log that was cut short does not win by its view", []DiskState{disk(1, 9, 4, 2), disk(2, 3, 9, 3), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 3, 1}, 2, 9},
-		{"without that rule it does", []DiskState{disk(1, 9, 4, 2), disk(2, 3, 9, 3), disk(3, 3, 7, 3)}, []omit.Rule{RuleLogView}, []core.ReplicaID{1, 2, 3}, 2, 4},
+		{"without that rule it does", []DiskState{disk(1, 9, 4, 2), disk(2, 3, 9, 3), disk(3, 3, 7, 3)}, []omit.Rule{"force.RuleLogView"}, []core.ReplicaID{1, 2, 3}, 2, 4},
 		{"an intact replica comes first, ranked by its last-normal view", []DiskState{disk(1, 3, 9, 3), intact(disk(2, 4, 6, 2)), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 1, 3}, 2, 6},
 		{"an intact replica with an old log", []DiskState{disk(1, 3, 9, 3), intact(disk(2, 2, 6, 2)), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 1, 3}, 2, 9},
 		{"an unreadable disk is last", []DiskState{UnreadableDisk(1, 0), disk(2, 2, 6, 2), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{3, 2, 1}, 2, 7},
 		{"a quorum is intact", []DiskState{intact(disk(1, 3, 9, 3)), intact(disk(2, 3, 9, 3)), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{1, 2, 3}, 0, 9},
-		{"without the rule all replicas start", []DiskState{disk(1, 3, 5, 3), disk(2, 3, 9, 3), disk(3, 3, 7, 3)}, []omit.Rule{RuleExactlyAQuorum}, []core.ReplicaID{2, 3, 1}, 3, 9},
+		{"without the rule all replicas start", []DiskState{disk(1, 3, 5, 3), disk(2, 3, 9, 3), disk(3, 3, 7, 3)}, []omit.Rule{"force.RuleExactlyAQuorum"}, []core.ReplicaID{2, 3, 1}, 3, 9},
 	} {
 		if test.rule != nil && !omit.Enabled {
 			continue
 		}
-		plan := NewPlan(epoch(0, 0, 1, 2, 3), test.found, omit.Of(test.rule...))
+		plan := NewPlan(epoch(0, 0, 1, 2, 3), omit.InEach(omit.Of(test.rule...), test.found))
 		largest := core.ViewNumber(0)
 		for _, at := range plan.Order {
 			largest = max(largest, test.found[at].HardState.View)
@@ -117,7 +117,7 @@ func (test *epochCase) run(t *testing.T) {
 	if test.rule != nil {
 		testutil.SkipUnlessMutants(t)
 	}
-	plan := NewPlan(epoch(0, 0, 1, 2, 3), test.found, omit.Of(test.rule...))
+	plan := NewPlan(epoch(0, 0, 1, 2, 3), omit.InEach(omit.Of(test.rule...), test.found))
 	require.Equal(t, test.standings, plan.Standings)
 	require.Equal(t, test.order, plan.Order)
 	require.Equal(t, test.chosen, plan.Chosen)
@@ -147,7 +147,7 @@ func TestPlanOfALaterEpoch(t *testing.T) {
 		{
 			"without the rule the first membership counts",
 			[]DiskState{in(second, disk(1, 3, 9, 3)), in(second, disk(4, 3, 7, 3)), in(second, disk(5, 3, 8, 3))},
-			[]omit.Rule{RuleNewestEpoch},
+			[]omit.Rule{"force.RuleNewestEpoch"},
 			[]int{0, 2, 1},
 			1, 9,
 			[]Relation{Member, NonMember, NonMember},
@@ -163,7 +163,7 @@ func TestPlanOfALaterEpoch(t *testing.T) {
 		{
 			"without that rule it is",
 			[]DiskState{intact(in(first, disk(1, 9, 20, 3))), in(third, disk(4, 3, 9, 3)), in(third, disk(5, 3, 8, 3))},
-			[]omit.Rule{RuleMembersOnly},
+			[]omit.Rule{"force.RuleMembersOnly"},
 			[]int{0, 1, 2},
 			2, 20,
 			[]Relation{NonMember, Member, Member},
@@ -197,7 +197,7 @@ func TestPlanWithLaggingMembers(t *testing.T) {
 		{
 			"by its views it would win",
 			[]DiskState{behind, in(third, disk(4, 5, 10, 5)), UnreadableDisk(5, 0)},
-			[]omit.Rule{RuleBehind},
+			[]omit.Rule{"force.RuleBehind"},
 			[]int{0, 1, 2},
 			2, 8,
 			[]Relation{Behind, Member, Member},
@@ -249,7 +249,7 @@ func TestMarks(t *testing.T) {
 	first, second := epoch(0, 0, 1, 2, 3), epoch(1, 4, 1, 2, 3)
 	cut := disk(1, 9, 6, 2)
 	cut.HardState.Commit = 8
-	plan := NewPlan(first, []DiskState{in(second, cut), in(first, intact(disk(2, 7, 3, 1))), in(second, disk(3, 3, 5, 2)), in(second, disk(4, 3, 9, 3))}, 0)
+	plan := NewPlan(first, []DiskState{in(second, cut), in(first, intact(disk(2, 7, 3, 1))), in(second, disk(3, 3, 5, 2)), in(second, disk(4, 3, 9, 3))})
 	require.Equal(t, []Relation{Member, Behind, Member, NonMember}, plan.Standings)
 	mark := func(i int) Mark {
 		t.Helper()
@@ -264,17 +264,17 @@ func TestMarks(t *testing.T) {
 	_, marked = plan.Mark(3)
 	require.False(t, marked)
 
-	plan = NewPlan(first, []DiskState{disk(1, 9, 6, 2), UnreadableDisk(2, 0), disk(3, 3, 8, 1), cut}, 0)
+	plan = NewPlan(first, []DiskState{disk(1, 9, 6, 2), UnreadableDisk(2, 0), disk(3, 3, 8, 1), cut})
 	require.Equal(t, core.HardState{View: 1_000_000_010, LastNormalView: 2, Commit: 6}, mark(0).HardState)
 	_, marked = plan.Mark(1)
 	require.False(t, marked)
 
 	known := disk(3, 4, 2, 1)
 	known.HardState.Commit, known.Known = 7, 8
-	plan = NewPlan(first, []DiskState{disk(1, 9, 6, 2), disk(2, 3, 6, 2), known}, 0)
+	plan = NewPlan(first, []DiskState{disk(1, 9, 6, 2), disk(2, 3, 6, 2), known})
 	require.Equal(t, Mark{HardState: core.HardState{View: 4, LastNormalView: 4, Commit: 6}}, mark(2))
 	require.Equal(t, core.OpNumber(8), plan.Known)
-	plan = NewPlan(first, []DiskState{intact(disk(1, 9, 6, 2)), intact(disk(2, 9, 6, 2)), known}, 0)
+	plan = NewPlan(first, []DiskState{intact(disk(1, 9, 6, 2)), intact(disk(2, 9, 6, 2)), known})
 	_, marked = plan.Mark(2)
 	require.False(t, marked, "nothing is needed")
 }
@@ -284,7 +284,7 @@ func TestMarks(t *testing.T) {
 func TestEpochStartMovesBack(t *testing.T) {
 	first, second := epoch(0, 0, 1, 2, 3), epoch(3, 500, 1, 2, 3)
 	found := []DiskState{in(second, disk(1, 9, 40, 2)), in(second, withLog(disk(2, 9, 0, 0), 30, 42, 2)), in(second, disk(3, 9, 20, 2))}
-	plan := NewPlan(first, found, 0)
+	plan := NewPlan(first, found)
 	require.Equal(t, []core.OpNumber{42, 42}, []core.OpNumber{plan.Op, plan.Members.Op})
 	require.Equal(t, hashOf(42, 2), plan.Members.Hash)
 	for i := range found {
@@ -296,9 +296,9 @@ func TestEpochStartMovesBack(t *testing.T) {
 	found = append(found, in(second, disk(2, 9, 0, 0)))
 	require.Equal(t, plan.Members, newest(first, found), "the moved start wins")
 
-	plan = NewPlan(first, []DiskState{in(second, disk(1, 9, 0, 0)), in(second, disk(2, 9, 0, 0))}, 0)
+	plan = NewPlan(first, []DiskState{in(second, disk(1, 9, 0, 0)), in(second, disk(2, 9, 0, 0))})
 	require.True(t, plan.Unrecoverable())
-	plan = NewPlan(first, []DiskState{in(first, disk(1, 9, 0, 0)), in(first, disk(2, 9, 0, 0))}, 0)
+	plan = NewPlan(first, []DiskState{in(first, disk(1, 9, 0, 0)), in(first, disk(2, 9, 0, 0))})
 	require.False(t, plan.Unrecoverable(), "the first epoch begins with nothing")
 }
 
@@ -330,7 +330,7 @@ func TestPlanWithAWitness(t *testing.T) {
 		{
 			"without that rule its log is the best",
 			[]DiskState{disk(1, 3, 25, 3), disk(2, 3, 20, 3), witness(30, 50, 3)},
-			[]omit.Rule{RuleWitnessJoins},
+			[]omit.Rule{"force.RuleWitnessJoins"},
 			[]int{2, 0, 1},
 			50, -1, 2,
 		},
@@ -341,7 +341,7 @@ func TestPlanWithAWitness(t *testing.T) {
 			if test.rule != nil {
 				testutil.SkipUnlessMutants(t)
 			}
-			plan := NewPlan(m, test.found, omit.Of(test.rule...))
+			plan := NewPlan(m, omit.InEach(omit.Of(test.rule...), test.found))
 			require.Equal(t, test.order, plan.Order)
 			require.Equal(t, test.op, plan.Op)
 			require.Equal(t, test.discarded, plan.Discarded)
@@ -353,7 +353,7 @@ func TestPlanWithAWitness(t *testing.T) {
 			}
 		})
 	}
-	plan := NewPlan(m, []DiskState{intact(witness(30, 50, 3)), UnreadableDisk(1, 0)}, 0)
+	plan := NewPlan(m, []DiskState{intact(witness(30, 50, 3)), UnreadableDisk(1, 0)})
 	require.Less(t, plan.Usable, plan.Quorum(), "a witness alone is no group")
 }
 

@@ -4,15 +4,13 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/lineage/era"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
 // NewPlan makes a plan for the disks of a group. first is the configured initial membership, which applies if no disk
-// has one. If fewer than Quorum disks are usable, the plan must not be executed. The last parameter is for mutation
-// tests.
-func NewPlan(first core.Membership, found []DiskState, _ omit.Set) Plan {
+// has one. If fewer than Quorum disks are usable, the plan must not be executed.
+func NewPlan(first core.Membership, found []DiskState) Plan {
 	p := Plan{disks: found, Members: newest(first, found), Best: -1, Discarded: -1} // rule: NewestEpoch
 	for i := range found {
 		r := &found[i]
@@ -148,7 +146,7 @@ func (p *Plan) logView(i int) core.ViewNumber {
 	case p.Standings[i] == Behind: // rule: Behind
 		return p.disks[i].LastView
 	default:
-		return p.disks[i].LogView(0)
+		return p.disks[i].LogView()
 	}
 }
 

@@ -65,7 +65,7 @@ func fromTransfer(finish func(*filestore.Store) (*filestore.Checkpoint, error), 
 		case err != nil:
 			return nil, fail(err)
 		}
-		if err := received(0, 0).CheckDigest(&id, manifestDigest(files), 0); err != nil {
+		if err := received(0, 0).CheckDigest(&id, manifestDigest(files)); err != nil {
 			return nil, errors.Join(err, files.Release())
 		}
 		return files, nil

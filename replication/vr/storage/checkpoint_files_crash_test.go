@@ -162,8 +162,8 @@ func TestFailureAtEveryFileOperation(t *testing.T) {
 	identity, chunks := served(t, 20, "shared", "new")
 	for _, fault := range fileFaults() {
 		t.Run(fault.name, func(t *testing.T) {
-			require.NoError(t, failEverywhere(t, fault, 0, writeNewer), "checkpoint")
-			require.NoError(t, failEverywhere(t, fault, 0, func(disk *Disk) error { return receiveAll(disk, identity, chunks) }), "transfer")
+			require.NoError(t, failEverywhere(t, fault, "", writeNewer), "checkpoint")
+			require.NoError(t, failEverywhere(t, fault, "", func(disk *Disk) error { return receiveAll(disk, identity, chunks) }), "transfer")
 		})
 	}
 }
@@ -181,11 +181,11 @@ func replaceBeforeLoad(t *testing.T, omitted omit.Set) []vr.Damage {
 	return loaded(t, disk).Damage
 }
 
-func TestFilesStayUntilTheyAreLoaded(t *testing.T) { require.Empty(t, replaceBeforeLoad(t, 0)) }
+func TestFilesStayUntilTheyAreLoaded(t *testing.T) { require.Empty(t, replaceBeforeLoad(t, "")) }
 
 func TestRulesOfFileRemoval(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	require.Error(t, failEverywhere(t, fileFault{err: syscall.EIO, power: true}, omit.Of(RuleSyncBeforeRemoval), writeNewer))
-	require.ErrorIs(t, failEverywhere(t, fileFault{err: syscall.EIO, once: true}, omit.Of(RuleKeepBoth), writeNewer), ErrDamaged)
-	require.NotEmpty(t, replaceBeforeLoad(t, omit.Of(RuleLoadBeforeSweep)))
+	require.Error(t, failEverywhere(t, fileFault{err: syscall.EIO, power: true}, omit.Of("storage.RuleSyncBeforeRemoval"), writeNewer))
+	require.ErrorIs(t, failEverywhere(t, fileFault{err: syscall.EIO, once: true}, omit.Of("storage.RuleKeepBoth"), writeNewer), ErrDamaged)
+	require.NotEmpty(t, replaceBeforeLoad(t, omit.Of("storage.RuleLoadBeforeSweep")))
 }

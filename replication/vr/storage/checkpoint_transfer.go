@@ -217,7 +217,7 @@ func (r *fileReceiver) Write(chunk replication.Chunk) (err error) {
 
 // checkChunk returns an error unless the chunk is the next one, given the chunks and bytes received so far.
 func checkChunk(chunk *replication.Chunk, next, bytes uint64) error {
-	return received(next, bytes).Check(transfer.Chunk{Index: chunk.Index, Checksum: chunk.Checksum, Data: chunk.Data}, 0)
+	return received(next, bytes).Check(transfer.Chunk{Index: chunk.Index, Checksum: chunk.Checksum, Data: chunk.Data})
 }
 
 func received(chunks, bytes uint64) transfer.Received {
@@ -233,7 +233,7 @@ func (r *fileReceiver) Commit() (err error) {
 	if r.hasFiles {
 		return r.commitFiles()
 	}
-	if err := received(uint64(r.chunks), r.bytes).CheckDigest(&r.identity, [sha256.Size]byte(r.digest.Sum(nil)), 0); err != nil {
+	if err := received(uint64(r.chunks), r.bytes).CheckDigest(&r.identity, [sha256.Size]byte(r.digest.Sum(nil))); err != nil {
 		return errors.Join(err, r.Abort())
 	}
 	r.end()

@@ -64,7 +64,7 @@ func (d *Disk) examine(loaded *vr.Loaded) Examination {
 	for _, damage := range loaded.Damage {
 		r.Known = max(r.Known, damage.Last)
 	}
-	e.View = r.LogView(0)
+	e.View = r.LogView()
 	if promised, err := r.HardState.Membership.Decode(); err == nil {
 		e.Epoch = uint64(promised.Epoch)
 	}

@@ -73,7 +73,7 @@ func startPlan(t *testing.T, directory string, view core.ViewNumber) force.Mark 
 	e, err := Examine(directory)
 	require.NoError(t, err)
 	r := e.Remains
-	return force.Mark{Starts: true, HardState: core.HardState{View: view, LastNormalView: r.LogView(0), Commit: min(r.HardState.Commit, r.Op)}}
+	return force.Mark{Starts: true, HardState: core.HardState{View: view, LastNormalView: r.LogView(), Commit: min(r.HardState.Commit, r.Op)}}
 }
 
 // Forcing a witness to start empty discards its log and its positions in the log, and leaves it clean.

@@ -100,19 +100,19 @@ func journalsIn(t *testing.T, directory string) (paths []string) {
 // journalScenarios has a scenario for each rule. It reports whether the acknowledged entries survived, or were reported as lost.
 func journalScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 	return map[omit.Rule]func(*testing.T, omit.Set) bool{
-		wal.RuleJournalSynced: func(t *testing.T, omitted omit.Set) bool {
+		"wal.RuleJournalSynced": func(t *testing.T, omitted omit.Set) bool {
 			j := newJournaled(t, &Journal{}, omitted)
 			j.files.FailIn, j.files.Err = 2, syscall.EIO
 			require.NoError(t, j.add(1), "the log falls back to its segment")
 			return j.survives()
 		},
-		wal.RuleJournalPinned: func(t *testing.T, omitted omit.Set) bool {
+		"wal.RuleJournalPinned": func(t *testing.T, omitted omit.Set) bool {
 			journal := &Journal{}
 			idle, busy := newJournaled(t, journal, omitted), newJournaled(t, journal, omitted)
 			require.NoError(t, errors.Join(idle.add(2), busy.add(40)))
 			return idle.survives() && busy.survives()
 		},
-		wal.RuleJournalRetired: func(t *testing.T, omitted omit.Set) bool {
+		"wal.RuleJournalRetired": func(t *testing.T, omitted omit.Set) bool {
 			journal := &Journal{}
 			failed, busy := newJournaled(t, journal, omitted), newJournaled(t, journal, omitted)
 			require.NoError(t, failed.add(2))
@@ -120,18 +120,18 @@ func journalScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 			require.NoError(t, errors.Join(failed.Close(), busy.add(40)))
 			return failed.survives() && busy.survives()
 		},
-		wal.RuleSegmentBeforeList: func(t *testing.T, omitted omit.Set) bool {
+		"wal.RuleSegmentBeforeList": func(t *testing.T, omitted omit.Set) bool {
 			j := newJournaled(t, &Journal{}, omitted)
 			require.NoError(t, j.add(2))
 			recordEndNow(t, j.Disk)
 			return j.survives()
 		},
-		wal.RuleReplayDurable: func(t *testing.T, omitted omit.Set) bool {
-			j := newJournaled(t, &Journal{}, 0)
+		"wal.RuleReplayDurable": func(t *testing.T, omitted omit.Set) bool {
+			j := newJournaled(t, &Journal{}, "")
 			require.NoError(t, j.add(3))
 			return openJournaled(t, crashImage(t, j.directory), &Journal{}, omitted).survives()
 		},
-		wal.RuleJournalRecorded: func(t *testing.T, omitted omit.Set) bool {
+		"wal.RuleJournalRecorded": func(t *testing.T, omitted omit.Set) bool {
 			journal := &Journal{}
 			failed, other := newJournaled(t, journal, omitted), newJournaled(t, journal, omitted)
 			failed.files.FailIn, failed.files.Err = 2, syscall.EIO
@@ -144,8 +144,8 @@ func journalScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 			require.Equal(t, 1, (*wal.Journal)(journal).OpenFiles())
 			return failed.survives() && other.survives()
 		},
-		wal.RuleRewriteUnconfirmed: func(t *testing.T, omitted omit.Set) bool {
-			j := newJournaled(t, nil, 0)
+		"wal.RuleRewriteUnconfirmed": func(t *testing.T, omitted omit.Set) bool {
+			j := newJournaled(t, nil, "")
 			j.files.FailIn, j.files.Err = 2, syscall.EIO
 			require.ErrorIs(t, j.add(1), syscall.EIO)
 			require.NoError(t, j.Close())
@@ -157,8 +157,8 @@ func journalScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 			require.Len(t, j.entries, 2, "the page cache still has the entry")
 			return j.survives()
 		},
-		wal.RuleJournalRequired: func(t *testing.T, omitted omit.Set) bool {
-			j := newJournaled(t, &Journal{}, 0)
+		"wal.RuleJournalRequired": func(t *testing.T, omitted omit.Set) bool {
+			j := newJournaled(t, &Journal{}, "")
 			require.NoError(t, j.add(2))
 			image := crashImage(t, j.directory)
 			require.NoError(t, os.Remove(journalsIn(t, image)[0]))
@@ -171,14 +171,14 @@ func journalScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 
 func TestJournalLosesNothing(t *testing.T) {
 	for rule, scenario := range journalScenarios() {
-		require.True(t, scenario(t, 0), "rule %d", rule)
+		require.True(t, scenario(t, ""), "rule %s", rule)
 	}
 }
 
 func TestRulesOfTheJournal(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for rule, scenario := range journalScenarios() {
-		require.False(t, scenario(t, omit.Of(rule)), "rule %d", rule)
+		require.False(t, scenario(t, omit.Of(rule)), "rule %s", rule)
 	}
 }
 
@@ -187,7 +187,7 @@ func TestJournalSharesFsyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		journal, logs := &Journal{}, make([]*journaled, 6)
 		for i := range logs {
-			logs[i] = newJournaled(t, journal, 0)
+			logs[i] = newJournaled(t, journal, "")
 		}
 		syncs := func() (sum uint64) {
 			for _, log := range logs {
@@ -239,7 +239,7 @@ func TestJournalUnderConcurrentUse(t *testing.T) {
 // An idle log copies its records to its segment, and then no longer blocks the ring.
 func TestIdleLogReleasesTheJournal(t *testing.T) {
 	journal := &Journal{}
-	idle, busy := newJournaled(t, journal, 0), newJournaled(t, journal, 0)
+	idle, busy := newJournaled(t, journal, ""), newJournaled(t, journal, "")
 	require.NoError(t, errors.Join(idle.add(1), busy.add(20)))
 	require.Empty(t, walOf(busy.Disk).Inspect().PendingBytes, "the ring is full")
 	recordEndNow(t, idle.Disk)
@@ -258,7 +258,7 @@ func TestOnlyARunningLogDependsOnTheJournal(t *testing.T) {
 		}
 		return segmentLogVersion // the schema check has compared the records with the stored version
 	}
-	j := newJournaled(t, &Journal{}, 0)
+	j := newJournaled(t, &Journal{}, "")
 	require.NoError(t, j.add(2))
 	image := crashImage(t, j.directory)
 	require.EqualValues(t, journaledLogVersion, version(image))
@@ -288,7 +288,7 @@ func TestDamagedJournal(t *testing.T) {
 		"sector that has no batch": {flip(9 * wal.SectorBytes), 4, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			j := newJournaled(t, &Journal{}, 0)
+			j := newJournaled(t, &Journal{}, "")
 			require.NoError(t, j.add(3))
 			image := crashImage(t, j.directory)
 			changeFile(t, journalsIn(t, image)[0], c.change)
@@ -299,7 +299,7 @@ func TestDamagedJournal(t *testing.T) {
 				require.Equal(t, c.damaged, len(got.Damage) > 0)
 				require.NoError(t, errors.Join(disk.Write(vr.Batch{HardState: &core.HardState{View: 2}, Sync: true}), disk.Close()))
 			}
-			repaired := openJournaled(t, image, &Journal{}, 0)
+			repaired := openJournaled(t, image, &Journal{}, "")
 			require.NoError(t, repaired.Write(vr.Batch{Replace: &core.CheckpointMeta{}, Entries: j.entries, Sync: true}))
 			repaired.entries = slices.Clone(j.entries)
 			require.NoError(t, repaired.add(2))
@@ -311,7 +311,7 @@ func TestDamagedJournal(t *testing.T) {
 
 func TestFailedJournalIsReportedOnce(t *testing.T) {
 	var output strings.Builder
-	j := newJournaled(t, &Journal{Logger: slog.New(slog.NewTextHandler(&output, nil))}, 0)
+	j := newJournaled(t, &Journal{Logger: slog.New(slog.NewTextHandler(&output, nil))}, "")
 	j.files.FailIn, j.files.Err = 2, syscall.EIO
 	require.NoError(t, j.add(3))
 	require.Equal(t, 1, strings.Count(output.String(), "the journal is unavailable"))
@@ -321,10 +321,10 @@ func TestFailedJournalIsReportedOnce(t *testing.T) {
 // A log that cannot link the open file gets another.
 func TestJournalThatCannotBeLinked(t *testing.T) {
 	journal := &Journal{}
-	first := newJournaled(t, journal, 0)
+	first := newJournaled(t, journal, "")
 	path := journalsIn(t, first.directory)[0]
 	require.NoError(t, os.Rename(journalsIn(t, crashImage(t, first.directory))[0], path))
-	second := newJournaled(t, journal, 0)
+	second := newJournaled(t, journal, "")
 	require.NoError(t, second.add(2))
 	require.Len(t, journalsIn(t, second.directory), 1)
 	require.Equal(t, 2, (*wal.Journal)(journal).OpenFiles())

@@ -397,7 +397,7 @@ func (r *memoryReceiver) Commit() error {
 	if r.identity.Files {
 		return errors.Join(r.memory.commitFiles(r.identity.Meta, fromStream(bytes.NewReader(r.state), r.identity)), r.Abort())
 	}
-	if err := received(r.Next(), r.Bytes()).CheckDigest(&r.identity, transfer.DigestOf(r.sums), 0); err != nil {
+	if err := received(r.Next(), r.Bytes()).CheckDigest(&r.identity, transfer.DigestOf(r.sums)); err != nil {
 		return errors.Join(err, r.Abort())
 	}
 	r.done = true

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/crc32"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -60,7 +59,7 @@ type Chunk struct {
 }
 
 // Check returns an ErrChunk unless the chunk is the next one and intact.
-func (r Received) Check(chunk Chunk, _ omit.Set) error {
+func (r Received) Check(chunk Chunk) error {
 	size := uint64(len(chunk.Data))
 	switch {
 	case chunk.Index != r.Chunks || r.Chunks > r.ChunksMax:
@@ -74,7 +73,7 @@ func (r Received) Check(chunk Chunk, _ omit.Set) error {
 }
 
 // CheckDigest returns an ErrChunk unless the digest of the chunks is that of the checkpoint.
-func (r Received) CheckDigest(identity *Identity, digest [sha256.Size]byte, _ omit.Set) error {
+func (r Received) CheckDigest(identity *Identity, digest [sha256.Size]byte) error {
 	if digest != identity.Digest { // rule: SameCheckpoint
 		return fmt.Errorf("%w: the digest of %d chunks is %x, not %x", ErrChunk, r.Chunks, digest, identity.Digest)
 	}

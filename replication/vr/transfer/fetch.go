@@ -3,7 +3,6 @@ package transfer
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -28,7 +27,7 @@ type Fetch struct {
 
 // NewFetch starts a fetch. If the member in want loses the checkpoint after sending part of it, the others are tried in
 // order.
-func NewFetch(want core.FetchCheckpoint, others []core.ReplicaID, _ omit.Set) *Fetch {
+func NewFetch(want core.FetchCheckpoint, others []core.ReplicaID) *Fetch {
 	return &Fetch{want: want, others: others, from: want.From}
 }
 

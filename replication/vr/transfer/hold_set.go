@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -41,7 +40,7 @@ type hold struct {
 }
 
 // NewHoldSet returns an empty HoldSet. A checkpoint is released when more than behindMax newer ones exist.
-func NewHoldSet(behindMax int, _ omit.Set) HoldSet {
+func NewHoldSet(behindMax int) HoldSet {
 	return HoldSet{behindMax: behindMax}
 }
 

@@ -18,7 +18,7 @@ func identity(op core.OpNumber) Identity {
 }
 
 func fetchOf(op core.OpNumber) *Fetch {
-	return NewFetch(core.FetchCheckpoint{From: 2, Meta: meta(op)}, []core.ReplicaID{2, 3, 4}, 0)
+	return NewFetch(core.FetchCheckpoint{From: 2, Meta: meta(op)}, []core.ReplicaID{2, 3, 4})
 }
 
 // A fetch that has received nothing gives up at once; the core then retries with another replica.
@@ -129,24 +129,24 @@ func TestChunks(t *testing.T) {
 		{"one that was altered", at(1, 4), damaged, true},
 		{"the bytes of another", at(2, 8), Chunk{Index: 2, Checksum: Checksum(1, []byte("abcd")), Data: []byte("abcd")}, true},
 	} {
-		err := test.here.Check(test.chunk, 0)
+		err := test.here.Check(test.chunk)
 		require.Equal(t, test.fails, err != nil, test.name)
 		if test.fails {
 			require.ErrorIs(t, err, ErrChunk, test.name)
 		}
 	}
 	wanted := identity(5)
-	require.NoError(t, at(1, 4).CheckDigest(&wanted, wanted.Digest, 0))
-	require.ErrorIs(t, at(1, 4).CheckDigest(&wanted, DigestOf([]uint32{4}), 0), ErrChunk)
+	require.NoError(t, at(1, 4).CheckDigest(&wanted, wanted.Digest))
+	require.ErrorIs(t, at(1, 4).CheckDigest(&wanted, DigestOf([]uint32{4})), ErrChunk)
 	if omit.Enabled {
-		require.NoError(t, at(1, 4).Check(damaged, omit.Of(RuleChunkChecksum)), "without the rule")
-		require.NoError(t, at(1, 4).CheckDigest(&wanted, DigestOf([]uint32{4}), omit.Of(RuleSameCheckpoint)))
+		require.NoError(t, omit.In(omit.Of("transfer.RuleChunkChecksum"), at(1, 4)).Check(damaged), "without the rule")
+		require.NoError(t, omit.In(omit.Of("transfer.RuleSameCheckpoint"), at(1, 4)).CheckDigest(&wanted, DigestOf([]uint32{4})))
 	}
 }
 
 // A checkpoint is kept for its readers while newer ones are written, up to the limit.
 func TestAHeldCheckpointIsKeptForAWhile(t *testing.T) {
-	h := NewHoldSet(2, 0)
+	h := NewHoldSet(2)
 	number, release, again, err := h.Add(identity(10))
 	require.NoError(t, err)
 	require.False(t, again)
@@ -166,7 +166,7 @@ func TestAHeldCheckpointIsKeptForAWhile(t *testing.T) {
 	require.False(t, h.Leave(number), "it is not released twice")
 
 	if omit.Enabled {
-		h = NewHoldSet(2, omit.Of(RuleHeldLog))
+		h = omit.In(omit.Of("transfer.RuleHeldLog"), NewHoldSet(2))
 		_, _, _, err = h.Add(identity(10))
 		require.NoError(t, err)
 		least, _ = h.Advance(20)
@@ -175,7 +175,7 @@ func TestAHeldCheckpointIsKeptForAWhile(t *testing.T) {
 }
 
 func TestHoldSetIsBounded(t *testing.T) {
-	h := NewHoldSet(4, 0)
+	h := NewHoldSet(4)
 	first, _, _, err := h.Add(identity(10))
 	require.NoError(t, err)
 	same, _, again, err := h.Add(identity(10))
@@ -211,7 +211,7 @@ func TestHoldSetIsBounded(t *testing.T) {
 }
 
 func TestCheckRequest(t *testing.T) {
-	h, newest := NewHoldSet(1, 0), identity(20)
+	h, newest := NewHoldSet(1), identity(20)
 	require.NoError(t, h.CheckRequest(&Request{AtLeast: 20}, &newest))
 	require.ErrorIs(t, h.CheckRequest(&Request{AtLeast: 21}, &newest), ErrTooOld)
 	require.NoError(t, h.CheckRequest(&Request{Resume: true, Identity: newest, AtLeast: 21}, &newest))

@@ -5,7 +5,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-func (m *Machine) omits(rule omit.Rule) bool { return m.options.Omit.Has(rule) }
+func (m *Machine) omits(rule omit.Rule) bool { return m.options.omitted.Has(rule) }
 
 // anyRejected reports whether a participant needs a fence before its vote is known.
 func (m *Machine) anyRejected() bool {
@@ -24,3 +24,7 @@ func (m *Machine) namedShards(i int) []txn.ShardID {
 	}
 	return m.shards
 }
+
+type ruleSet = omit.Set
+
+func (o *Options) SetOmitted(rules omit.Set) { o.omitted = rules }

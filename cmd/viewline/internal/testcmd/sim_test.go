@@ -11,15 +11,13 @@ import (
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/sim/cluster"
 	"github.com/viewline/viewline/internal/verify/sim/group"
-	"github.com/viewline/viewline/replication/vr/core"
-	"github.com/viewline/viewline/txn/terminate"
 )
 
 func TestFailingClusterSeedPrintsReplayCommand(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	totals := cluster.Batch{Start: 1, Count: 500, FailuresMax: 1, Params: func(seed uint64) cluster.Params {
 		params := cluster.DrawBaseParams(seed)
-		params.Omitted.Terminator = omit.Of(terminate.RuleCommittedEverywhere)
+		params.Omit = omit.Of("terminate.RuleCommittedEverywhere")
 		return params
 	}}.Run(t.Context())
 	require.NotEmpty(t, totals.Failures)
@@ -32,7 +30,7 @@ func TestFailingGroupSeedPrintsReplayCommand(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	a := &app{&cli.App{Output: "table"}}
 	f := &simFlags{durability: "sync", reduce: 50}
-	options := group.Options{Seed: 1, Durability: group.ChoiceSync, Omit: omit.Of(core.RuleNoGap)}
+	options := group.Options{Seed: 1, Durability: group.ChoiceSync, Omit: omit.Of("core.RuleNoGap")}
 	for group.Run(options).Violation == nil {
 		options.Seed++ // with most seeds, the missing rule has no effect
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -176,9 +177,9 @@ func play(seed uint64, omitted omit.Set) error {
 func TestBackupIsTheStateAtOneTimestamp(t *testing.T) {
 	const seeds = 5000
 	for seed := range uint64(seeds) {
-		require.NoError(t, play(seed, 0), "seed %d", seed)
+		require.NoError(t, play(seed, ""), "seed %d", seed)
 	}
-	for rule := range ruleCount {
+	for _, rule := range rulefile.Names(t, ".") {
 		t.Run(fmt.Sprint("without rule ", rule), func(t *testing.T) {
 			testutil.SkipUnlessMutants(t)
 			for seed := range uint64(seeds) {

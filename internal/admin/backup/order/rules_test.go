@@ -20,25 +20,25 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		c.Take("a", 15, 20)
 		return continuesAt20(c)
 	}
-	for rule, isSafe := range [ruleCount]func(*Copy) bool{
-		RuleAscend:     func(c *Copy) bool { return !c.Begin(9) },
-		RuleAllSeen:    continuesAt20,
-		RuleFollow:     continuesAt20,
-		RuleReadAgain:  changeBehindTheScan,
-		RuleNothingDue: changeBehindTheScan,
-		RuleKeepLater: func(c *Copy) bool {
+	for rule, isSafe := range map[omit.Rule]func(*Copy) bool{
+		"order.RuleAscend":     func(c *Copy) bool { return !c.Begin(9) },
+		"order.RuleAllSeen":    continuesAt20,
+		"order.RuleFollow":     continuesAt20,
+		"order.RuleReadAgain":  changeBehindTheScan,
+		"order.RuleNothingDue": changeBehindTheScan,
+		"order.RuleKeepLater": func(c *Copy) bool {
 			c.Take("a", 12, 0)
 			c.Take("a", 18, 20)
 			c.Begin(15)
 			c.Reread(c.Due())
 			return continuesAt20(c)
 		},
-		RuleAheadOfScan: func(c *Copy) bool {
+		"order.RuleAheadOfScan": func(c *Copy) bool {
 			c.Take("p", 15, 20)
 			c.Scanned("q")
 			return continuesAt20(c)
 		},
-		RuleSinceSeen: func(c *Copy) bool {
+		"order.RuleSinceSeen": func(c *Copy) bool {
 			c.Take("a", 15, 20)
 			c.Begin(20)
 			c.Lost(30)
@@ -52,9 +52,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 			c.Scanned("m")
 			return isSafe(c)
 		}
-		assert.True(t, run(0), "with rule %d", rule)
+		assert.True(t, run(""), "with rule %s", rule)
 		if omit.Enabled {
-			assert.False(t, run(omit.Of(omit.Rule(rule))), "without rule %d", rule)
+			assert.False(t, run(omit.Of(rule)), "without rule %s", rule)
 		}
 	}
 }

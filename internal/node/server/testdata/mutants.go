@@ -2,12 +2,11 @@ package server
 
 import (
 	"os"
-	"strconv"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/shardserver"
 )
 
-func omittedHistoryRules() omit.Set {
-	set, _ := strconv.ParseUint(os.Getenv("VIEWLINE_TEST_OMIT_HISTORY"), 10, 64) // 0 if it is not set
-	return omit.Set(set)
+func newMutantShard(options shardserver.Options) (*shardserver.Server, error) {
+	return shardserver.New(omit.In(omit.Set(os.Getenv("VIEWLINE_TEST_OMIT_HISTORY")), options))
 }

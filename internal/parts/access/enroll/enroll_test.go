@@ -22,6 +22,7 @@ import (
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/access/certs"
 	"github.com/viewline/viewline/internal/testing/memnet"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 )
 
 // testbed has a Server with one key on an in-memory network.
@@ -123,7 +124,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		join    func(*testbed) error
 		refusal string
 	}{
-		RuleSessionBound: {refusal: "a proxy terminates TLS", join: func(b *testbed) error {
+		"enroll.RuleSessionBound": {refusal: "a proxy terminates TLS", join: func(b *testbed) error {
 			b.listen("proxy:1", func(in *tls.Conn) {
 				out, _ := b.session()
 				b.running.Go(func() { io.Copy(out, in) })
@@ -135,17 +136,17 @@ func TestEachRuleIsNeeded(t *testing.T) {
 			require.Equal(b, err, send(conn, recorded).Err(), "a replay")
 			return err
 		}},
-		RuleDistinctLabels: {refusal: "cannot prove", join: echoProof},
-		RuleServerProves:   {refusal: "cannot prove", join: echoProof},
-		RuleClientProves: {refusal: "not one of this cluster", join: func(b *testbed) error {
+		"enroll.RuleDistinctLabels": {refusal: "cannot prove", join: echoProof},
+		"enroll.RuleServerProves":   {refusal: "cannot prove", join: echoProof},
+		"enroll.RuleClientProves": {refusal: "not one of this cluster", join: func(b *testbed) error {
 			conn, hello := b.session()
 			clear(hello[idBytes:])
 			return send(conn, hello).Err()
 		}},
-		RuleNotRevoked: {refusal: "was revoked", join: withEntry(Entry{Revoked: true})},
-		RuleNotExpired: {refusal: "has expired", join: withEntry(Entry{Expired: true})},
+		"enroll.RuleNotRevoked": {refusal: "was revoked", join: withEntry(Entry{Revoked: true})},
+		"enroll.RuleNotExpired": {refusal: "has expired", join: withEntry(Entry{Expired: true})},
 	}
-	for rule := range ruleCount {
+	for _, rule := range rulefile.Names(t, ".") {
 		run(t, func(b *testbed) {
 			err := scenarios[rule].join(b)
 			require.ErrorIs(b, err, ErrRefused, rule)

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
@@ -96,8 +97,8 @@ func play(rules omit.Set, deposed bool) error {
 // TestAChangeIsInForceInTime: ten seconds after a change of the users is acknowledged, no node uses the previous table.
 // Each rule is necessary for this.
 func TestAChangeIsInForceInTime(t *testing.T) {
-	require.NoError(t, play(0, false))
-	for rule := range ruleCount {
+	require.NoError(t, play("", false))
+	for _, rule := range rulefile.Names(t, ".") {
 		t.Run(fmt.Sprint(rule), func(t *testing.T) {
 			testutil.SkipUnlessMutants(t)
 			err := play(omit.Of(rule), false)
@@ -105,7 +106,7 @@ func TestAChangeIsInForceInTime(t *testing.T) {
 			t.Log(err)
 		})
 	}
-	require.Error(t, play(0, true), "the coordinator must confirm with a quorum that it is the primary before it responds")
+	require.Error(t, play("", true), "the coordinator must confirm with a quorum that it is the primary before it responds")
 }
 
 // TestCopyContinuesWhileItGetsResponses: a node's copy of the users never expires while its requests get timely
@@ -134,10 +135,10 @@ func TestACopyExpiresAfterItsRequest(t *testing.T) {
 		}
 		return c.Renew(&Table{}, asked)
 	}
-	require.True(t, renewed(0).Valid(asked+ValidMillis-1))
-	require.False(t, renewed(0).Valid(asked+ValidMillis))
+	require.True(t, renewed("").Valid(asked+ValidMillis-1))
+	require.False(t, renewed("").Valid(asked+ValidMillis))
 	if omit.Enabled {
-		require.True(t, renewed(omit.Of(RuleAsked)).Valid(asked+ValidMillis))
-		require.True(t, renewed(omit.Of(RuleSilent)).Valid(asked+ValidMillis))
+		require.True(t, renewed(omit.Of("grants.RuleAsked")).Valid(asked+ValidMillis))
+		require.True(t, renewed(omit.Of("grants.RuleSilent")).Valid(asked+ValidMillis))
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
@@ -135,11 +136,11 @@ func (g *group) normalize() {
 	g.committed = max(g.committed, g.members[1].acknowledged)
 }
 
-func TestRepairKeepsWhatWasAcknowledged(t *testing.T) { require.NoError(t, explore(0)) }
+func TestRepairKeepsWhatWasAcknowledged(t *testing.T) { require.NoError(t, explore("")) }
 
 func TestEachRuleIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	for rule := range ruleCount {
-		require.Error(t, errors.Join(explore(omit.Of(rule)), exploreTerms(omit.Of(rule))), "rule %d", rule)
+	for _, rule := range rulefile.Names(t, ".") {
+		require.Error(t, errors.Join(explore(omit.Of(rule)), exploreTerms(omit.Of(rule))), "rule %s", rule)
 	}
 }

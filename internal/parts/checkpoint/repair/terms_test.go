@@ -85,4 +85,4 @@ func exploreTerms(omitted omit.Set) error {
 	return nil
 }
 
-func TestRequestsTellWhatIsCommitted(t *testing.T) { require.NoError(t, exploreTerms(0)) }
+func TestRequestsTellWhatIsCommitted(t *testing.T) { require.NoError(t, exploreTerms("")) }

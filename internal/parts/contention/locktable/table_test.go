@@ -126,21 +126,21 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 	// In each scenario, 2 holds a, and 3 holds b.
 	for rule, isViolated := range map[omit.Rule]func(*Table) bool{
-		RuleConflictWaits: func(table *Table) bool { return acquire(table, 1, "a") == Granted },
-		RuleYoungerDies: func(table *Table) bool {
+		"locktable.RuleConflictWaits": func(table *Table) bool { return acquire(table, 1, "a") == Granted },
+		"locktable.RuleYoungerDies": func(table *Table) bool {
 			return acquire(table, 2, "b") == Waiting && acquire(table, 3, "a") == Waiting
 		},
-		RuleGrantNeedsAllLocks: func(table *Table) bool {
+		"locktable.RuleGrantNeedsAllLocks": func(table *Table) bool {
 			acquire(table, 1, "a", "b")
 			return len(table.Release(Owner{Claim: 2})) > 0
 		},
 	} {
-		for _, omitted := range []omit.Set{0, omit.Of(rule)} {
+		for _, omitted := range []omit.Set{"", omit.Of(rule)} {
 			table := New(1 << 20)
 			omitted.Apply(table)
 			acquire(table, 2, "a")
 			acquire(table, 3, "b")
-			require.Equal(t, omit.Enabled && omitted != 0, isViolated(table), "rule %d, omitted %b", rule, omitted)
+			require.Equal(t, omit.Enabled && omitted != "", isViolated(table), "rule %s, omitted %q", rule, omitted)
 		}
 	}
 }

@@ -12,8 +12,8 @@
 // release reservations, and the time of the next TimerFired. End adds the call to the Profiles of its keys, from which
 // later calls learn.
 //
-// Times and durations are in nanoseconds. Times are positive, and 0 means none. rules.go lists the special cases under
-// five principles, and testdata/scripts has a script for each principle.
+// Times and durations are in nanoseconds. Times are positive, and 0 means none. testdata/rules.txt lists the special
+// cases under five principles, and testdata/scripts has a script for each principle.
 package turns
 
 import (

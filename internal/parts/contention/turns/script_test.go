@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
@@ -88,7 +88,7 @@ func TestScripts(t *testing.T) {
 		t.Run(strings.TrimSuffix(filepath.Base(script.path), ".txt"), func(t *testing.T) {
 			var paragraphs []string
 			for _, s := range script.scenarios {
-				played, err := s.play(0)
+				played, err := s.play("")
 				require.NoError(t, err)
 				paragraphs = append(paragraphs, strings.Join(played, "\n")+"\n")
 				if !*update {
@@ -115,43 +115,20 @@ func TestMalformedScripts(t *testing.T) {
 		"begin\ngranted":                "bad.txt:4: no request has been sent",
 		"begin\nround a@1\nblocked b@2": "bad.txt:5: no request has been sent to shard 2",
 	} {
-		_, err := parseScript("bad.txt", "# A principle.\n\n"+text).scenarios[1].play(0)
+		_, err := parseScript("bad.txt", "# A principle.\n\n"+text).scenarios[1].play("")
 		assert.EqualError(t, err, want)
 	}
 }
 
-// declaredRule is a constant of rules.go, without its prefix, and the principle above it.
-type declaredRule struct {
-	name, principle string
-	number          omit.Rule
-}
-
-func readRules(t *testing.T) (rules []declaredRule) {
-	t.Helper()
-	text, err := os.ReadFile("rules.go")
-	require.NoError(t, err)
-	principle := ""
-	principleOrRule := regexp.MustCompile(`(?m)^\t(?:// (.*)\n\n|Rule(\w+))`)
-	for _, match := range principleOrRule.FindAllStringSubmatch(string(text), -1) {
-		if match[1] != "" {
-			principle = match[1]
-			continue
-		}
-		number := omit.Rule(firstRule + len(rules))
-		rules = append(rules, declaredRule{name: match[2], principle: principle, number: number})
-	}
-	require.NotEmpty(t, rules)
-	return rules
-}
-
 // shows reports whether a comment of the scenario names the rule, and a decision changes without it. The events after
 // that decision may no longer be possible.
-func (s scenario) shows(rule declaredRule) bool {
-	if !slices.ContainsFunc(s.lines, func(line string) bool { return strings.HasPrefix(line, "# "+rule.name+":") }) {
+func (s scenario) shows(rule rulefile.Rule) bool {
+	name := strings.TrimPrefix(rule.Constant, "Rule")
+	if !slices.ContainsFunc(s.lines, func(line string) bool { return strings.HasPrefix(line, "# "+name+":") }) {
 		return false
 	}
-	correct, _ := s.play(0)
-	mutated, _ := s.play(omit.Of(rule.number))
+	correct, _ := s.play("")
+	mutated, _ := s.play(omit.Of(rule.Name))
 	common := min(len(correct), len(mutated))
 	return !slices.Equal(correct[:common], mutated[:common])
 }
@@ -162,10 +139,10 @@ func TestEveryRuleChangesItsScript(t *testing.T) {
 	for _, script := range readScripts(t) {
 		byTitle[script.scenarios[0].lines[0]] = script
 	}
-	for _, rule := range readRules(t) {
-		t.Run(rule.name, func(t *testing.T) {
-			script, ok := byTitle["# "+rule.principle]
-			require.True(t, ok, "no script begins with the principle %q", rule.principle)
+	for _, rule := range rulefile.Read(t, ".") {
+		t.Run(rule.Constant, func(t *testing.T) {
+			script, ok := byTitle["# "+rule.Heading]
+			require.True(t, ok, "no script begins with the principle %q", rule.Heading)
 			isShown := slices.ContainsFunc(script.scenarios, func(s scenario) bool { return s.shows(rule) })
 			assert.True(t, isShown, "%s needs a scenario that names the rule, and changes without it", script.path)
 		})

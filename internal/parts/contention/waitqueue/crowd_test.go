@@ -100,9 +100,9 @@ func searchesPerCommit(callers, reads, writes int, omitted omit.Set) int {
 func TestAHandoverResumesFewOfManyWaiters(t *testing.T) {
 	const callers, limit = 2000, 80
 	for _, shape := range []struct{ reads, writes int }{{2, 2}, {3, 1}} {
-		assert.Less(t, searchesPerCommit(callers, shape.reads, shape.writes, 0), limit, "%+v", shape)
+		assert.Less(t, searchesPerCommit(callers, shape.reads, shape.writes, ""), limit, "%+v", shape)
 	}
 	if omit.Enabled {
-		assert.Greater(t, searchesPerCommit(callers, 2, 2, omit.Of(RuleFewArePassed)), limit)
+		assert.Greater(t, searchesPerCommit(callers, 2, 2, omit.Of("waitqueue.RuleFewArePassed")), limit)
 	}
 }

@@ -58,54 +58,54 @@ func TestExceptionsToTheOrderOfAge(t *testing.T) {
 		rule  omit.Rule
 		holds func(stage) bool
 	}{
-		{"a commit uses an idle key", RuleCommitIgnoresUnused, func(s stage) bool { return s.queueAtA().mayCommit(4, "b") }},
-		{"a read uses an idle key", RuleLastWaitPasses, func(s stage) bool { return s.queueAtA().read(4, last, "B") }},
-		{"a read of two shards waits", RuleOnlyLastWaitPasses, func(s stage) bool { return !s.queueAtA().read(4, Run{}, "B") }},
-		{"a writer ignores a reader", RuleOptimisticBlocksNobody, func(s stage) bool {
+		{"a commit uses an idle key", "waitqueue.RuleCommitIgnoresUnused", func(s stage) bool { return s.queueAtA().mayCommit(4, "b") }},
+		{"a read uses an idle key", "waitqueue.RuleLastWaitPasses", func(s stage) bool { return s.queueAtA().read(4, last, "B") }},
+		{"a read of two shards waits", "waitqueue.RuleOnlyLastWaitPasses", func(s stage) bool { return !s.queueAtA().read(4, Run{}, "B") }},
+		{"a writer ignores a reader", "waitqueue.RuleOptimisticBlocksNobody", func(s stage) bool {
 			return s.read(1, optimistic, "a") && s.read(2, Run{}, "A") && s.mayCommit(2, "a")
 		}},
-		{"an intent waits for a reader", RuleIntentAwaitsReaders, func(s stage) bool {
+		{"an intent waits for a reader", "waitqueue.RuleIntentAwaitsReaders", func(s stage) bool {
 			return s.read(1, optimistic, "a") && !s.intend(2, "a")
 		}},
-		{"a free key goes to its oldest waiter", RuleSameKeyKeepsOrder, func(s stage) bool {
+		{"a free key goes to its oldest waiter", "waitqueue.RuleSameKeyKeepsOrder", func(s stage) bool {
 			s.queueAtA().read(4, last, "C")
 			s.read(5, last, "C B")
 			s.Release(s.Get(ownerOf(4).ID))
 			return !s.read(6, last, "C")
 		}},
-		{"the next transaction collects its keys", RuleNextIsNotPassed, func(s stage) bool {
+		{"the next transaction collects its keys", "waitqueue.RuleNextIsNotPassed", func(s stage) bool {
 			return s.read(1, last, "A") && !s.read(2, last, "A B") && !s.read(3, last, "B")
 		}},
-		{"a run that has passed can commit", RuleAwaitYoungerWriter, func(s stage) bool {
+		{"a run that has passed can commit", "waitqueue.RuleAwaitYoungerWriter", func(s stage) bool {
 			s.queueAtA().read(4, last, "B")
 			s.Release(s.Get(ownerOf(1).ID))
 			s.Release(s.Get(ownerOf(2).ID))
 			s.read(3, Run{}, "A B")
 			return s.mayCommit(4, "b")
 		}},
-		{"two transactions do not wait for each other", RuleBlockedIsNotAwaited, func(s stage) bool {
+		{"two transactions do not wait for each other", "waitqueue.RuleBlockedIsNotAwaited", func(s stage) bool {
 			return s.read(1, last, "A") && s.read(2, last, "B") && !s.mayCommit(2, "a") && s.read(1, last, "B")
 		}},
-		{"a turn can read a snapshot", RuleSnapshotPassesBlocked, func(s stage) bool {
+		{"a turn can read a snapshot", "waitqueue.RuleSnapshotPassesBlocked", func(s stage) bool {
 			s.read(1, Run{}, "A")
 			s.SetOvertaken(declare(s.Table, ownerOf(2), "w:a"), true)
 			keys := []string{"a"}
 			return s.SnapshotBlocker(keys, nil).Found() && !s.mayCommit(2, "a") && !s.SnapshotBlocker(keys, nil).Found()
 		}},
-		{"a commit waits only if that can help", RuleDoomedCommitDoesNotWait, func(s stage) bool {
+		{"a commit waits only if that can help", "waitqueue.RuleDoomedCommitDoesNotWait", func(s stage) bool {
 			isDoomed := func(accesses string) bool {
 				return s.WouldOverwrite(s.CommitBlocker(ownerOf(2), commitOf(accesses)), commitOf(accesses))
 			}
 			return s.read(1, Run{}, "A b") && isDoomed("r:a w:a") && !isDoomed("w:a") && !isDoomed("r:b w:b")
 		}},
-		{"a writer ignores a scan", RuleOptimisticBlocksNobody, scanBlocksNoWriter},
-		{"a reader passes a waiting writer", RuleOptimisticReadPasses, func(s stage) bool {
+		{"a writer ignores a scan", "waitqueue.RuleOptimisticBlocksNobody", scanBlocksNoWriter},
+		{"a reader passes a waiting writer", "waitqueue.RuleOptimisticReadPasses", func(s stage) bool {
 			return s.read(1, Run{}, "A") && !s.read(2, Run{}, "A B") && s.read(3, optimistic, "b")
 		}},
-		{"retries that write nothing form no convoy", RuleRetriesAreDoubted, func(s stage) bool { return s.retry(64) <= 7 }},
-		{"one of them starts few writers", RuleDoubtAdmitsFew, func(s stage) bool { return s.retry(8) > 2 }},
-		{"a reader does not starve", RuleFewYoungerTurns, readerGetsItsTurn},
-		{"a renewal does not wait", RuleUrgentDoesNotWait, func(s stage) bool {
+		{"retries that write nothing form no convoy", "waitqueue.RuleRetriesAreDoubted", func(s stage) bool { return s.retry(64) <= 7 }},
+		{"one of them starts few writers", "waitqueue.RuleDoubtAdmitsFew", func(s stage) bool { return s.retry(8) > 2 }},
+		{"a reader does not starve", "waitqueue.RuleFewYoungerTurns", readerGetsItsTurn},
+		{"a renewal does not wait", "waitqueue.RuleUrgentDoesNotWait", func(s stage) bool {
 			return s.read(2, last, "A") && s.read(1, Run{Urgent: true}, "A")
 		}},
 	} {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -20,8 +19,6 @@ type Tuning struct {
 	MeanBytesMin float64
 	// Wait follows each move, and is ten minutes by default. The other waits are multiples of it.
 	Wait time.Duration
-	// Omit disables rules in the mutant build; see rules.go.
-	Omit omit.Set
 }
 
 // calm is how long the nodes and replicas must be unchanged, so that nodes which join in turn cause one step.
@@ -140,7 +137,7 @@ func (a *Auto) Next(c *Cluster, now time.Time) Decision {
 	}
 	problem := &Problem{
 		Layout: c.Layout, Shards: slices.Clone(c.Shards), Tolerance: autoTolerance, MeanBytesMin: a.tuning.MeanBytesMin,
-		Omit: a.tuning.Omit, merges: true,
+		merges: true,
 	}
 	even := newSolver(problem).isEven() || a.differsOnlyInSlots(c)
 	d := Decision{Pending: true, Detail: "even out " + describeSizes(c.Shards)}

@@ -12,7 +12,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/txn"
 )
@@ -76,8 +75,6 @@ type Problem struct {
 	By     Measure
 	// Nothing moves while all shards are within Tolerance of the mean. A mean below MeanBytesMin counts as that.
 	Tolerance, MeanBytesMin float64
-	// Omit disables rules in the mutant build; see rules.go.
-	Omit omit.Set
 	// merges is set by Auto, which will merge the ranges that a goal makes adjacent, and then solve again.
 	merges bool
 }

@@ -142,7 +142,7 @@ func (w *world) apply(solution *Solution) {
 
 // rebalance does what the command does.
 func (w *world) rebalance(by Measure, leaving ...uint32) *Solution {
-	p := &Problem{Layout: w.Layout, Shards: w.totals(), By: by, Tolerance: Amount{0.1, 0.2}[by], Omit: w.omitted}
+	p := omit.In(w.omitted, &Problem{Layout: w.Layout, Shards: w.totals(), By: by, Tolerance: Amount{0.1, 0.2}[by]})
 	for _, id := range leaving {
 		p.Shards[id-1].Leaving = true
 	}
@@ -164,7 +164,7 @@ type autoWorld struct {
 
 func (w *world) automate() *autoWorld {
 	now := time.Unix(0, 0)
-	return &autoWorld{world: w, auto: NewAuto(Tuning{Omit: w.omitted}, now), nodes: w.shards, now: now}
+	return &autoWorld{world: w, auto: NewAuto(omit.In(w.omitted, Tuning{}), now), nodes: w.shards, now: now}
 }
 
 func (w *autoWorld) cluster() *Cluster {

@@ -62,7 +62,7 @@ func FuzzHeartbeat(f *testing.F) {
 		if err != nil {
 			return
 		}
-		s, planner, members := state.New(state.Options{}), plan.New(plan.Options{}), []state.Member{{Replica: 1, Address: "a:1"}}
+		s, planner, members := state.New(), plan.New(), []state.Member{{Replica: 1, Address: "a:1"}}
 		require.NoError(t, s.Apply(state.Bootstrap{Format: state.FormatRoster, Map: &state.Map{
 			Version: 1, Technique: state.Hash, Coordinator: state.Group{Members: members}, Shards: []state.Group{{ID: 1, Members: members}},
 			Slots: placement.Even([]uint32{1}),

@@ -15,7 +15,7 @@ const millisecond = int64(1e6)
 // Tick is how often the driver calls Expire and Advance while calls wait. It also calls Advance after each response.
 const Tick = 4 * millisecond
 
-// rules.go gives the reason for each special case of the gate. A constant that ends in Share is a divisor.
+// testdata/rules.txt gives the reason for each special case of the gate. A constant that ends in Share is a divisor.
 const (
 	// lightLoadMax is the number of pending requests up to which the load is normally light.
 	lightLoadMax = 4

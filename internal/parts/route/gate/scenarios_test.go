@@ -40,7 +40,7 @@ func playScenarios(t *testing.T, scenarios []gateScenario) {
 				t.Logf("%.1f %%", average)
 				return average
 			}
-			assert.Less(t, harm(0), s.limit)
+			assert.Less(t, harm(""), s.limit)
 			if omit.Enabled {
 				for i, rule := range s.rules {
 					assert.Greater(t, harm(omit.Of(rule)), s.limit, "without the scenario's rule at index %d", i)
@@ -64,13 +64,13 @@ func TestGateMeasuresOnlyLoad(t *testing.T) {
 	awaited := func(r *Response, _ int64) { r.AwaitedDecision = true }
 	queued := func(r *Response, wait int64) { r.TurnWait = wait }
 	playScenarios(t, []gateScenario{
-		{"retried commits", lostBesideQuickResponses(retried), heavyLoads(), 5, rules(RuleSkipRetried)},
-		{"rejected commits", lostBesideQuickResponses(rejected), heavyLoads(), 5, rules(RuleSkipErrors)},
-		{"held reads", lostBesideSlowRequests(held), heavyLoads(), 5, rules(RuleSkipHeld)},
-		{"large requests", lostBesideSlowRequests(large), heavyLoads(), 5, rules(RuleSkipLarge)},
-		{"undecided writer", lostBesideSlowRequests(awaited), heavyLoads(), 5, rules(RuleSkipAwaitedDecision)},
-		{"hot key", lostBesideSlowRequests(queued), heavyLoads(), 5, rules(RuleSubtractTurnWait)},
-		{"backlog of others", timeoutsBehindABacklog, heavyLoads(), 50, rules(RuleMeasureExpired)},
+		{"retried commits", lostBesideQuickResponses(retried), heavyLoads(), 5, rules("gate.RuleSkipRetried")},
+		{"rejected commits", lostBesideQuickResponses(rejected), heavyLoads(), 5, rules("gate.RuleSkipErrors")},
+		{"held reads", lostBesideSlowRequests(held), heavyLoads(), 5, rules("gate.RuleSkipHeld")},
+		{"large requests", lostBesideSlowRequests(large), heavyLoads(), 5, rules("gate.RuleSkipLarge")},
+		{"undecided writer", lostBesideSlowRequests(awaited), heavyLoads(), 5, rules("gate.RuleSkipAwaitedDecision")},
+		{"hot key", lostBesideSlowRequests(queued), heavyLoads(), 5, rules("gate.RuleSubtractTurnWait")},
+		{"backlog of others", timeoutsBehindABacklog, heavyLoads(), 50, rules("gate.RuleMeasureExpired")},
 	})
 }
 
@@ -78,11 +78,11 @@ func TestGateTakesNoOtherDelayForOverload(t *testing.T) {
 	near := workloadRange{ratioMin: 100, clerksMax: 1}
 	playScenarios(t, []gateScenario{
 		{"slower link", lostToASlowerLink, near, 9.5, nil},
-		{"much slower link", lostLongAfterASlowerLink, near, 30, rules(RuleBaseRises, RuleCommitBaseFollowsReads)},
-		{"overestimated rounds", lostByOverestimatedRounds, heavyLoads(), 5, rules(RuleSomeTimeIsSpare)},
-		{"slow function", lostNearTheDeadline, usualLoads(), 5, rules(RuleLateOnlyInOverload)},
+		{"much slower link", lostLongAfterASlowerLink, near, 30, rules("gate.RuleBaseRises", "gate.RuleCommitBaseFollowsReads")},
+		{"overestimated rounds", lostByOverestimatedRounds, heavyLoads(), 5, rules("gate.RuleSomeTimeIsSpare")},
+		{"slow function", lostNearTheDeadline, usualLoads(), 5, rules("gate.RuleLateOnlyInOverload")},
 		{"few blocked reads", lostAfterAStall(1, 3), heavyLoads(), 3, nil},
-		{"more blocked reads", lostAfterAStall(4, 8), heavyLoads(), 30, rules(RuleProbe, RuleAdaptsInARoundTrip)},
+		{"more blocked reads", lostAfterAStall(4, 8), heavyLoads(), 30, rules("gate.RuleProbe", "gate.RuleAdaptsInARoundTrip")},
 		{"pause", lostToAPause, usualLoads(), 2, nil},
 	})
 }
@@ -100,8 +100,8 @@ func TestGateTakesNoLateCommitForOverload(t *testing.T) {
 func TestGateSharesAShardWithManyClerks(t *testing.T) {
 	crowded := workloadRange{ratioMin: 5, ratioMax: 40, crowded: true}
 	playScenarios(t, []gateScenario{
-		{"goodput", unusedCapacityOfACrowd, crowded, 30, rules(RuleOneRequestIsLight)},
-		{"timeouts", timeoutsOfACrowd, crowded, 22, rules(RuleOverloadLingers, RuleAgeAllowsLatency)},
+		{"goodput", unusedCapacityOfACrowd, crowded, 30, rules("gate.RuleOneRequestIsLight")},
+		{"timeouts", timeoutsOfACrowd, crowded, 22, rules("gate.RuleOverloadLingers", "gate.RuleAgeAllowsLatency")},
 		{"late commits", unknownOutcomesOfACrowd, crowded, 15, nil},
 	})
 }
@@ -109,11 +109,11 @@ func TestGateSharesAShardWithManyClerks(t *testing.T) {
 func TestGateKeepsAnOverloadedShardBusy(t *testing.T) {
 	tight := workloadRange{ratioMin: 5, ratioMax: 10, callsMin: 150, clerksMax: 1}
 	playScenarios(t, []gateScenario{
-		{"tight deadline", unusedCapacity, tight, 8, rules(RuleDelayFillsBatches)},
+		{"tight deadline", unusedCapacity, tight, 8, rules("gate.RuleDelayFillsBatches")},
 		{"slow disk", unusedCapacityOfASlowDisk, heavyLoads(), 25, nil},
-		{"slow first commits", unusedCapacityAfterSlowFirstCommits, heavyLoads(), 50, rules(RuleLateCommitProbes)},
+		{"slow first commits", unusedCapacityAfterSlowFirstCommits, heavyLoads(), 50, rules("gate.RuleLateCommitProbes")},
 		{"large waves", unusedCapacityOfWaves, heavyLoads(), 26, nil},
-		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 32, rules(RuleShortQueueIsNotFull)},
+		{"clumps", unusedCapacityBetweenClumps, heavyLoads(), 32, rules("gate.RuleShortQueueIsNotFull")},
 	})
 }
 
@@ -121,21 +121,21 @@ func TestGateEndsTheCallsOfAnOverloadInTime(t *testing.T) {
 	many := workloadRange{ratioMin: 10, clerksMin: 8}
 	playScenarios(t, []gateScenario{
 		{"onset", timeoutsInOverload, heavyLoads(), 4, nil},
-		{"unmeasured commits", backlogOfUnmeasuredCommits, heavyLoads(), 40, rules(RuleCommitDelayFollowsReads)},
-		{"many clerks", timeoutsInWaves, many, 3.8, rules(RuleOneRequestIsLight)},
-		{"large waves", latencyOfLargeWaves, heavyLoads(), 30, rules(RuleWaves)},
-		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 18, rules(RuleSpareExcludesBase)},
-		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 16, rules(RuleShortDelayInOverload)},
-		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 8, rules(RuleShortWaitInOverload)},
+		{"unmeasured commits", backlogOfUnmeasuredCommits, heavyLoads(), 40, rules("gate.RuleCommitDelayFollowsReads")},
+		{"many clerks", timeoutsInWaves, many, 3.8, rules("gate.RuleOneRequestIsLight")},
+		{"large waves", latencyOfLargeWaves, heavyLoads(), 30, rules("gate.RuleWaves")},
+		{"distant shard", timeoutsInDistantOverload, heavyLoads(), 18, rules("gate.RuleSpareExcludesBase")},
+		{"pause", timeoutsAfterAPauseInOverload, heavyLoads(), 16, rules("gate.RuleShortDelayInOverload")},
+		{"slow functions", timeoutsOfSlowFunctions, heavyLoads(), 8, rules("gate.RuleShortWaitInOverload")},
 		{"late commits", unknownOutcomesOfSlowFunctions, heavyLoads(), 0.6, rules(
-			RuleLateCommit, RuleStartingCallsCount)},
+			"gate.RuleLateCommit", "gate.RuleStartingCallsCount")},
 	})
 }
 
 func TestGateRefusesEarlyInAnOverload(t *testing.T) {
 	patient := workloadRange{ratioMin: 20, timeoutMin: 2 * second, clerksMax: 1}
 	playScenarios(t, []gateScenario{
-		{"one timeout", waitForRefusal, usualLoads(), 17, rules(RuleRefuseAtOnce, RuleRefuseByPace)},
+		{"one timeout", waitForRefusal, usualLoads(), 17, rules("gate.RuleRefuseAtOnce", "gate.RuleRefuseByPace")},
 		{"beside short calls", waitForRefusalBesideShortCalls, usualLoads(), 17, nil},
 		{"slow disk", waitForRefusalAtASlowDisk, patient, 17, nil},
 	})
@@ -145,14 +145,14 @@ func TestGateAbsorbsBursts(t *testing.T) {
 	large := workloadRange{ratioMin: 40, callsMin: 2500, callsMax: 4000, clerksMax: 1}
 	huge := workloadRange{ratioMin: 100, callsMin: 8000, callsMax: 12_000, clerksMax: 1}
 	playScenarios(t, []gateScenario{
-		{"spike", lostInASpike, heavyLoads(), 3, rules(RulePaceNeedsCalls)},
-		{"pause", lostInAPausedBurst, huge, 5, rules(RulePaceNeedsTime)},
+		{"spike", lostInASpike, heavyLoads(), 3, rules("gate.RulePaceNeedsCalls")},
+		{"pause", lostInAPausedBurst, huge, 5, rules("gate.RulePaceNeedsTime")},
 		{"second burst", lostInASecondBurst, heavyLoads(), 1, nil},
-		{"excessive", timeoutsInAnExcessiveBurst, large, 5, rules(RuleStartBy)},
-		{"renewals", renewalsLostInABurst, large, 5, rules(RuleRouterHasRoom)},
+		{"excessive", timeoutsInAnExcessiveBurst, large, 5, rules("gate.RuleStartBy")},
+		{"renewals", renewalsLostInABurst, large, 5, rules("gate.RuleRouterHasRoom")},
 		{"after an overload", lostInASpikeAfterOverload, usualLoads(), 12, nil},
 		{"beside short calls", lostInABurstBesideShortCalls, workloadRange{ratioMin: 40}, 30, rules(
-			RuleSimilarTimeouts)},
+			"gate.RuleSimilarTimeouts")},
 	})
 }
 
@@ -160,8 +160,8 @@ func TestGateTakesNoFailoverForOverload(t *testing.T) {
 	long := workloadRange{ratioMin: 20, callsMin: 200, timeoutMin: 200 * millisecond, clerksMax: 1}
 	short := workloadRange{ratioMin: 10, timeoutMax: 80 * millisecond}
 	playScenarios(t, []gateScenario{
-		{"crash", refusalsInACrash, long, 5, rules(RuleDownIsNotBusy, RuleDownAdmitsAll)},
-		{"hang", refusalsInAHang, short, 5, rules(RuleSilentIsNotBusy)},
+		{"crash", refusalsInACrash, long, 5, rules("gate.RuleDownIsNotBusy", "gate.RuleDownAdmitsAll")},
+		{"hang", refusalsInAHang, short, 5, rules("gate.RuleSilentIsNotBusy")},
 	})
 }
 

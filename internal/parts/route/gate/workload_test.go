@@ -78,7 +78,7 @@ func drawGateWorkload(seed uint64, limits workloadRange) gateWorkload {
 // intervalAtCapacity measures the time between commits in a closed loop of 256 callers without deadlines.
 func intervalAtCapacity(shard shardSetting, kind callKind) int64 {
 	const callers = 256
-	m, result := newGateModel(shard, 0, 0), &outcomes{}
+	m, result := newGateModel(shard, 0, ""), &outcomes{}
 	kind.timeout = 0
 	var next func()
 	next = func() {
@@ -169,7 +169,7 @@ func TestGateKeepsTheCapacityOfDrawnShards(t *testing.T) {
 		if seed%20 == 19 { // the long timeouts
 			limits.callsMin, limits.callsMax = 1500, 4000
 		}
-		overload := newTrial(drawGateWorkload(seed, limits), 0)
+		overload := newTrial(drawGateWorkload(seed, limits), "")
 		overload.warmUp()
 		overload.load(0.5, 6.5, overload.draw(1.2, 4))
 		goodput := overload.goodput(2.5, 6.5)
@@ -188,7 +188,7 @@ func TestGateKeepsTheCapacityOfDrawnShards(t *testing.T) {
 
 func TestGateAdmitsHalfOfTheCapacity(t *testing.T) {
 	for seed := range testutil.Size[uint64](20, 200) {
-		half := newTrial(drawGateWorkload(seed, workloadRange{ratioMin: 20}), 0)
+		half := newTrial(drawGateWorkload(seed, workloadRange{ratioMin: 20}), "")
 		assert.Less(t, half.lost(half.load(0, 4, 0.5)), 1.0, "%+v", half.gateWorkload)
 	}
 }

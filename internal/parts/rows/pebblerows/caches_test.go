@@ -10,7 +10,7 @@ import (
 
 func TestTheCachesFollowTheMemory(t *testing.T) {
 	const rowCount, valueBytes = 1500, 10_000
-	f := newFixture(t, Options{}, 0)
+	f := newFixture(t, Options{}, "")
 	require.NoError(t, f.Ingest(func(add func(string, []byte) error) (err error) {
 		for i := 0; i < rowCount && err == nil; i++ {
 			err = add(fmt.Sprintf("k%04d", i), []byte(strings.Repeat("v", valueBytes)))

@@ -46,7 +46,7 @@ func TestTablesStayWithinTheirDescriptors(t *testing.T) {
 	const keys, limit = 400, 8
 	disk := &limitedDisk{FS: vfs.Default}
 	disk.limit.Store(limit)
-	f := newFixture(t, Options{disk: disk, tableBytes: 4 << 10, Descriptors: NewDescriptors(limit)}, 0)
+	f := newFixture(t, Options{disk: disk, tableBytes: 4 << 10, Descriptors: NewDescriptors(limit)}, "")
 	model := fill(0, keys, 1, 400)
 	require.NoError(t, f.fold(model))
 	require.NoError(t, f.Close())
@@ -74,7 +74,7 @@ func TestTooManyOpenFilesIsNoDamage(t *testing.T) {
 	for _, count := range []int{0, 100} { // the reader opens its file for each read, or once
 		disk := &limitedDisk{FS: vfs.Default}
 		disk.limit.Store(100)
-		f := newFixture(t, Options{disk: disk, Descriptors: NewDescriptors(count)}, 0)
+		f := newFixture(t, Options{disk: disk, Descriptors: NewDescriptors(count)}, "")
 		model := fill(0, 10, 1, 8)
 		require.NoError(t, f.fold(model))
 		require.NoError(t, f.Close())

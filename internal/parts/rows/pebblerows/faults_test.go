@@ -47,7 +47,7 @@ func flippedBytes(t *testing.T, omitted omit.Set) error {
 	return nil
 }
 
-func TestDamageNeverReadsAsAnotherValue(t *testing.T) { require.NoError(t, flippedBytes(t, 0)) }
+func TestDamageNeverReadsAsAnotherValue(t *testing.T) { require.NoError(t, flippedBytes(t, "")) }
 
 // unreadDamage damages a table that nothing reads, after a pass has found it intact.
 func unreadDamage(t *testing.T, omitted omit.Set) (result error) {
@@ -75,7 +75,7 @@ func unreadDamage(t *testing.T, omitted omit.Set) (result error) {
 
 func TestDailyPassFindsDamageOfAnUnreadTable(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
-	require.NoError(t, unreadDamage(t, 0))
+	require.NoError(t, unreadDamage(t, ""))
 }
 
 func TestDailyPassIsSlowAndContinuesAfterErrorsAndRestarts(t *testing.T) {
@@ -88,7 +88,7 @@ func TestDailyPassIsSlowAndContinuesAfterErrorsAndRestarts(t *testing.T) {
 			return nil
 		}))
 		found := make(chan error, 1)
-		f := newFixture(t, Options{disk: disk, tableBytes: 2 << 10, Unverified: func(err error) { found <- err }}, 0)
+		f := newFixture(t, Options{disk: disk, tableBytes: 2 << 10, Unverified: func(err error) { found <- err }}, "")
 		require.NoError(t, f.fold(fill(0, 400, 1, 100)))
 		half := time.Duration(len(f.glob("rows/*/*"))/2) * verifyStep
 		require.Greater(t, half, 4*verifyStep)
@@ -108,7 +108,7 @@ func TestDailyPassIsSlowAndContinuesAfterErrorsAndRestarts(t *testing.T) {
 }
 
 func TestDamageOfALargeValueIsFoundBeforePebbleSearchesIt(t *testing.T) {
-	f := newFixture(t, Options{}, 0)
+	f := newFixture(t, Options{}, "")
 	require.NoError(t, f.fold(fill(0, 3, 1, 1<<20)))
 	file, err := os.OpenFile(f.glob("rows/*/*")[0], os.O_WRONLY, 0)
 	require.NoError(t, err)
@@ -131,7 +131,7 @@ func TestFoldSurvivesAFaultAtEveryOperation(t *testing.T) {
 				}
 				return nil
 			}))
-			f := newFixture(t, Options{disk: disk, tableBytes: 2 << 10}, 0)
+			f := newFixture(t, Options{disk: disk, tableBytes: 2 << 10}, "")
 			before, batch := fill(0, 100, 1, 8), fill(0, 60, 2, 70)
 			batch[keyOf(70)] = ""
 			require.NoError(t, f.fold(before))
@@ -139,7 +139,7 @@ func TestFoldSurvivesAFaultAtEveryOperation(t *testing.T) {
 			for at, reached := int64(1), true; reached; at++ {
 				f.storage = original
 				require.NoError(t, f.restore())
-				f.storage = newFixture(t, Options{}, 0).storage
+				f.storage = newFixture(t, Options{}, "").storage
 				remaining.Store(at)
 				armed.Store(true)
 				err := f.fold(batch)
@@ -165,7 +165,7 @@ func (m *meter) Measure(string) (free, total uint64, known bool) { return m.free
 func TestFullDiskIsNoDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &meter{}
-		f, model := newFixture(t, Options{DiskSpace: disk}, 0), fill(0, 100, 1, 8)
+		f, model := newFixture(t, Options{DiskSpace: disk}, ""), fill(0, 100, 1, 8)
 		require.ErrorIs(t, f.fold(model), vr.ErrNoSpace)
 		require.Empty(t, f.glob("rows/*/*"))
 
@@ -203,7 +203,7 @@ func (d *stalledDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 func TestIngestWaitsForCompactionsUntilClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &stalledDisk{FS: vfs.Default}
-		f := newFixture(t, Options{disk: disk}, 0)
+		f := newFixture(t, Options{disk: disk}, "")
 		disk.until = f.ctx.Done()
 		time.AfterFunc(time.Second, func() { f.Close() })
 		for batches := 0; f.Ingest(fill(0, 1, 1, 8).batch) == nil; batches++ {
@@ -217,7 +217,7 @@ func TestIngestWaitsForCompactionsUntilClose(t *testing.T) {
 func TestBatchesThatOverlapOnlyTheirNeighborsDoNotStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const batches = 96
-		f, model := newFixture(t, Options{}, 0), content{}
+		f, model := newFixture(t, Options{}, ""), content{}
 		defer time.AfterFunc(time.Minute, f.cancel).Stop()
 		for n := range batches {
 			model = model.with(f.ingest(fill(10*n, 10*n+12, 1, 8)))

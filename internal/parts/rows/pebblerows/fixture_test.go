@@ -104,7 +104,7 @@ func newFixture(t testing.TB, options Options, omitted omit.Set) *fixture {
 	require.NoError(t, err)
 	options.Directory = filepath.Join(f.directory, "rows")
 	options.Caches = &Caches{Memory: func() int64 { return 256 << 20 }}
-	if omitted != 0 {
+	if omitted != "" {
 		omitted.Apply(options.Caches)
 	}
 	engine, err := New(options)

@@ -71,7 +71,7 @@ func onCountingDisk(t *testing.T, options Options, test func(*testing.T, *fixtur
 		if options.disk = disk; options.DiskSpace == nil {
 			options.DiskSpace = ampleDisk{}
 		}
-		test(t, newFixture(t, options, 0), disk)
+		test(t, newFixture(t, options, ""), disk)
 	})
 }
 
@@ -327,7 +327,7 @@ func TestStoresTakeTurnsOnANearlyFullDisk(t *testing.T) {
 			resume, space := make(chan struct{}), &meter{}
 			space.free.Store(free)
 			disk := &stalledDisk{FS: vfs.Default, until: resume}
-			f := newFixture(t, Options{disk: disk, DiskSpace: space}, 0)
+			f := newFixture(t, Options{disk: disk, DiskSpace: space}, "")
 			other, err := f.engine.Create()
 			require.NoError(t, err)
 			for range sublevelsTarget + 1 {
@@ -355,7 +355,7 @@ func TestMissingHardLinksAreReportedOnce(t *testing.T) {
 			}
 			return nil
 		}))
-		f := newFixture(t, Options{disk: disk, NoLinks: func(err error) { reported = errors.Join(reported, err) }}, 0)
+		f := newFixture(t, Options{disk: disk, NoLinks: func(err error) { reported = errors.Join(reported, err) }}, "")
 		require.NoError(t, errors.Join(f.fold(nil), f.restore()))
 		require.ErrorIs(t, reported, failure)
 		require.False(t, reported != nil && strings.Contains(reported.Error(), "\n"))

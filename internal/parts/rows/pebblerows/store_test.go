@@ -19,7 +19,7 @@ import (
 
 func randomBatches(t *testing.T) error {
 	const keys = 300
-	f, random := newFixture(t, Options{tableBytes: 4 << 10}, 0), rand.New(rand.NewPCG(1, 2))
+	f, random := newFixture(t, Options{tableBytes: 4 << 10}, ""), rand.New(rand.NewPCG(1, 2))
 	model, saved := content{}, content{}
 	require.NoError(t, f.fold(nil))
 	for range testutil.Size(40, 400) {
@@ -78,24 +78,24 @@ func leftovers(t *testing.T, omitted omit.Set) error {
 }
 
 func TestStoreEqualsAMap(t *testing.T)         { require.NoError(t, randomBatches(t)) }
-func TestOverwriteOfCachedRow(t *testing.T)    { require.NoError(t, cachedOverwrite(t, 0)) }
-func TestSparseDeletes(t *testing.T)           { require.NoError(t, sparseDeletes(t, 0)) }
-func TestLateReadIsNotCached(t *testing.T)     { require.NoError(t, lateFill(t, 0)) }
-func TestNewRemovesWorkingCopies(t *testing.T) { require.NoError(t, leftovers(t, 0)) }
+func TestOverwriteOfCachedRow(t *testing.T)    { require.NoError(t, cachedOverwrite(t, "")) }
+func TestSparseDeletes(t *testing.T)           { require.NoError(t, sparseDeletes(t, "")) }
+func TestLateReadIsNotCached(t *testing.T)     { require.NoError(t, lateFill(t, "")) }
+func TestNewRemovesWorkingCopies(t *testing.T) { require.NoError(t, leftovers(t, "")) }
 
 func TestEachRuleIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	scenarios := [ruleCount]func(*testing.T, omit.Set) error{
-		RuleInvalidate: cachedOverwrite, RuleLateFill: lateFill, RuleAdjacent: sparseDeletes,
-		RuleDamage: flippedBytes, RuleSweep: leftovers, RuleVerifyByClock: unreadDamage,
+	scenarios := map[omit.Rule]func(*testing.T, omit.Set) error{
+		"pebblerows.RuleInvalidate": cachedOverwrite, "pebblerows.RuleLateFill": lateFill, "pebblerows.RuleAdjacent": sparseDeletes,
+		"pebblerows.RuleDamage": flippedBytes, "pebblerows.RuleSweep": leftovers, "pebblerows.RuleVerifyByClock": unreadDamage,
 	}
 	for rule, scenario := range scenarios {
-		require.Error(t, scenario(t, omit.Of(omit.Rule(rule))), "rule %d", rule)
+		require.Error(t, scenario(t, omit.Of(rule)), "rule %s", rule)
 	}
 }
 
 func TestRowCacheKeepsUnchangedAndHotKeys(t *testing.T) {
-	f := newFixture(t, Options{}, 0)
+	f := newFixture(t, Options{}, "")
 	f.engine.options.Caches.rows.reset(cacheBytesMin)
 	f.ingest(fill(0, 10, 1, 1<<20))
 	f.Get("absent")
@@ -112,7 +112,7 @@ func TestRowCacheKeepsUnchangedAndHotKeys(t *testing.T) {
 }
 
 func TestAnUnchangedStoreSurvivesRestarts(t *testing.T) {
-	f, model := newFixture(t, Options{}, 0), content{}
+	f, model := newFixture(t, Options{}, ""), content{}
 	for _, batch := range []content{nil, nil, fill(0, 10, 1, 8), nil, nil, fill(5, 15, 1, 9), nil} {
 		require.NoError(t, f.fold(batch))
 		require.NoError(t, f.restore())
@@ -122,7 +122,7 @@ func TestAnUnchangedStoreSurvivesRestarts(t *testing.T) {
 }
 
 func TestFailedBatchChangesNothing(t *testing.T) {
-	f := newFixture(t, Options{tableBytes: 100}, 0)
+	f := newFixture(t, Options{tableBytes: 100}, "")
 	require.ErrorIs(t, f.Ingest(func(add func(string, []byte) error) error {
 		fill(0, 5, 1, 50).batch(add)
 		add(keyOf(0), nil) // Ingest must report an ignored error
@@ -133,7 +133,7 @@ func TestFailedBatchChangesNothing(t *testing.T) {
 }
 
 func TestCloseDuringUse(t *testing.T) {
-	f := newFixture(t, Options{}, 0)
+	f := newFixture(t, Options{}, "")
 	model := f.ingest(fill(0, 100, 1, 8))
 	view, cursor := f.View(), f.Iterate("k", "l", false)
 	var started, ended sync.WaitGroup
@@ -164,7 +164,7 @@ func TestCloseDuringUse(t *testing.T) {
 
 func TestLoadInKeyOrderRewritesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, Options{}, 0)
+		f := newFixture(t, Options{}, "")
 		for i := range 12 {
 			f.ingest(fill(100*i, 100*i+100, 1, 91))
 		}
@@ -180,7 +180,7 @@ func TestDeletesFreeSpaceWithoutFurtherWrites(t *testing.T) {
 	for name, deletes := range map[string]content{"range": fill(0, 1000, 1, 0), "scattered": fill(0, 2000, 2, 0)} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFixture(t, Options{tableBytes: 128 << 10}, 0)
+				f := newFixture(t, Options{tableBytes: 128 << 10}, "")
 				require.NoError(t, f.fold(fill(0, 2000, 1, 500)))
 				require.False(t, f.engine.NeedsCheckpoint())
 				view := f.View()
@@ -205,7 +205,7 @@ func TestDeletesFreeSpaceWithoutFurtherWrites(t *testing.T) {
 
 func TestDeletingLargeRowsAmongSmallOnesFreesSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, Options{}, 0)
+		f := newFixture(t, Options{}, "")
 		f.ingest(fill(0, 1000, 1, 8).with(fill(0, 1000, 100, 100_000)))
 		require.Greater(t, f.Stats().DiskBytes, int64(900_000))
 		f.ingest(fill(0, 1000, 100, 0))
@@ -217,7 +217,7 @@ func TestDeletingLargeRowsAmongSmallOnesFreesSpace(t *testing.T) {
 // VR's storage truncates the large files that it removes.
 func TestStoreOutlivesItsCheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, model := newFixture(t, Options{}, 0), fill(0, 5, 1, 1<<20)
+		f, model := newFixture(t, Options{}, ""), fill(0, 5, 1, 1<<20)
 		require.NoError(t, f.fold(model))
 		first := f.store
 		empty, err := f.engine.Create()
@@ -232,7 +232,7 @@ func TestStoreOutlivesItsCheckpoint(t *testing.T) {
 // BenchmarkUniformGet reads a store that is much larger than its caches.
 func BenchmarkUniformGet(b *testing.B) {
 	const keys, batchKeys = 10_000_000, 400_000
-	f, value, random := newFixture(b, Options{}, 0), make([]byte, 128), rand.NewChaCha8([32]byte{})
+	f, value, random := newFixture(b, Options{}, ""), make([]byte, 128), rand.NewChaCha8([32]byte{})
 	ingest := func(first, step int) {
 		require.NoError(b, f.Ingest(func(add func(string, []byte) error) error {
 			for i := range batchKeys {

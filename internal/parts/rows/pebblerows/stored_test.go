@@ -22,7 +22,7 @@ func (d storedFiles) Open(id replication.FileID) (io.ReadCloser, error) {
 
 // Pebble drops old formats, so this test guards its updates. Never regenerate the archive.
 func TestStoredFormatOpens(t *testing.T) {
-	f, directory := newFixture(t, Options{}, 0), testutil.Unpack(t, filepath.Join("testdata", "format-1.tar.gz"))
+	f, directory := newFixture(t, Options{}, ""), testutil.Unpack(t, filepath.Join("testdata", "format-1.tar.gz"))
 	index, err := os.ReadFile(filepath.Join(directory, "index"))
 	require.NoError(t, err)
 	opened, err := f.engine.Open(sha256.Sum256(index), storedFiles(directory))

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/health/counters"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/verify/check"
@@ -141,10 +142,10 @@ func (chk *checker) replay(g *group) {
 		c.problem("the log of shard %d has a broken hash chain", g.id)
 		return
 	}
-	state, err := history.New(history.Options{
-		Shard: txn.ShardID(g.id), SlotOf: placement.Slot, Omit: c.params.Omitted.History,
+	state, err := history.New(omit.In(c.params.Omit, history.Options{
+		Shard: txn.ShardID(g.id), SlotOf: placement.Slot,
 		ReadStampsMax: c.params.ReadStampsMax, PreparedMax: c.params.PreparedMax, DecisionsMax: c.params.DecisionsMax,
-	})
+	}))
 	if err != nil {
 		panic(err) // a bug of the simulator
 	}

@@ -8,7 +8,9 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/verify/sim/virtual"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -137,7 +139,16 @@ func (c *cluster) dial(p *virtual.Process) *clerk.Clerk {
 	}
 	options := clerk.Options{Coordinators: []string{address(0, 1)}, DrainTimeout: 100 * time.Millisecond, Hooks: hooks, CacheBytes: c.params.CacheBytes}
 	options.ConsistentReads = c.params.consistent > 0 && c.random.Chance(c.params.consistent)
-	return clerk.Over(router, options, c.params.Omitted.Commit, c.params.Omitted.Terminator)
+	return c.clerkOver(router, options)
+}
+
+// clerkOver returns a clerk that uses a simulated Router.
+func (c *cluster) clerkOver(router *route.Router, options clerk.Options) *clerk.Clerk {
+	client, err := clerk.Dial(route.With(context.Background(), router), options)
+	if err != nil {
+		panic(err) // Dial cannot fail with a Router
+	}
+	return omit.In(c.params.Omit, client)
 }
 
 // runCaller makes random calls until the client has none left.

@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/node/rpc"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/parts/trace"
@@ -165,7 +166,8 @@ func (n *node) run(p *virtual.Process) error {
 }
 
 func (n *node) runCoordinator(p *virtual.Process) error {
-	options := coordinator.Options{Cluster: clusterID(), Layout: n.cluster.layout, Env: p, Trace: n.probe, Omit: n.cluster.params.Omitted.Coordinator}
+	options := coordinator.Options{Cluster: clusterID(), Layout: n.cluster.layout, Env: p, Trace: n.probe}
+	n.cluster.params.Omit.Apply(&options)
 	options.Format = min(n.cluster.params.Format, state.FormatRoster)
 	if n.cluster.params.MoveEvery > 0 {
 		options.Format, options.CallShard, options.MovePartBytes = state.FormatMoves, n.shardCaller(p), n.cluster.params.MovePartBytes
@@ -201,7 +203,7 @@ func (e shardEnv) Uint64() uint64 { return e.termIDs.Uint64() }
 func (n *node) runShard(p *virtual.Process) error {
 	router := n.connect(p)
 	params := &n.cluster.params
-	s, err := shardserver.New(shardserver.Options{
+	s, err := shardserver.New(omit.In(params.Omit, shardserver.Options{
 		Shard: txn.ShardID(n.group.id), Replica: replication.ReplicaID(n.id), Router: shardserver.OverRoute(router),
 		Env:    shardEnv{Process: p, termIDs: &n.cluster.termIDs},
 		Format: params.Format, MovesEnabled: params.MoveEvery > 0, Trace: n.probe, Disk: n.spillDisk(p),
@@ -212,8 +214,7 @@ func (n *node) runShard(p *virtual.Process) error {
 		ReadStampsMax: params.ReadStampsMax, PreparedMax: params.PreparedMax, DecisionsMax: params.DecisionsMax, InFlightMax: params.InFlightMax,
 		DecisionRunMax: 1 + int(n.id), // the layout of the records must influence no verdict and no hash
 		PageBytesMax:   params.PageBytesMax, PeriodicMarks: params.PeriodicMarks,
-		Omit: params.Omitted.Shard, OmitHistory: params.Omitted.History, OmitTerminator: params.Omitted.Terminator,
-	})
+	}))
 	if err != nil {
 		return err
 	}

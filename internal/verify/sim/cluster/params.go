@@ -96,17 +96,11 @@ type Params struct {
 	PageBytesMax                 int
 	PeriodicMarks                bool
 
-	// Omitted are the disabled rules.
-	Omitted Omitted
+	// Omit disables safety rules. It has an effect only in the mutant build; see docs/internals/MUTATIONS.md.
+	Omit omit.Set
 
 	spills bool       // the shards have disks, and little memory
 	sink   *eventSink // nil: the run is not traced
-}
-
-// Omitted are the safety rules that a test disables. They have an effect only in the mutant build; see
-// docs/internals/MUTATIONS.md.
-type Omitted struct {
-	History, Commit, Terminator, Shard, Coordinator omit.Set
 }
 
 // boundAhead is a little more than the coordinator's high-water mark usually runs ahead of its timestamps. With a much

@@ -97,7 +97,7 @@ func (s *scriptedClerk) start() {
 	}
 	process.Go(func() {
 		options := clerk.Options{Coordinators: []string{address(0, 1)}, Hooks: clerk.Hooks{Committed: committed}}
-		client := clerk.Over(s.connect(process), options, s.params.Omitted.Commit, s.params.Omitted.Terminator)
+		client := s.clerkOver(s.connect(process), options)
 		for ; ; s.next++ {
 			process.Block(func() bool { return s.next < len(s.commands) })
 			c := s.commands[s.next]

@@ -262,7 +262,9 @@ func (rc *rawClient) commit(t *rawTxn, ts txn.Timestamp) {
 	defer cancel()
 	rc.sequence++
 	id := txn.TxnID{Clerk: rc.id, Sequence: rc.sequence, Home: t.parts[0].Shard}
-	machine, err := commit.New(commit.Options{TriesMax: 3, CopiesMax: rc.cluster.params.Others.Copies, Omit: rc.cluster.params.Omitted.Commit}, id, t.parts, rc.router.Map().Version)
+	options := commit.Options{TriesMax: 3, CopiesMax: rc.cluster.params.Others.Copies}
+	rc.cluster.params.Omit.Apply(&options)
+	machine, err := commit.New(options, id, t.parts, rc.router.Map().Version)
 	if err != nil {
 		panic(err) // a bug of the simulator
 	}

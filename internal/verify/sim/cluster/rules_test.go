@@ -10,14 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/sim/internal/seeds"
-	"github.com/viewline/viewline/shardserver"
-	"github.com/viewline/viewline/txn/commit"
-	"github.com/viewline/viewline/txn/history"
-	"github.com/viewline/viewline/txn/terminate"
 )
 
 var (
@@ -29,7 +24,7 @@ var (
 type mutant struct {
 	name    string
 	profile func(*Params) // nil: the base parameters
-	omit    func(*Omitted)
+	omitted omit.Set
 }
 
 func (m *mutant) params(seed uint64) Params {
@@ -37,88 +32,68 @@ func (m *mutant) params(seed uint64) Params {
 	if m.profile != nil {
 		m.profile(&p)
 	}
-	if m.omit != nil {
-		m.omit(&p.Omitted)
-	}
+	p.Omit = m.omitted
 	return p
-}
-
-func ofHistory(rules ...omit.Rule) func(*Omitted) {
-	return func(o *Omitted) { o.History = omit.Of(rules...) }
-}
-
-func ofCommit(rule omit.Rule) func(*Omitted) {
-	return func(o *Omitted) { o.Commit = omit.Of(rule) }
-}
-
-func ofShard(rule omit.Rule) func(*Omitted) {
-	return func(o *Omitted) { o.Shard = omit.Of(rule) }
-}
-
-func ofTerminate(rule omit.Rule) func(*Omitted) {
-	return func(o *Omitted) { o.Terminator = omit.Of(rule) }
-}
-
-func ofCoordinator(rule omit.Rule) func(*Omitted) {
-	return func(o *Omitted) { o.Coordinator = omit.Of(rule) }
 }
 
 // mutants lists the rules whose absence shows in a whole cluster.
 func mutants() []mutant { return slices.Concat(commonMutants(), specialMutants(), moveMutants()) }
 
 // printedRules is the mutant without the rules that a published report on an earlier system lacks.
-const printedRules = "history.RulesAsPrinted"
+const printedRules = "history.AsPrinted"
+
+var asPrinted = omit.Of("history.RulePreparedReader", "history.RuleReadTimestampOfWrites", "history.RuleRememberCommit")
 
 // commonMutants are detected with ordinary clerks.
 func commonMutants() []mutant {
 	return []mutant{
-		{"history.RuleFloor", failovers, ofHistory(history.RuleFloor)},
-		{"history.RuleAbsent", format1, ofHistory(history.RuleAbsent)},
-		{"history.RuleConflictWithPrepared", nil, ofHistory(history.RuleConflictWithPrepared)},
-		{"history.RuleReplicatedReadTimestamp", format1, ofHistory(history.RuleReplicatedReadTimestamp)},
-		{"history.RuleReadTimestampOfWrites", nil, ofHistory(history.RuleReadTimestampOfWrites)},
-		{"history.RuleKeyReadTimestamp", failovers, ofHistory(history.RuleKeyReadTimestamp)},
-		{"history.RulePreparedReader", format1, ofHistory(history.RulePreparedReader)},
-		{"history.RuleInFlight", nil, ofHistory(history.RuleInFlight)},
-		{"history.RuleTombstone", nil, ofHistory(history.RuleTombstone)},
-		{"history.RuleCloseLater", inDoubt, ofHistory(history.RuleCloseLater)},
-		{"history.RuleForgotten", forgottenOutcomes, ofHistory(history.RuleForgotten)},
-		{"history.RuleRememberCommit", nil, ofHistory(history.RuleRememberCommit)},
-		{"history.RuleEndKeepsCommit", nil, ofHistory(history.RuleEndKeepsCommit)},
-		{"history.RuleCommitUntilEnd", forgottenOutcomes, ofHistory(history.RuleCommitUntilEnd)},
-		{"history.RuleSealSettled", forgottenOutcomes, ofHistory(history.RuleSealSettled)},
-		{"history.RuleSealUnchanged", nil, ofHistory(history.RuleSealUnchanged)},
-		{"history.RuleReplaceSealed", nil, ofHistory(history.RuleReplaceSealed)},
-		{"history.RuleReadTimestampAtCommit", format1, ofHistory(history.RuleReadTimestampAtCommit)},
-		{"history.RuleReadTimestampAtAdmission", nil, ofHistory(history.RuleReadTimestampAtAdmission)},
+		{"history.RuleFloor", failovers, omit.Of("history.RuleFloor")},
+		{"history.RuleAbsent", format1, omit.Of("history.RuleAbsent")},
+		{"history.RuleConflictWithPrepared", nil, omit.Of("history.RuleConflictWithPrepared")},
+		{"history.RuleReplicatedReadTimestamp", format1, omit.Of("history.RuleReplicatedReadTimestamp")},
+		{"history.RuleReadTimestampOfWrites", nil, omit.Of("history.RuleReadTimestampOfWrites")},
+		{"history.RuleKeyReadTimestamp", failovers, omit.Of("history.RuleKeyReadTimestamp")},
+		{"history.RulePreparedReader", format1, omit.Of("history.RulePreparedReader")},
+		{"history.RuleInFlight", nil, omit.Of("history.RuleInFlight")},
+		{"history.RuleTombstone", nil, omit.Of("history.RuleTombstone")},
+		{"history.RuleCloseLater", inDoubt, omit.Of("history.RuleCloseLater")},
+		{"history.RuleForgotten", forgottenOutcomes, omit.Of("history.RuleForgotten")},
+		{"history.RuleRememberCommit", nil, omit.Of("history.RuleRememberCommit")},
+		{"history.RuleEndKeepsCommit", nil, omit.Of("history.RuleEndKeepsCommit")},
+		{"history.RuleCommitUntilEnd", forgottenOutcomes, omit.Of("history.RuleCommitUntilEnd")},
+		{"history.RuleSealSettled", forgottenOutcomes, omit.Of("history.RuleSealSettled")},
+		{"history.RuleSealUnchanged", nil, omit.Of("history.RuleSealUnchanged")},
+		{"history.RuleReplaceSealed", nil, omit.Of("history.RuleReplaceSealed")},
+		{"history.RuleReadTimestampAtCommit", format1, omit.Of("history.RuleReadTimestampAtCommit")},
+		{"history.RuleReadTimestampAtAdmission", nil, omit.Of("history.RuleReadTimestampAtAdmission")},
 
-		{printedRules, nil, ofHistory(history.RulesAsPrinted()...)},
+		{printedRules, nil, asPrinted},
 
-		{"history.RuleWritersOfRange", manyScans, ofHistory(history.RuleWritersOfRange)},
-		{"history.RuleRangeReadTimestamp", manyScans, ofHistory(history.RuleRangeReadTimestamp)},
-		{"history.RuleRangeFingerprint", manyScans, ofHistory(history.RuleRangeFingerprint)},
+		{"history.RuleWritersOfRange", manyScans, omit.Of("history.RuleWritersOfRange")},
+		{"history.RuleRangeReadTimestamp", manyScans, omit.Of("history.RuleRangeReadTimestamp")},
+		{"history.RuleRangeFingerprint", manyScans, omit.Of("history.RuleRangeFingerprint")},
 
-		{"history.RuleResolved", staleReads, ofHistory(history.RuleResolved)},
-		{"history.RuleResolvedBelowPrepared", staleReads, ofHistory(history.RuleResolvedBelowPrepared)},
+		{"history.RuleResolved", staleReads, omit.Of("history.RuleResolved")},
+		{"history.RuleResolvedBelowPrepared", staleReads, omit.Of("history.RuleResolvedBelowPrepared")},
 
 		// Each of these two rules alone makes a rejected write harmless: others either do not read it, or have no
 		// effect themselves.
-		{"history.RuleClosed", recentStaleReads, ofHistory(history.RuleClosed, history.RuleAfter)},
-		{"history.RuleAfter", recentStaleReads, ofHistory(history.RuleAfter, history.RuleClosed)},
+		{"history.RuleClosed", recentStaleReads, omit.Of("history.RuleClosed", "history.RuleAfter")},
+		{"history.RuleAfter", recentStaleReads, omit.Of("history.RuleAfter", "history.RuleClosed")},
 
-		{"history.RuleFingerprint", atomicOps, ofHistory(history.RuleFingerprint)},
-		{"history.RuleFingerprintOfAllWrites", atomicOps, ofHistory(history.RuleFingerprintOfAllWrites)},
+		{"history.RuleFingerprint", atomicOps, omit.Of("history.RuleFingerprint")},
+		{"history.RuleFingerprintOfAllWrites", atomicOps, omit.Of("history.RuleFingerprintOfAllWrites")},
 		{
 			"history.RuleCompactionKeepsFingerprint", foldedCachedReads,
-			ofHistory(history.RuleCompactionKeepsFingerprint),
+			omit.Of("history.RuleCompactionKeepsFingerprint"),
 		},
-		{"history.RuleRecentDeltas", restartsFromFiles, ofHistory(history.RuleRecentDeltas)},
-		{"history.RuleExpiryOfReader", atomicOps, ofHistory(history.RuleExpiryOfReader)},
-		{"history.RuleConditionIsRead", atomicOps, ofHistory(history.RuleConditionIsRead)},
-		{"history.RuleAddMayCommit", boundedAdds, ofHistory(history.RuleAddMayCommit)},
-		{"history.RuleLaterBounds", boundedAdds, ofHistory(history.RuleLaterBounds)},
-		{"history.RuleWholeTransactions", watchedKeys, ofHistory(history.RuleWholeTransactions)},
-		{"shardserver.RuleSettle", atomicOps, ofShard(shardserver.RuleSettle)},
+		{"history.RuleRecentDeltas", restartsFromFiles, omit.Of("history.RuleRecentDeltas")},
+		{"history.RuleExpiryOfReader", atomicOps, omit.Of("history.RuleExpiryOfReader")},
+		{"history.RuleConditionIsRead", atomicOps, omit.Of("history.RuleConditionIsRead")},
+		{"history.RuleAddMayCommit", boundedAdds, omit.Of("history.RuleAddMayCommit")},
+		{"history.RuleLaterBounds", boundedAdds, omit.Of("history.RuleLaterBounds")},
+		{"history.RuleWholeTransactions", watchedKeys, omit.Of("history.RuleWholeTransactions")},
+		{"shardserver.RuleSettle", atomicOps, omit.Of("shardserver.RuleSettle")},
 	}
 }
 
@@ -127,70 +102,70 @@ func specialMutants() []mutant {
 	return []mutant{
 		// These need raw clients. Without RuleStaleRead, only the rules about the log position of a read detect the
 		// versions that it missed.
-		{"history.RuleThreshold", rawSlowCommit, ofHistory(history.RuleThreshold, history.RuleClosed)},
-		{"history.RuleNeedsNewer", rawEarlyTimestamp, ofHistory(history.RuleNeedsNewer)},
-		{"history.RuleStaleRead", rawLatestPosition, ofHistory(history.RuleStaleRead)},
-		{"history.RuleVersionGone", rawOldReads, ofHistory(history.RuleVersionGone)},
-		{"history.RuleInstalledAfter", rawCache, ofHistory(history.RuleInstalledAfter, history.RuleStaleRead)},
-		{"history.RuleReadHere", rawForeignPosition, ofHistory(history.RuleReadHere, history.RuleStaleRead)},
-		{"history.RuleEqualReadTimestamp", rawOwnSnapshot, ofHistory(history.RuleEqualReadTimestamp)},
-		{"history.RuleUniqueTimestamp", rawSharedTimestamp, ofHistory(history.RuleUniqueTimestamp)},
+		{"history.RuleThreshold", rawSlowCommit, omit.Of("history.RuleThreshold", "history.RuleClosed")},
+		{"history.RuleNeedsNewer", rawEarlyTimestamp, omit.Of("history.RuleNeedsNewer")},
+		{"history.RuleStaleRead", rawLatestPosition, omit.Of("history.RuleStaleRead")},
+		{"history.RuleVersionGone", rawOldReads, omit.Of("history.RuleVersionGone")},
+		{"history.RuleInstalledAfter", rawCache, omit.Of("history.RuleInstalledAfter", "history.RuleStaleRead")},
+		{"history.RuleReadHere", rawForeignPosition, omit.Of("history.RuleReadHere", "history.RuleStaleRead")},
+		{"history.RuleEqualReadTimestamp", rawOwnSnapshot, omit.Of("history.RuleEqualReadTimestamp")},
+		{"history.RuleUniqueTimestamp", rawSharedTimestamp, omit.Of("history.RuleUniqueTimestamp")},
 
-		{"commit.RuleEveryPrepared", nil, ofCommit(commit.RuleEveryPrepared)},
-		{"commit.RuleLostCopyFenced", inDoubt, ofCommit(commit.RuleLostCopyFenced)},
-		{"commit.RuleAbortedBeforeNext", inDoubt, ofCommit(commit.RuleAbortedBeforeNext)},
-		{"commit.RuleAllParticipants", nil, ofCommit(commit.RuleAllParticipants)},
-		{"commit.RuleCancelledUnknown", nil, ofCommit(commit.RuleCancelledUnknown)},
-		{"commit.RuleCommittedEverywhere", inDoubt, ofCommit(commit.RuleCommittedEverywhere)},
+		{"commit.RuleEveryPrepared", nil, omit.Of("commit.RuleEveryPrepared")},
+		{"commit.RuleLostCopyFenced", inDoubt, omit.Of("commit.RuleLostCopyFenced")},
+		{"commit.RuleAbortedBeforeNext", inDoubt, omit.Of("commit.RuleAbortedBeforeNext")},
+		{"commit.RuleAllParticipants", nil, omit.Of("commit.RuleAllParticipants")},
+		{"commit.RuleCancelledUnknown", nil, omit.Of("commit.RuleCancelledUnknown")},
+		{"commit.RuleCommittedEverywhere", inDoubt, omit.Of("commit.RuleCommittedEverywhere")},
 
-		{"terminate.RuleEveryPrepared", nil, ofTerminate(terminate.RuleEveryPrepared)},
-		{"terminate.RuleNoTimeout", longPartitions, ofTerminate(terminate.RuleNoTimeout)},
-		{"terminate.RuleForgottenNotAborted", forgottenOutcomes, ofTerminate(terminate.RuleForgottenNotAborted)},
-		{"terminate.RuleEveryLaterFenced", inDoubt, ofTerminate(terminate.RuleEveryLaterFenced)},
-		{"terminate.RuleOutcomeFencesAll", inDoubt, ofTerminate(terminate.RuleOutcomeFencesAll)},
-		{"terminate.RuleCommittedEverywhere", nil, ofTerminate(terminate.RuleCommittedEverywhere)},
+		{"terminate.RuleEveryPrepared", nil, omit.Of("terminate.RuleEveryPrepared")},
+		{"terminate.RuleNoTimeout", longPartitions, omit.Of("terminate.RuleNoTimeout")},
+		{"terminate.RuleForgottenNotAborted", forgottenOutcomes, omit.Of("terminate.RuleForgottenNotAborted")},
+		{"terminate.RuleEveryLaterFenced", inDoubt, omit.Of("terminate.RuleEveryLaterFenced")},
+		{"terminate.RuleOutcomeFencesAll", inDoubt, omit.Of("terminate.RuleOutcomeFencesAll")},
+		{"terminate.RuleCommittedEverywhere", nil, omit.Of("terminate.RuleCommittedEverywhere")},
 
-		{"shardserver.RuleReadTimestampFirst", failovers, ofShard(shardserver.RuleReadTimestampFirst)},
-		{"shardserver.RuleBarrier", failovers, ofShard(shardserver.RuleBarrier)},
-		{"shardserver.RuleOwnTerm", failovers, ofShard(shardserver.RuleOwnTerm)},
-		{"shardserver.RuleFloorInView", failovers, ofShard(shardserver.RuleFloorInView)},
-		{"shardserver.RuleUnknownEndsTerm", failovers, ofShard(shardserver.RuleUnknownEndsTerm)},
+		{"shardserver.RuleReadTimestampFirst", failovers, omit.Of("shardserver.RuleReadTimestampFirst")},
+		{"shardserver.RuleBarrier", failovers, omit.Of("shardserver.RuleBarrier")},
+		{"shardserver.RuleOwnTerm", failovers, omit.Of("shardserver.RuleOwnTerm")},
+		{"shardserver.RuleFloorInView", failovers, omit.Of("shardserver.RuleFloorInView")},
+		{"shardserver.RuleUnknownEndsTerm", failovers, omit.Of("shardserver.RuleUnknownEndsTerm")},
 
-		{"history.RuleDependOnAllWriters", atomicChains, ofHistory(history.RuleDependOnAllWriters)},
-		{"history.RuleVoteWaits", chains, ofHistory(history.RuleVoteWaits)},
-		{"history.RuleFenceWaits", chains, ofHistory(history.RuleFenceWaits)},
-		{"history.RuleCascade", chains, ofHistory(history.RuleCascade)},
-		{"history.RuleIgnoreOnlyDoomed", chains, ofHistory(history.RuleIgnoreOnlyDoomed)},
-		{"shardserver.RuleNoVoteIsUnknown", chains, ofShard(shardserver.RuleNoVoteIsUnknown)},
+		{"history.RuleDependOnAllWriters", atomicChains, omit.Of("history.RuleDependOnAllWriters")},
+		{"history.RuleVoteWaits", chains, omit.Of("history.RuleVoteWaits")},
+		{"history.RuleFenceWaits", chains, omit.Of("history.RuleFenceWaits")},
+		{"history.RuleCascade", chains, omit.Of("history.RuleCascade")},
+		{"history.RuleIgnoreOnlyDoomed", chains, omit.Of("history.RuleIgnoreOnlyDoomed")},
+		{"shardserver.RuleNoVoteIsUnknown", chains, omit.Of("shardserver.RuleNoVoteIsUnknown")},
 
 		// These need delayed requests or long partitions.
-		{"history.RuleRecordedVerdict", lateRequests, ofHistory(history.RuleRecordedVerdict)},
-		{"history.RuleSuperseded", lateRequests, ofHistory(history.RuleSuperseded)},
-		{"history.RuleRemoveOlderAttempt", format1LateRequests, ofHistory(history.RuleRemoveOlderAttempt)},
-		{"history.RuleSnapshotHorizon", longSnapshots, ofHistory(history.RuleSnapshotHorizon)},
-		{"history.RuleCompactBelowPrepared", deletesInDoubt, ofHistory(history.RuleCompactBelowPrepared)},
-		{"history.RuleHorizonsBelowThreshold", silentClerks, ofHistory(history.RuleHorizonsBelowThreshold)},
-		{"history.RuleAttemptSpan", silentClerks, ofHistory(history.RuleAttemptSpan)},
-		{"commit.RuleForgottenUnknown", longOutages, ofCommit(commit.RuleForgottenUnknown)},
-		{"commit.RuleEndWhenApplied", longOutages, ofCommit(commit.RuleEndWhenApplied)},
-		{"commit.RuleAttemptSpan", silentClerks, ofCommit(commit.RuleAttemptSpan)},
-		{"terminate.RuleOwnFencedAfterForgotten", longOutages, ofTerminate(terminate.RuleOwnFencedAfterForgotten)},
-		{"terminate.RuleEndWhenApplied", longOutages, ofTerminate(terminate.RuleEndWhenApplied)},
-		{"shardserver.RuleIssued", lateRequests, ofShard(shardserver.RuleIssued)},
-		{"history.RuleOwnSlots", rawWrongShard, ofHistory(history.RuleOwnSlots)},
-		{"history.RuleRecentPlaceholder", rawOverdue, ofHistory(history.RuleRecentPlaceholder)},
-		{"history.RuleShardAssignedOneCopy", rawShardAssigned, ofHistory(history.RuleShardAssignedOneCopy)},
-		{"commit.RuleEveryCopyRejected", rawRetries, ofCommit(commit.RuleEveryCopyRejected)},
+		{"history.RuleRecordedVerdict", lateRequests, omit.Of("history.RuleRecordedVerdict")},
+		{"history.RuleSuperseded", lateRequests, omit.Of("history.RuleSuperseded")},
+		{"history.RuleRemoveOlderAttempt", format1LateRequests, omit.Of("history.RuleRemoveOlderAttempt")},
+		{"history.RuleSnapshotHorizon", longSnapshots, omit.Of("history.RuleSnapshotHorizon")},
+		{"history.RuleCompactBelowPrepared", deletesInDoubt, omit.Of("history.RuleCompactBelowPrepared")},
+		{"history.RuleHorizonsBelowThreshold", silentClerks, omit.Of("history.RuleHorizonsBelowThreshold")},
+		{"history.RuleAttemptSpan", silentClerks, omit.Of("history.RuleAttemptSpan")},
+		{"commit.RuleForgottenUnknown", longOutages, omit.Of("commit.RuleForgottenUnknown")},
+		{"commit.RuleEndWhenApplied", longOutages, omit.Of("commit.RuleEndWhenApplied")},
+		{"commit.RuleAttemptSpan", silentClerks, omit.Of("commit.RuleAttemptSpan")},
+		{"terminate.RuleOwnFencedAfterForgotten", longOutages, omit.Of("terminate.RuleOwnFencedAfterForgotten")},
+		{"terminate.RuleEndWhenApplied", longOutages, omit.Of("terminate.RuleEndWhenApplied")},
+		{"shardserver.RuleIssued", lateRequests, omit.Of("shardserver.RuleIssued")},
+		{"history.RuleOwnSlots", rawWrongShard, omit.Of("history.RuleOwnSlots")},
+		{"history.RuleRecentPlaceholder", rawOverdue, omit.Of("history.RuleRecentPlaceholder")},
+		{"history.RuleShardAssignedOneCopy", rawShardAssigned, omit.Of("history.RuleShardAssignedOneCopy")},
+		{"commit.RuleEveryCopyRejected", rawRetries, omit.Of("commit.RuleEveryCopyRejected")},
 	}
 }
 
 // moveMutants are detected while slots move.
 func moveMutants() []mutant {
 	return []mutant{
-		{"history.RuleHideUnserved", movingScans, ofHistory(history.RuleHideUnserved)},
-		{"history.RuleExportResolved", movingChains, ofHistory(history.RuleExportResolved)},
-		{"shardserver.RuleShare", movingScans, ofShard(shardserver.RuleShare)},
-		{"coordinator.RuleCopyReachesCut", movingChains, ofCoordinator(coordinator.RuleCopyReachesCut)},
+		{"history.RuleHideUnserved", movingScans, omit.Of("history.RuleHideUnserved")},
+		{"history.RuleExportResolved", movingChains, omit.Of("history.RuleExportResolved")},
+		{"shardserver.RuleShare", movingScans, omit.Of("shardserver.RuleShare")},
+		{"coordinator.RuleCopyReachesCut", movingChains, omit.Of("coordinator.RuleCopyReachesCut")},
 	}
 }
 

@@ -57,9 +57,9 @@ func TestOldCopiesOfDisks(t *testing.T) {
 		}
 		return forgotten, replaced, lost
 	}
-	forgotten, replaced, lost := run(0)
+	forgotten, replaced, lost := run("")
 	t.Logf("%d were kept out, %d times the newer history stopped, %d lost something before that", forgotten, replaced, lost)
-	without, more, worse := run(omit.Of(core.RuleOldStorageStops))
+	without, more, worse := run(omit.Of("core.RuleOldStorageStops"))
 	t.Logf("without the rule: %d, %d and %d", without, more, worse)
 	require.Zero(t, without)
 	require.Greater(t, forgotten, 10*(replaced+lost))

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/force"
 )
@@ -22,7 +23,7 @@ func (s *simulation) forceGroup() bool {
 		found[i] = s.examine(h)
 		first.Members = append(first.Members, core.Member{ID: h.id, Witness: h.witness})
 	}
-	plan := force.NewPlan(first, found, s.options.OmitForce)
+	plan := force.NewPlan(first, omit.InEach(s.options.Omit, found))
 	s.trace(nil, "the operator forces: %+v", plan)
 	if !plan.Needed {
 		s.violated(claimStopped, "the group stays unavailable although enough replicas are intact")

@@ -3,6 +3,7 @@ package group
 import (
 	"errors"
 
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
@@ -92,7 +93,7 @@ func newHost(s *simulation, number int) *host {
 		h.tickEvery = s.faultRandom.span(momentsPerTick-2, momentsPerTick+3)
 	}
 	h.clockRate, h.clockOffset = s.drawClock()
-	h.holding = transfer.NewHoldSet(s.profile.chunks.behindMax, s.options.OmitTransfer)
+	h.holding = omit.In(s.options.Omit, transfer.NewHoldSet(s.profile.chunks.behindMax))
 	h.disk.durability = s.profile.durability
 	h.disk.inspect = func(b *core.Batch) { s.checker.beforeWrite(h, b) }
 	h.in.Stepped = func(m *core.Message, before core.ProtocolState, err error) { s.afterMessage(h, m, before, err) }
@@ -115,7 +116,8 @@ func (h *host) inMemory() bool { return h.disk.durability == core.DurabilityMemo
 // boot starts the process from its disk.
 func (s *simulation) boot(h *host) {
 	config := s.profile.limits.config
-	config.Self, config.Rand, config.Omit = h.id, h.random.source.Uint64, s.options.Omit
+	config.Self, config.Rand = h.id, h.random.source.Uint64
+	s.options.Omit.Apply(&config)
 	config.Durability, config.BufferBytesMax = s.profile.durability, s.profile.archive.bufferBytes
 	again := h.generation > 0
 	if again {
@@ -282,7 +284,7 @@ func (s *simulation) endProcess(h *host, restart bool) {
 		s.stopServing(&s.transfers[h.attempt])
 		h.fetch = nil
 	}
-	h.holding = transfer.NewHoldSet(s.profile.chunks.behindMax, s.options.OmitTransfer)
+	h.holding = omit.In(s.options.Omit, transfer.NewHoldSet(s.profile.chunks.behindMax))
 	clear(h.held)
 	h.replica, h.calls, h.ready = nil, h.calls[:0], core.Ready{}
 	h.in.Messages, h.in.Ticked = h.in.Messages[:0], false

@@ -2,9 +2,6 @@ package group
 
 import (
 	"flag"
-	"go/ast"
-	"go/parser"
-	"go/token"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,17 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/internal/verify/sim/internal/seeds"
-	"github.com/viewline/viewline/replication/vr/core"
-	"github.com/viewline/viewline/replication/vr/force"
-	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
 var searchFlag = flag.String("search", "", "run TestSearchForMutants, with its hints in this directory of the module")
 
 // mutant is a core without one of its rules.
 type mutant struct {
-	name string
 	rule omit.Rule
 	// lossy: search with DurabilityAsync and DurabilityMemory instead of DurabilitySync.
 	lossy bool
@@ -41,106 +35,96 @@ type mutant struct {
 	directed string
 }
 
-// mutants lists all rules of the core, in the core's order.
+// mutants lists all rules of the core.
 func mutants() []mutant { return append(protocolMutants(), archiveMutants()...) }
 
 func protocolMutants() []mutant {
 	return []mutant{
-		{name: "RulePrepareOKDurable", rule: core.RulePrepareOKDurable},
-		{name: "RuleViewDurable", rule: core.RuleViewDurable},
-		{name: "RuleNeverResume", rule: core.RuleNeverResume},
-		{name: "RuleLink", rule: core.RuleLink},
-		{name: "RuleLogChoice", rule: core.RuleLogChoice},
-		{name: "RuleStartViewOnce", rule: core.RuleStartViewOnce},
-		{name: "RuleOneDoViewChange", rule: core.RuleOneDoViewChange},
-		{name: "RuleNoGap", rule: core.RuleNoGap},
-		{name: "RuleKeepBeforeTransfer", rule: core.RuleKeepBeforeTransfer},
-		{name: "RuleNewStateAsked", rule: core.RuleNewStateAsked},
-		{name: "RulePrepareOKView", rule: core.RulePrepareOKView, directed: "TestPrepareOKCountsInItsOwnView"},
-		{name: "RulePrepareView", rule: core.RulePrepareView, directed: "TestPrepareOfALaterViewIsNotAppended"},
-		{name: "RuleWholeInherited", rule: core.RuleWholeInherited},
-		{name: "RuleReadRound", rule: core.RuleReadRound},
-		{name: "RuleInheritedLogCommitted", rule: core.RuleInheritedLogCommitted},
-		{name: "RuleCheckQuorum", rule: core.RuleCheckQuorum},
-		{name: "RuleProbe", rule: core.RuleProbe},
-		{name: "RuleRecover", rule: core.RuleRecover, lossy: true},
-		{name: "RuleRecoveringTakesNoPart", rule: core.RuleRecoveringTakesNoPart, lossy: true},
-		{name: "RuleRecoveryQuorum", rule: core.RuleRecoveryQuorum, lossy: true, directed: "TestRecoveryNeedsAQuorumOfResponses"},
-		{name: "RuleRecoveryPrimary", rule: core.RuleRecoveryPrimary, lossy: true},
-		{name: "RuleRecoveryLeastView", rule: core.RuleRecoveryLeastView, lossy: true, directed: "TestRecoveryNamesTheLeastView"},
-		{name: "RuleRecoveryNonce", rule: core.RuleRecoveryNonce, lossy: true, directed: "TestRecoveryIgnoresResponsesToEarlierAttempts"},
-		{name: "RuleRecoveryHash", rule: core.RuleRecoveryHash, lossy: true, directed: "TestRecoveredLogIsThePrimarys"},
-		{name: "RuleHandoverFinished", rule: core.RuleHandoverFinished},
-		{name: "RuleRepair", rule: core.RuleRepair},
-		{name: "RuleLeaseGrant", rule: core.RuleLeaseGrant, leases: true},
-		{name: "RuleLeaseAfterStart", rule: core.RuleLeaseAfterStart, leases: true},
-		{name: "RuleLeaseQuorum", rule: core.RuleLeaseQuorum, leases: true, directed: "TestLeaseNeedsAQuorum"},
-		{name: "RuleLeaseFromSending", rule: core.RuleLeaseFromSending, leases: true},
-		{name: "RuleLeaseMargin", rule: core.RuleLeaseMargin, leases: true},
-		{name: "RuleLeaseLeads", rule: core.RuleLeaseLeads, leases: true, directed: "TestLeaseOnlyWhenLeading"},
-		{name: "RuleLeaseDropped", rule: core.RuleLeaseDropped, leases: true},
-		{name: "RuleLeaseClock", rule: core.RuleLeaseClock, leases: true},
-		{name: "RuleReconfigurationIsLast", rule: core.RuleReconfigurationIsLast},
-		{name: "RuleOneReconfiguration", rule: core.RuleOneReconfiguration},
-		{name: "RuleEpochIsCommitted", rule: core.RuleEpochIsCommitted},
-		{name: "RuleLearnersReady", rule: core.RuleLearnersReady, directed: "TestLearnersMustCatchUpFirst"},
-		{name: "RuleNextQuorum", rule: core.RuleNextQuorum, directed: "TestTheNextEpochHasAQuorum"},
-		{name: "RuleEpochOfMessage", rule: core.RuleEpochOfMessage},
-		{name: "RuleEpochDurable", rule: core.RuleEpochDurable},
-		{name: "RuleOldMembersStay", rule: core.RuleOldMembersStay},
-		{name: "RuleLearnCommitted", rule: core.RuleLearnCommitted},
-		{name: "RuleIDsAreNew", rule: core.RuleIDsAreNew, directed: "TestNoIDIsUsedTwice"},
-		{name: "RuleIncarnation", rule: core.RuleIncarnation, directed: "TestEarlierIncarnationIsRefused"},
-		{name: "RuleWipedNeedsIncarnation", rule: core.RuleWipedNeedsIncarnation},
-		{name: "RuleStaleConfirmed", rule: core.RuleStaleConfirmed, stale: true},
-		{name: "RuleStaleRound", rule: core.RuleStaleRound, stale: true, directed: "TestRoundConfirmsOnlyEarlierReadings"},
-		{name: "RuleStaleLeads", rule: core.RuleStaleLeads, stale: true, directed: "TestOnlyALeadingPrimaryConfirmsReadings"},
-		{name: "RuleStaleClock", rule: core.RuleStaleClock, stale: true, directed: "TestReadingsOfAnotherClockAreIgnored"},
-		{name: "RuleStaleFromStamp", rule: core.RuleStaleFromStamp, stale: true},
-		{name: "RuleStaleApplied", rule: core.RuleStaleApplied, stale: true},
-		{name: "RuleStaleMargin", rule: core.RuleStaleMargin, stale: true},
-		{name: "RuleWitnessNeverLeads", rule: core.RuleWitnessNeverLeads, witness: true},
-		{name: "RuleWitnessKeeps", rule: core.RuleWitnessKeeps, witness: true, directed: "TestWitnessKeepsEntriesAboveTheFloor"},
-		{name: "RuleWitnessBase", rule: core.RuleWitnessBase, witness: true, lossy: true, directed: "TestRecoveringWitnessRefetchesFromTheFloor"},
-		{name: "RuleActivesKeep", rule: core.RuleActivesKeep, witness: true, lossy: true, directed: "TestActiveMembersKeepTheirLogsForAWitness"},
-		{name: "RuleActivesBegin", rule: core.RuleActivesBegin, witness: true, directed: "TestRemovedMemberWaitsForActiveMembers"},
-		{name: "RuleActivesReady", rule: core.RuleActivesReady, witness: true, directed: "TestAWitnessJoins"},
-		{name: "RuleFloorStands", rule: core.RuleFloorStands, witness: true, directed: "TestFloorIsFrozenDuringReconfiguration"},
-		{name: "RuleOwnLogDurable", rule: core.RuleOwnLogDurable, behind: true},
-		{name: "RuleWitnessOwn", rule: core.RuleWitnessOwn, witness: true, directed: "TestWitnessKeepsEntriesBelowTheSourceLog"},
-		{name: "RuleOldStorageStops", rule: core.RuleOldStorageStops, directed: "TestRolledBackReplicaStops"},
+		{rule: "core.RulePrepareOKDurable"},
+		{rule: "core.RuleViewDurable"},
+		{rule: "core.RuleNeverResume"},
+		{rule: "core.RuleLink"},
+		{rule: "core.RuleLogChoice"},
+		{rule: "core.RuleStartViewOnce"},
+		{rule: "core.RuleOneDoViewChange"},
+		{rule: "core.RuleNoGap"},
+		{rule: "core.RuleKeepBeforeTransfer"},
+		{rule: "core.RuleNewStateAsked"},
+		{rule: "core.RulePrepareOKView", directed: "TestPrepareOKCountsInItsOwnView"},
+		{rule: "core.RulePrepareView", directed: "TestPrepareOfALaterViewIsNotAppended"},
+		{rule: "core.RuleWholeInherited"},
+		{rule: "core.RuleReadRound"},
+		{rule: "core.RuleInheritedLogCommitted"},
+		{rule: "core.RuleCheckQuorum"},
+		{rule: "core.RuleProbe"},
+		{rule: "core.RuleRecover", lossy: true},
+		{rule: "core.RuleRecoveringTakesNoPart", lossy: true},
+		{rule: "core.RuleRecoveryQuorum", lossy: true, directed: "TestRecoveryNeedsAQuorumOfResponses"},
+		{rule: "core.RuleRecoveryPrimary", lossy: true},
+		{rule: "core.RuleRecoveryLeastView", lossy: true, directed: "TestRecoveryNamesTheLeastView"},
+		{rule: "core.RuleRecoveryNonce", lossy: true, directed: "TestRecoveryIgnoresResponsesToEarlierAttempts"},
+		{rule: "core.RuleRecoveryHash", lossy: true, directed: "TestRecoveredLogIsThePrimarys"},
+		{rule: "core.RuleHandoverFinished"},
+		{rule: "core.RuleRepair"},
+		{rule: "core.RuleLeaseGrant", leases: true},
+		{rule: "core.RuleLeaseAfterStart", leases: true},
+		{rule: "core.RuleLeaseQuorum", leases: true, directed: "TestLeaseNeedsAQuorum"},
+		{rule: "core.RuleLeaseFromSending", leases: true},
+		{rule: "core.RuleLeaseMargin", leases: true},
+		{rule: "core.RuleLeaseLeads", leases: true, directed: "TestLeaseOnlyWhenLeading"},
+		{rule: "core.RuleLeaseDropped", leases: true},
+		{rule: "core.RuleLeaseClock", leases: true},
+		{rule: "core.RuleReconfigurationIsLast"},
+		{rule: "core.RuleOneReconfiguration"},
+		{rule: "core.RuleEpochIsCommitted"},
+		{rule: "core.RuleLearnersReady", directed: "TestLearnersMustCatchUpFirst"},
+		{rule: "core.RuleNextQuorum", directed: "TestTheNextEpochHasAQuorum"},
+		{rule: "core.RuleEpochOfMessage"},
+		{rule: "core.RuleEpochDurable"},
+		{rule: "core.RuleOldMembersStay"},
+		{rule: "core.RuleLearnCommitted"},
+		{rule: "core.RuleIDsAreNew", directed: "TestNoIDIsUsedTwice"},
+		{rule: "core.RuleIncarnation", directed: "TestEarlierIncarnationIsRefused"},
+		{rule: "core.RuleWipedNeedsIncarnation"},
+		{rule: "core.RuleStaleConfirmed", stale: true},
+		{rule: "core.RuleStaleRound", stale: true, directed: "TestRoundConfirmsOnlyEarlierReadings"},
+		{rule: "core.RuleStaleLeads", stale: true, directed: "TestOnlyALeadingPrimaryConfirmsReadings"},
+		{rule: "core.RuleStaleClock", stale: true, directed: "TestReadingsOfAnotherClockAreIgnored"},
+		{rule: "core.RuleStaleFromStamp", stale: true},
+		{rule: "core.RuleStaleApplied", stale: true},
+		{rule: "core.RuleStaleMargin", stale: true},
+		{rule: "core.RuleWitnessNeverLeads", witness: true},
+		{rule: "core.RuleWitnessKeeps", witness: true, directed: "TestWitnessKeepsEntriesAboveTheFloor"},
+		{rule: "core.RuleWitnessBase", witness: true, lossy: true, directed: "TestRecoveringWitnessRefetchesFromTheFloor"},
+		{rule: "core.RuleActivesKeep", witness: true, lossy: true, directed: "TestActiveMembersKeepTheirLogsForAWitness"},
+		{rule: "core.RuleActivesBegin", witness: true, directed: "TestRemovedMemberWaitsForActiveMembers"},
+		{rule: "core.RuleActivesReady", witness: true, directed: "TestAWitnessJoins"},
+		{rule: "core.RuleFloorStands", witness: true, directed: "TestFloorIsFrozenDuringReconfiguration"},
+		{rule: "core.RuleOwnLogDurable", behind: true},
+		{rule: "core.RuleWitnessOwn", witness: true, directed: "TestWitnessKeepsEntriesBelowTheSourceLog"},
+		{rule: "core.RuleOldStorageStops", directed: "TestRolledBackReplicaStops"},
 	}
 }
 
 func archiveMutants() []mutant {
 	return []mutant{
-		{name: "RuleArchiveCommitted", rule: core.RuleArchiveCommitted, archive: true, directed: "TestArchiveRead"},
-		{name: "RuleArchiveBelowLog", rule: core.RuleArchiveBelowLog, archive: true},
-		{name: "RuleAdoptCommitted", rule: core.RuleAdoptCommitted, archive: true},
-		{name: "RuleAdoptKeepsSuffix", rule: core.RuleAdoptKeepsSuffix, archive: true},
-		{name: "RuleAdoptInView", rule: core.RuleAdoptInView, archive: true, directed: "TestLongTransferIgnoresOldLogs"},
+		{rule: "core.RuleArchiveCommitted", archive: true, directed: "TestArchiveRead"},
+		{rule: "core.RuleArchiveBelowLog", archive: true},
+		{rule: "core.RuleAdoptCommitted", archive: true},
+		{rule: "core.RuleAdoptKeepsSuffix", archive: true},
+		{rule: "core.RuleAdoptInView", archive: true, directed: "TestLongTransferIgnoresOldLogs"},
 	}
 }
 
 func TestEveryRuleIsAMutant(t *testing.T) {
-	parsed, err := parser.ParseFile(token.NewFileSet(), "../../../../replication/vr/core/rules.go", nil, 0)
-	require.NoError(t, err)
-	var rules, listed []string
-	ast.Inspect(parsed, func(node ast.Node) bool {
-		if spec, ok := node.(*ast.ValueSpec); ok && strings.HasPrefix(spec.Names[0].Name, "Rule") {
-			rules = append(rules, spec.Names[0].Name)
-		}
-		return true
-	})
-	for i, m := range mutants() {
-		listed = append(listed, m.name)
-		require.EqualValues(t, i, m.rule, "the table is in the core's order")
+	var listed []omit.Rule
+	for _, m := range mutants() {
+		listed = append(listed, m.rule)
 	}
-	require.NotEmpty(t, rules)
-	require.Equal(t, rules, listed)
+	require.ElementsMatch(t, rulefile.Names(t, "../../../../replication/vr/core"), listed)
 	tests := testsOfTheCore(t)
 	for _, m := range mutants() {
-		require.True(t, m.directed == "" || strings.Contains(tests, "func "+m.directed+"("), "%s: no %s", m.name, m.directed)
+		require.True(t, m.directed == "" || strings.Contains(tests, "func "+m.directed+"("), "%s: no %s", m.rule, m.directed)
 	}
 }
 
@@ -190,27 +174,27 @@ type searchCase struct {
 func searchCases(t *testing.T) (cases []searchCase) {
 	for _, m := range mutants() {
 		if m.directed == "" {
-			cases = append(cases, searchCase{name: "core." + m.name, options: m.options(t)})
+			cases = append(cases, searchCase{name: string(m.rule), options: m.options(t)})
 		}
 	}
 	ofTransfer := func(rule omit.Rule) Options {
-		return Options{OmitTransfer: omit.Of(rule), Calm: without(t, "archive")}
+		return Options{Omit: omit.Of(rule), Calm: without(t, "archive")}
 	}
 	ofForce := func(rule omit.Rule) Options {
-		return Options{OmitForce: omit.Of(rule), Durability: ChoiceLossy, BeyondF: true, Calm: without(t, "archive")}
+		return Options{Omit: omit.Of(rule), Durability: ChoiceLossy, BeyondF: true, Calm: without(t, "archive")}
 	}
 	drift := func(name, claim string, leases LeaseChoice, calm string) searchCase {
 		options := Options{Leases: leases, Durability: ChoiceSync, ClocksApart: true, Calm: without(t, calm)}
 		return searchCase{name: name, options: options, needsAllChecks: true, claim: claim}
 	}
 	return append(cases, []searchCase{
-		{name: "transfer.RuleChunkChecksum", options: ofTransfer(transfer.RuleChunkChecksum)},
-		{name: "transfer.RuleSameCheckpoint", options: ofTransfer(transfer.RuleSameCheckpoint)},
-		{name: "force.RuleExactlyAQuorum", options: ofForce(force.RuleExactlyAQuorum)},
-		{name: "force.RuleWitnessJoins", options: ofForce(force.RuleWitnessJoins)},
+		{name: "transfer.RuleChunkChecksum", options: ofTransfer("transfer.RuleChunkChecksum")},
+		{name: "transfer.RuleSameCheckpoint", options: ofTransfer("transfer.RuleSameCheckpoint")},
+		{name: "force.RuleExactlyAQuorum", options: ofForce("force.RuleExactlyAQuorum")},
+		{name: "force.RuleWitnessJoins", options: ofForce("force.RuleWitnessJoins")},
 		// A user would see only extra transfers, or a loss that is permitted.
-		{name: "transfer.RuleHeldLog", options: ofTransfer(transfer.RuleHeldLog), needsAllChecks: true},
-		{name: "force.RuleLogView", options: ofForce(force.RuleLogView), needsAllChecks: true},
+		{name: "transfer.RuleHeldLog", options: ofTransfer("transfer.RuleHeldLog"), needsAllChecks: true},
+		{name: "force.RuleLogView", options: ofForce("force.RuleLogView"), needsAllChecks: true},
 		// Reads become too stale if clock rates differ by more than the margin.
 		drift("DriftWithLeases", claimReads, LeasesOn, "stale,witnesses,behind,archive"),
 		drift("DriftWithStaleReads", claimStale, LeasesOff, "behind,archive"),

@@ -7,14 +7,13 @@ import (
 
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/testing/testutil"
-	"github.com/viewline/viewline/replication/vr/core"
 )
 
 // A reduced seed is smaller, violates the same invariant, and is the same each time.
 func TestReduce(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	reduced := 0
-	for _, rule := range []omit.Rule{core.RuleNoGap, core.RuleLogChoice, core.RuleNeverResume} {
+	for _, rule := range []omit.Rule{"core.RuleNoGap", "core.RuleLogChoice", "core.RuleNeverResume"} {
 		options := Options{Omit: omit.Of(rule), Durability: ChoiceSync}
 		for options.Seed = 1; Run(options).Violation == nil; options.Seed++ {
 			require.Less(t, options.Seed, uint64(mutantSeedsMax), "nothing to reduce")

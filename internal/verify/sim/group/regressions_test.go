@@ -7,7 +7,6 @@ import (
 
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/testing/testutil"
-	"github.com/viewline/viewline/replication/vr/core"
 )
 
 // TestSameSeedSameRun: a seed gives the same run, with or without a trace, and concurrently with other runs.
@@ -29,7 +28,7 @@ func TestReusedMemoryDoesNotAffectASeed(t *testing.T) {
 	for seed := range uint64(60) {
 		options := Options{Seed: seed, Durability: Choice(seed % 5)}
 		if seed%3 == 0 {
-			options.Omit = omit.Of(core.RuleRecover, core.RuleLink)
+			options.Omit = omit.Of("core.RuleRecover", "core.RuleLink")
 		}
 		alone, after := Run(options), runner.Run(options)
 		if alone.Violation != nil && alone.Violation.Claim == "panic" {

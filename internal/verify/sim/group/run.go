@@ -13,13 +13,9 @@ import (
 type Options struct {
 	// Seed determines the run.
 	Seed uint64
-	// Omit disables safety rules of the core, to test that the checker notices. The Omit options have an effect only in
-	// the mutant build; see docs/internals/MUTATIONS.md.
+	// Omit disables safety rules, to test that the checker notices. It has an effect only in the mutant build; see
+	// docs/internals/MUTATIONS.md.
 	Omit omit.Set
-	// OmitTransfer disables rules of checkpoint transfer.
-	OmitTransfer omit.Set
-	// OmitForce disables rules of a forced restart.
-	OmitForce omit.Set
 	// OutcomesOnly skips the checks of messages and disks, and checks only what was applied, acknowledged and read.
 	OutcomesOnly bool
 	// Durability is the replicas' durability mode. By default the seed chooses it.

@@ -23,7 +23,7 @@ var (
 	beyondFlag     = flag.Bool("beyond", false, "let more than f lose what they acknowledged")
 	leasesFlag     = flag.Uint("leases", 0, "0: as each seed draws it; 1 without, 2 with")
 	apartFlag      = flag.Bool("clocks-apart", false, "let clocks differ by more than leases allow for")
-	omitFlag       = flag.Uint64("omit", 0, "the rules that TestSeed disables, as the number that a failing test prints")
+	omitFlag       = flag.String("omit", "", "the rules that TestSeed disables, separated by commas")
 	calmFlag       = flag.String("calm", "", "faults that TestSeed disables; -reduce finds them")
 	ticksFlag      = flag.Int("trouble-ticks", 0, "maximum length of TestSeed's safety phase, in ticks")
 	reduceFlag     = flag.Int("reduce", 0, "number of runs in which TestSeed minimizes the failure")
@@ -115,8 +115,8 @@ func flagsOf(options Options) string {
 	if options.ClocksApart {
 		text += " -clocks-apart"
 	}
-	if options.Omit != 0 {
-		text += fmt.Sprintf(" -omit=%d", options.Omit)
+	if options.Omit != "" {
+		text += fmt.Sprintf(" -omit=%s", options.Omit)
 	}
 	return text
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
@@ -70,7 +71,7 @@ func (s *simulation) fetchCheckpoint(h *host, wanted *core.FetchCheckpoint) {
 		return
 	}
 	h.fetching = true
-	h.fetch = transfer.NewFetch(*wanted, h.replica.Sources(), s.options.OmitTransfer)
+	h.fetch = omit.In(s.options.Omit, transfer.NewFetch(*wanted, h.replica.Sources()))
 	if part := &h.disk.part; part.exists && h.fetch.Resume(part.identity, h.machine.applied) {
 		s.verifyPart(h)
 		s.countIf(part.generation != h.generation, EventTransferAfterRestart)
@@ -170,7 +171,7 @@ func (s *simulation) chunkArrived(h *host, number int) {
 func (s *simulation) takeChunk(h *host, chunk transfer.Chunk) error {
 	p := &h.disk.part
 	received := p.received()
-	if err := errors.Join(h.fetch.CheckMore(received.Bytes), received.Check(chunk, s.options.OmitTransfer)); err != nil {
+	if err := errors.Join(h.fetch.CheckMore(received.Bytes), omit.In(s.options.Omit, received).Check(chunk)); err != nil {
 		s.covered.count(EventChunkRefused)
 		return err
 	}
@@ -192,7 +193,7 @@ func (s *simulation) lastChunk(h *host, number int) {
 	s.stopServing(t)
 	from := h.fetch.From()
 	h.fetch = nil
-	if err := p.received().CheckDigest(&p.identity, transfer.DigestOf(p.checksums()), s.options.OmitTransfer); err != nil {
+	if err := omit.In(s.options.Omit, p.received()).CheckDigest(&p.identity, transfer.DigestOf(p.checksums())); err != nil {
 		s.trace(h, "drops a checkpoint: %v", err)
 		h.disk.part = partialCheckpoint{}
 		s.call(h, func() { s.fetchFailed(h) })
@@ -515,7 +516,7 @@ func (s *simulation) verifyPart(h *host) {
 	found := p.chunks
 	p.chunks = nil
 	for _, chunk := range found {
-		if p.received().Check(chunk, s.options.OmitTransfer) != nil {
+		if omit.In(s.options.Omit, p.received()).Check(chunk) != nil {
 			s.covered.count(EventPartCut)
 			break
 		}

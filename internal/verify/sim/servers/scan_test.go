@@ -16,13 +16,12 @@ import (
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/check"
 	"github.com/viewline/viewline/shardserver"
-	shard "github.com/viewline/viewline/txn/history"
 )
 
 // scans runs clerks that insert and delete keys on two shards, often with an old timestamp, while others scan them. It
 // returns the number of scans and the first anomaly.
 func scans(t *testing.T, w *world, omitted omit.Set) (scanned int, wrong error) {
-	w.tune = func(o *shardserver.Options) { o.OmitHistory = omitted }
+	w.tune = func(o *shardserver.Options) { omitted.Apply(o) }
 	w.start()
 	defer w.close()
 	h := newHistory()
@@ -87,7 +86,7 @@ func TestScansAreSerializable(t *testing.T) {
 	for seed := range testutil.Size[uint64](1, 3) {
 		t.Run(fmt.Sprint("seed", seed+1), func(t *testing.T) {
 			forEachBackend(t, seed+1, 2, func(t *testing.T, w *world) {
-				scanned, wrong := scans(t, w, 0)
+				scanned, wrong := scans(t, w, "")
 				require.Greater(t, scanned, 100)
 				require.NoError(t, wrong)
 			})
@@ -99,9 +98,9 @@ func TestScansAreSerializable(t *testing.T) {
 func TestScansMissRules(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, rule := range map[string]omit.Set{
-		"RuleWritersOfRange":     omit.Of(shard.RuleWritersOfRange),
-		"RuleRangeReadTimestamp": omit.Of(shard.RuleRangeReadTimestamp),
-		"RuleRangeFingerprint":   omit.Of(shard.RuleRangeFingerprint),
+		"RuleWritersOfRange":     omit.Of("history.RuleWritersOfRange"),
+		"RuleRangeReadTimestamp": omit.Of("history.RuleRangeReadTimestamp"),
+		"RuleRangeFingerprint":   omit.Of("history.RuleRangeFingerprint"),
 	} {
 		testutil.RunVirtual(t, name, func(t *testing.T) {
 			for seed := uint64(1); ; seed++ {

@@ -6,13 +6,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 func TestHistoriesAreLinearizable(t *testing.T) {
 	seeds, events := testutil.Size(300, 3000), map[string]int{}
 	for seed := range uint64(seeds) {
-		s := newSimulation(seed, 0)
+		s := newSimulation(seed, "")
 		require.NoError(t, s.run(), "seed %d", seed)
 		for event, count := range s.events {
 			events[event] += count
@@ -27,7 +28,7 @@ func TestHistoriesAreLinearizable(t *testing.T) {
 }
 
 func TestSimulationIsDeterministic(t *testing.T) {
-	first, second := newSimulation(7, 0), newSimulation(7, 0)
+	first, second := newSimulation(7, ""), newSimulation(7, "")
 	require.NoError(t, first.run())
 	require.NoError(t, second.run())
 	require.NotEmpty(t, first.history)
@@ -37,12 +38,12 @@ func TestSimulationIsDeterministic(t *testing.T) {
 // TestSimulationDetectsMutants tests the simulation. It leaves out the mutants that need a rare schedule.
 func TestSimulationDetectsMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	for rule := range ruleCount {
+	for _, rule := range rulefile.Names(t, ".") {
 		want := errNotLinearizable
 		switch rule {
-		case RuleMembersOnly, RuleMatchPhase, RuleMatchSession, RuleQuerySynced:
+		case "core.RuleMembersOnly", "core.RuleMatchPhase", "core.RuleMatchSession", "core.RuleQuerySynced":
 			continue
-		case RuleRetransmit:
+		case "core.RuleRetransmit":
 			want = errStuck
 		default:
 		}
@@ -51,8 +52,8 @@ func TestSimulationDetectsMutants(t *testing.T) {
 		for ; seed < 3000 && err == nil; seed++ {
 			err = newSimulation(seed, omit.Of(rule)).run()
 		}
-		t.Logf("rule %d: seed %d: %v", rule, seed-1, err)
-		require.ErrorIs(t, err, want, "rule %d", rule)
+		t.Logf("rule %s: seed %d: %v", rule, seed-1, err)
+		require.ErrorIs(t, err, want, "rule %s", rule)
 	}
 }
 
@@ -69,7 +70,7 @@ func memberOfThree(t *testing.T, session uint64, omitted omit.Set) *Member {
 // requireRule checks that a property holds, and in a build with mutants that it fails without the rule.
 func requireRule(t *testing.T, rule omit.Rule, holds func(m *Member) bool) {
 	t.Helper()
-	require.True(t, holds(memberOfThree(t, 1, 0)))
+	require.True(t, holds(memberOfThree(t, 1, "")))
 	if omit.Enabled {
 		require.False(t, holds(memberOfThree(t, 1, omit.Of(rule))), "the mutant was not detected")
 	}
@@ -80,15 +81,15 @@ func firstWrite() Write {
 }
 
 func TestNonMemberDoesNotCount(t *testing.T) {
-	requireRule(t, RuleMembersOnly, func(m *Member) bool {
+	requireRule(t, "core.RuleMembersOnly", func(m *Member) bool {
 		m.Receive(Message{From: 4, Kind: QueryResponse, Request: m.Get("k")})
 		return len(m.TakeOutput().Results) == 0
 	})
 }
 
 func TestResponseFromBeforeARestartDoesNotCount(t *testing.T) {
-	requireRule(t, RuleMatchSession, func(m *Member) bool {
-		old := memberOfThree(t, 2, 0).Get("k")
+	requireRule(t, "core.RuleMatchSession", func(m *Member) bool {
+		old := memberOfThree(t, 2, "").Get("k")
 		m.Get("k")
 		m.Receive(Message{From: 2, Kind: QueryResponse, Request: old})
 		return len(m.TakeOutput().Results) == 0
@@ -97,7 +98,7 @@ func TestResponseFromBeforeARestartDoesNotCount(t *testing.T) {
 
 // Only member 1 has the write, so the late response of member 3 must not end the write-back.
 func TestLateQueryResponseDoesNotEndTheWriteBack(t *testing.T) {
-	requireRule(t, RuleMatchPhase, func(m *Member) bool {
+	requireRule(t, "core.RuleMatchPhase", func(m *Member) bool {
 		m.Receive(Message{From: 2, Kind: Store, Write: firstWrite()})
 		m.EndSync(m.BeginSync())
 		get := m.Get("k")
@@ -110,7 +111,7 @@ func TestLateQueryResponseDoesNotEndTheWriteBack(t *testing.T) {
 // Member 2 has synced the write and member 1 has not. If the read returned now and member 1 crashed, a later read at
 // members 1 and 3 would miss the write.
 func TestReadWaitsForAWriteThatIsNotSynced(t *testing.T) {
-	requireRule(t, RuleQuerySynced, func(m *Member) bool {
+	requireRule(t, "core.RuleQuerySynced", func(m *Member) bool {
 		m.Receive(Message{From: 2, Kind: Store, Write: firstWrite()})
 		m.BeginSync()
 		m.Receive(Message{From: 2, Kind: QueryResponse, Request: m.Get("k"), Write: firstWrite()})
@@ -119,7 +120,7 @@ func TestReadWaitsForAWriteThatIsNotSynced(t *testing.T) {
 }
 
 func TestReadSkipsTheWriteBackIfTagsAgree(t *testing.T) {
-	m := memberOfThree(t, 1, 0)
+	m := memberOfThree(t, 1, "")
 	m.Receive(Message{From: 2, Kind: Store, Write: firstWrite()})
 	m.EndSync(m.BeginSync())
 	get := m.Get("k")
@@ -128,7 +129,7 @@ func TestReadSkipsTheWriteBackIfTagsAgree(t *testing.T) {
 }
 
 func TestQueueIsBounded(t *testing.T) {
-	m := memberOfThree(t, 1, 0)
+	m := memberOfThree(t, 1, "")
 	w := firstWrite()
 	w.Value = make([]byte, ValueBytesMax)
 	for range 100 {

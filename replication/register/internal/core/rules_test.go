@@ -27,24 +27,24 @@ func reportedTag(m *Member) Tag {
 }
 
 func TestAPhaseNeedsAMajority(t *testing.T) {
-	requireRule(t, RuleMajority, func(m *Member) bool {
+	requireRule(t, "core.RuleMajority", func(m *Member) bool {
 		m.identity.Members = []uint32{1, 2, 3, 4}
 		return len(respond(m, m.Get("k"), Write{})) == 0
 	})
-	requireRule(t, RuleDistinctMembers, func(m *Member) bool {
+	requireRule(t, "core.RuleDistinctMembers", func(m *Member) bool {
 		response := Message{From: 2, Kind: StoreResponse, Request: m.Store(firstWrite())}
 		m.Receive(response)
 		m.Receive(response)
 		return len(m.TakeOutput().Results) == 0
 	})
-	requireRule(t, RuleMatchOperation, func(m *Member) bool {
+	requireRule(t, "core.RuleMatchOperation", func(m *Member) bool {
 		cancelled := m.Get("k")
 		m.Cancel(cancelled)
 		m.Get("k")
 		return len(respond(m, cancelled, Write{})) == 0
 	})
-	requireRule(t, RuleWriteBack, func(m *Member) bool { return len(respond(m, m.Get("k"), firstWrite())) == 0 })
-	requireRule(t, RuleRetransmit, func(m *Member) bool {
+	requireRule(t, "core.RuleWriteBack", func(m *Member) bool { return len(respond(m, m.Get("k"), firstWrite())) == 0 })
+	requireRule(t, "core.RuleRetransmit", func(m *Member) bool {
 		m.Get("k")
 		m.TakeOutput()
 		for range backoffMin {
@@ -60,16 +60,16 @@ func TestTagsOrderTheWrites(t *testing.T) {
 		require.Len(t, results, 1)
 		return results[0].Write.Tag
 	}
-	requireRule(t, RuleHighestResponse, func(m *Member) bool {
+	requireRule(t, "core.RuleHighestResponse", func(m *Member) bool {
 		storeDurably(m, firstWrite())
 		return prepare(m, Write{}).Counter == 2
 	})
-	requireRule(t, RuleNextCounter, func(m *Member) bool { return prepare(m, firstWrite()).Counter == 2 })
-	requireRule(t, RuleUniqueTag, func(m *Member) bool {
+	requireRule(t, "core.RuleNextCounter", func(m *Member) bool { return prepare(m, firstWrite()).Counter == 2 })
+	requireRule(t, "core.RuleUniqueTag", func(m *Member) bool {
 		first := prepare(m, Write{})
 		return prepare(m, Write{}) != first
 	})
-	requireRule(t, RuleRetryKeepsTag, func(m *Member) bool {
+	requireRule(t, "core.RuleRetryKeepsTag", func(m *Member) bool {
 		later := Write{Key: "k", Tag: Tag{Counter: 2}, Present: true}
 		storeDurably(m, later)
 		respond(m, m.Store(firstWrite()), later)
@@ -80,19 +80,19 @@ func TestTagsOrderTheWrites(t *testing.T) {
 
 func TestAMemberKeepsWhatItAcknowledges(t *testing.T) {
 	tombstone := Write{Key: "k", Tag: Tag{Counter: 2}}
-	requireRule(t, RuleTagsIncrease, func(m *Member) bool {
+	requireRule(t, "core.RuleTagsIncrease", func(m *Member) bool {
 		m.Receive(Message{From: 3, Kind: Store, Write: tombstone})
 		storeDurably(m, firstWrite())
 		return reportedTag(m) == tombstone.Tag
 	})
-	requireRule(t, RuleKeepTombstones, func(m *Member) bool {
+	requireRule(t, "core.RuleKeepTombstones", func(m *Member) bool {
 		storeDurably(m, tombstone)
 		storeDurably(m, firstWrite())
 		return reportedTag(m) == tombstone.Tag
 	})
-	requireRule(t, RuleSyncBeforeResponse, func(m *Member) bool {
+	requireRule(t, "core.RuleSyncBeforeResponse", func(m *Member) bool {
 		m.Receive(Message{From: 2, Kind: Store, Write: firstWrite()})
 		return len(m.TakeOutput().Messages) == 0
 	})
-	requireRule(t, RuleStateRequired, func(m *Member) bool { return errors.Is(m.Restore(State{}), ErrNoState) })
+	requireRule(t, "core.RuleStateRequired", func(m *Member) bool { return errors.Is(m.Restore(State{}), ErrNoState) })
 }

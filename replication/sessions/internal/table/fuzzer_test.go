@@ -86,7 +86,7 @@ func newPlayer(seed uint64, omitted omit.Set) *fuzzer {
 	}
 	options.ReplyBytesMax = options.SessionReplyBytesMax + random.IntN(400)
 	p := &fuzzer{random: random, options: options, model: model{options: options}, seen: coverage{}}
-	p.options.Omit = omitted
+	omitted.Apply(&p.options)
 	for i := range p.tables {
 		p.tables[i], p.machines[i] = New(p.options), &counter{times: map[string]int{}}
 	}

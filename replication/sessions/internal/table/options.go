@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-
-	"github.com/viewline/viewline/internal/base/omit"
 )
 
 // Errors of Validate and Apply.
@@ -43,9 +41,6 @@ type Options struct {
 	// those of all sessions, up to ReplyBytesLimit. Each reply counts 10 extra bytes. The first limit must not exceed
 	// the second.
 	SessionReplyBytesMax, ReplyBytesMax int
-
-	// Omit disables rules, in tests only.
-	Omit omit.Set
 }
 
 // WithDefaults fills in fields that are 0.

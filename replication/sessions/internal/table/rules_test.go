@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/rulefile"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
@@ -25,7 +26,7 @@ func TestTableMatchesModel(t *testing.T) {
 	}
 	all := coverage{}
 	for seed := range seeds {
-		p := newPlayer(seed, 0)
+		p := newPlayer(seed, "")
 		require.NoError(t, p.play(playBatches), "seed %d", seed)
 		for kind, times := range p.seen {
 			all[kind] += times
@@ -41,14 +42,14 @@ func TestTableMatchesModel(t *testing.T) {
 // TestRandomRunsDetectMutants tests the model and its random clients.
 func TestRandomRunsDetectMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	for rule := range ruleCount {
+	for _, rule := range rulefile.Names(t, ".") {
 		var err error
 		for seed := uint64(0); seed < 50 && err == nil; seed++ {
 			if err = newPlayer(seed, omit.Of(rule)).play(playBatches); err != nil {
-				t.Logf("rule %d: seed %d: %v", rule, seed, err)
+				t.Logf("rule %s: seed %d: %v", rule, seed, err)
 			}
 		}
-		require.Error(t, err, "the mutant of rule %d was not detected", rule)
+		require.Error(t, err, "the mutant of rule %s was not detected", rule)
 	}
 }
 
@@ -64,36 +65,36 @@ func endsWith(want Status, operations ...[]byte) func(*harness) bool {
 }
 
 // ruleSchedules returns a schedule for each rule, which reports whether the table has behaved correctly.
-func ruleSchedules() [ruleCount]func(*harness) bool {
+func ruleSchedules() map[omit.Rule]func(*harness) bool {
 	first := ask(1, 1, "a")
 	long := strings.Repeat("x", 25) // a session has room for one such reply, and so has the table
 	of := func(session, nonce uint64) []byte {
 		return Request{Session: session, Nonce: nonce, Number: 1, Operation: []byte(long)}.Encode()
 	}
-	return [ruleCount]func(*harness) bool{
-		RuleOnce: func(h *harness) bool {
+	return map[omit.Rule]func(*harness) bool{
+		"table.RuleOnce": func(h *harness) bool {
 			h.batch(first, first)
 			return len(h.executed) == 1
 		},
-		RuleSameReply:         endsWith(StatusExecuted, first, first),
-		RuleBelowWindow:       endsWith(StatusBelowWindow, first, ask(2, 2, "b"), first),
-		RuleAboveWindow:       endsWith(StatusAboveWindow, ask(5, 1, "e")),
-		RuleDropped:           endsWith(StatusSessionDropped, of(9, 7)),
-		RuleNonce:             endsWith(StatusSessionDropped, of(1, 8)),
-		RuleAcknowledged:      endsWith(StatusExecuted, ask(5, 2, "e")),
-		RuleNeverBack:         endsWith(StatusBelowWindow, first, ask(2, 2, "b"), ask(3, 1, "c"), first),
-		RuleSessionsMax:       endsWith(StatusSessionDropped, Register(8), Register(9), first),
-		RuleLeastRecentlyUsed: endsWith(StatusExecuted, Register(8), first, Register(9), first),
-		RuleSessionReplyBytes: endsWith(StatusReplyDropped, first, ask(2, 1, long), first),
-		RuleReplyBytes:        endsWith(StatusReplyDropped, Register(8), of(1, 7), of(2, 8), of(1, 7)),
-		RuleInTurn: func(h *harness) bool {
+		"table.RuleSameReply":         endsWith(StatusExecuted, first, first),
+		"table.RuleBelowWindow":       endsWith(StatusBelowWindow, first, ask(2, 2, "b"), first),
+		"table.RuleAboveWindow":       endsWith(StatusAboveWindow, ask(5, 1, "e")),
+		"table.RuleDropped":           endsWith(StatusSessionDropped, of(9, 7)),
+		"table.RuleNonce":             endsWith(StatusSessionDropped, of(1, 8)),
+		"table.RuleAcknowledged":      endsWith(StatusExecuted, ask(5, 2, "e")),
+		"table.RuleNeverBack":         endsWith(StatusBelowWindow, first, ask(2, 2, "b"), ask(3, 1, "c"), first),
+		"table.RuleSessionsMax":       endsWith(StatusSessionDropped, Register(8), Register(9), first),
+		"table.RuleLeastRecentlyUsed": endsWith(StatusExecuted, Register(8), first, Register(9), first),
+		"table.RuleSessionReplyBytes": endsWith(StatusReplyDropped, first, ask(2, 1, long), first),
+		"table.RuleReplyBytes":        endsWith(StatusReplyDropped, Register(8), of(1, 7), of(2, 8), of(1, 7)),
+		"table.RuleInTurn": func(h *harness) bool {
 			// The long reply of session 1 evicts that of session 2, although the same batch acknowledges it.
 			h.batch(Register(8), of(2, 8))
 			h.batch(of(1, 7), ask(2, 2, "b"))
 			return h.one(of(2, 8)).Status == StatusReplyDropped
 		},
-		RuleSettledFirst: func(h *harness) bool { return h.batch(first, first)[1].Status == StatusExecuted },
-		RuleFrozen: func(h *harness) bool {
+		"table.RuleSettledFirst": func(h *harness) bool { return h.batch(first, first)[1].Status == StatusExecuted },
+		"table.RuleFrozen": func(h *harness) bool {
 			h.batch(first, ask(2, 1, "b"), ask(3, 1, "c"))
 			snapshot := h.Freeze()
 			before := frozenBytes(snapshot)
@@ -106,10 +107,10 @@ func ruleSchedules() [ruleCount]func(*harness) bool {
 func TestEachRuleIsNeeded(t *testing.T) {
 	for rule, isCorrect := range ruleSchedules() {
 		options := Options{SessionsMax: 2, WindowMax: 4, SessionReplyBytesMax: 40, ReplyBytesMax: 60}
-		require.True(t, isCorrect(newHarness(t, options)), "with rule %d", rule)
+		require.True(t, isCorrect(newHarness(t, options)), "with rule %s", rule)
 		if omit.Enabled {
-			options.Omit = omit.Of(omit.Rule(rule))
-			require.False(t, isCorrect(newHarness(t, options)), "without rule %d", rule)
+			omit.Of(rule).Apply(&options)
+			require.False(t, isCorrect(newHarness(t, options)), "without rule %s", rule)
 		}
 	}
 }

@@ -2,7 +2,7 @@ package core
 
 import "github.com/viewline/viewline/internal/base/omit"
 
-func (r *Replica) omits(rule omit.Rule) bool { return r != nil && r.config.Omit.Has(rule) }
+func (r *Replica) omits(rule omit.Rule) bool { return r != nil && r.config.omitted.Has(rule) }
 
 // switches lets a part of a Replica read the disabled rules. The zero value, as in a unit test, disables none.
 type switches struct{ r *Replica }
@@ -49,3 +49,7 @@ func (s switches) now() uint64 {
 	}
 	return s.r.now
 }
+
+type ruleSet = omit.Set
+
+func (c *Config) SetOmitted(rules omit.Set) { c.omitted = rules }
