@@ -180,7 +180,6 @@ sim: SEEDS ?= 500000
 sim: ## 500,000 seeds of the group simulator, and a hundredth of that of whole clusters; takes SEEDS
 	go test ./internal/verify/sim/group -run 'TestSeeds$$' -seeds $(SEEDS) -timeout 0
 	go run ./cmd/viewline sim cluster --seeds $$((($(SEEDS) + 99) / 100))
-	go run ./cmd/viewline sim cluster --profile oldFormats --seeds $$((($(SEEDS) + 399) / 400))
 
 sim-profile: PROFILE ?= joins
 sim-profile: SEEDS ?= $(if $(filter spills,$(PROFILE)),20000,100000)

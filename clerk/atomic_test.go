@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -77,33 +76,6 @@ func TestAddWithin(t *testing.T) {
 			require.Equal(t, test.want, sum)
 		}
 		require.Equal(t, "10", string(s.objects["stock"].value))
-	})
-}
-
-// TestAddBoundedReadsIfAShardRefusesBounds: the caller need not retry. After a while the clerk sends bounds again.
-func TestAddBoundedReadsIfAShardRefusesBounds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, c := startStore(t)
-		s.put("stock", "2")
-		buy := func() (sentBounds bool, err error) {
-			s.commits = nil
-			tx := c.Begin()
-			require.NoError(t, tx.AddBounded("stock", -1, 0, 10))
-			_, err = tx.Commit(t.Context())
-			require.Len(t, s.commits[len(s.commits)-1].GetReads(), 1)
-			return slices.ContainsFunc(s.commits[0].GetWrites(), isBounded), err
-		}
-		for _, step := range []struct {
-			pause      time.Duration
-			sentBounds bool
-			err        error
-		}{{0, true, nil}, {0, false, nil}, {0, false, ErrBounds}, {unsupportedRetryDelay, true, ErrBounds}} {
-			time.Sleep(step.pause)
-			sentBounds, err := buy()
-			require.ErrorIs(t, err, step.err)
-			require.Equal(t, step.sentBounds, sentBounds)
-		}
-		require.Equal(t, "0", string(s.objects["stock"].value))
 	})
 }
 

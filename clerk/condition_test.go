@@ -164,37 +164,6 @@ func TestConditionFailureCannotBeDiagnosed(t *testing.T) {
 	})
 }
 
-// TestOldClusterRefusesUnsupportedFeatures: an old server would ignore a condition or an expiry, and commit the rest.
-// The clerk therefore never sends it such a transaction.
-func TestOldClusterRefusesUnsupportedFeatures(t *testing.T) {
-	for name, update := range map[string]func(*Txn) error{
-		"expect":    func(tx *Txn) error { return errors.Join(tx.Expect("a", nil), tx.Put("b", nil)) },
-		"put for":   func(tx *Txn) error { return tx.PutFor("a", nil, time.Second) },
-		"put until": func(tx *Txn) error { return tx.PutUntil("a", nil, 1<<60) },
-		"add":       func(tx *Txn) error { return tx.Add("a", 1) },
-		"no change": func(tx *Txn) error { return tx.Put("a", nil) },
-	} {
-		for _, code := range []pb.Code{pb.Code_CODE_VERSION, pb.Code_CODE_INVALID_ARGUMENT} {
-			synctest.Test(t, func(t *testing.T) {
-				s, c := startStore(t)
-				s.shard = func(request *pb.Request) *pb.Response {
-					if request.GetScan() != nil {
-						return refuse(code)(request)
-					}
-					return s.serve(request)
-				}
-				err := c.Update(t.Context(), update)
-				if name == "no change" {
-					require.NoError(t, err)
-					return
-				}
-				require.ErrorIs(t, err, ErrUpgrade)
-				require.Empty(t, s.commits)
-			})
-		}
-	}
-}
-
 // TestConditionsOverShards: each shard receives its own conditions, even if it has no reads or writes.
 func TestConditionsOverShards(t *testing.T) {
 	current := halves()
@@ -219,20 +188,3 @@ func TestConditionsOverShards(t *testing.T) {
 	})
 }
 
-// Without fingerprints, a shard would reject every run as stale.
-func TestConsistentReadsNeedFingerprints(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, c := startStore(t)
-		c.options.ConsistentReads = true
-		s.shard = func(request *pb.Request) *pb.Response {
-			if request.GetScan() != nil {
-				return refuse(pb.Code_CODE_VERSION)(request)
-			}
-			return s.serve(request)
-		}
-		require.ErrorIs(t, c.Update(t.Context(), func(tx *Txn) error {
-			_, err := tx.GetMulti(t.Context(), "a")
-			return errors.Join(err, tx.Put("a", nil))
-		}), ErrUpgrade)
-	})
-}

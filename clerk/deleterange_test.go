@@ -114,7 +114,7 @@ func TestDeleteRangeReportsItsProgressAfterAnError(t *testing.T) {
 			return s.serve(request)
 		}
 		deleted, err := c.DeleteRange(t.Context(), Prefix("job/"))
-		require.ErrorIs(t, err, ErrUpgrade)
+		require.ErrorIs(t, err, ErrRefused)
 		require.ErrorContains(t, err, "partly deleted; after 2000 keys")
 		require.Equal(t, 2*deleteBatchMax, deleted)
 	})

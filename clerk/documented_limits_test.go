@@ -50,32 +50,3 @@ func TestDefaultLimitOfBackgroundCommits(t *testing.T) {
 	})
 }
 
-func TestLimitsBeforeAnUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, c := startStore(t)
-		s.format = 0
-		update := func(scans int, written string) error {
-			return c.Update(t.Context(), func(tx *Txn) error {
-				for range scans {
-					for _, err := range tx.Scan(t.Context(), Range{To: "a"}, ScanOptions{KeysOnly: true}) {
-						require.NoError(t, err)
-					}
-				}
-				return tx.Put(written, nil)
-			})
-		}
-		requireLimit(t, update(1001, "0"), "scans of a transaction", 1000, 1001)
-		require.NoError(t, update(1000, "0"))
-		for i := range 10_000 {
-			s.put(fmt.Sprint(i), "")
-		}
-		require.NoError(t, update(1, "0"))
-		err := update(1, "new")
-		requireLimit(t, err, "keys of a transaction", 10_000, 10_001)
-		require.ErrorIs(t, err, ErrUpgrade)
-		require.ErrorContains(t, err, "`viewline upgrade`")
-		require.Len(t, s.commits, 2)
-		s.format = 10
-		require.NoError(t, update(1, "new"))
-	})
-}

@@ -40,8 +40,8 @@ var (
 	ErrFutureTimestamp = errors.New("clerk: timestamp was not issued yet")
 	// ErrScan means that the range of a scan ends before it begins, or that its Limit is negative.
 	ErrScan = errors.New("clerk: bad scan")
-	// ErrUpgrade means that the cluster's format does not support the feature. Update all nodes, then run `viewline
-	// upgrade`.
+	// ErrUpgrade means that a shard has an older log format than that of release 1.4.0, or that a node is too old. The
+	// call had no effect. Update all nodes, then run `viewline upgrade`.
 	ErrUpgrade = link.ErrUpgrade
 	// ErrExpiry means that a time to live is not positive.
 	ErrExpiry = errors.New("clerk: bad expiry")

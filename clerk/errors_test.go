@@ -39,7 +39,7 @@ func TestEveryErrorCodeIsClassified(t *testing.T) {
 		pb.Code_CODE_WRONG_CLUSTER:    {final: ErrRefused, certain: true, hopeless: true},
 		pb.Code_CODE_INVALID_ARGUMENT: {final: ErrRefused, certain: true, hopeless: true},
 		pb.Code_CODE_LIMIT:            {final: txn.ErrLimit, certain: true, hopeless: true},
-		pb.Code_CODE_VERSION:          {final: ErrRefused, certain: true, hopeless: true},
+		pb.Code_CODE_VERSION:          {final: ErrUpgrade, certain: true, hopeless: true},
 		pb.Code_CODE_DENIED:           {final: ErrDenied, certain: true, hopeless: true},
 		pb.Code_CODE_STALE:            {final: ErrRefused, certain: true, hopeless: true},
 	}

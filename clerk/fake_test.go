@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -28,9 +29,10 @@ type fake struct {
 	// coordinator handles timestamp requests. If it is nil, the fake acts like a real coordinator.
 	coordinator func(*pb.Request) *pb.Response
 
-	// old is set if the shards do not support CommitNow and PrepareNow. Otherwise the fake assigns such transactions a
-	// timestamp.
-	old bool
+	// assignsNoTimestamps passes CommitNow and PrepareNow to shard. Otherwise the fake gives them a timestamp.
+	assignsNoTimestamps bool
+	// hasNoFormat is set for a node of 1.4.0 or earlier, whose greeting has no format.
+	hasNoFormat bool
 	// far is the latency of requests to the coordinator, and with farShards of all requests.
 	far       time.Duration
 	farShards bool
@@ -112,6 +114,9 @@ func (f *fake) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb.Ses
 	defer late.Wait()
 	answer := func(requests ...*pb.Request) error {
 		answers := &pb.SessionResponse{Version: 1, Cluster: fakeCluster[:]}
+		if !f.hasNoFormat {
+			answers.ShardFormat = wire.FormatServed
+		}
 		for _, request := range requests {
 			if answer := f.answer(request); answer != nil {
 				answer.Id = request.GetId()
@@ -164,12 +169,12 @@ func (f *fake) answer(request *pb.Request) *pb.Response {
 	if f.shard == nil {
 		return nil
 	}
-	if now := request.GetCommitNow(); now != nil && !f.old {
+	if now := request.GetCommitNow(); now != nil && !f.assignsNoTimestamps {
 		f.last++
 		now.Transaction.Attempt.Timestamp = f.last
 		request.Body = &pb.Request_CommitOnePhase{CommitOnePhase: now}
 	}
-	if now := request.GetPrepareNow(); now != nil && !f.old {
+	if now := request.GetPrepareNow(); now != nil && !f.assignsNoTimestamps {
 		if sequence := now.GetTransaction().GetAttempt().GetId().GetSequence(); sequence != f.common {
 			f.last++
 			f.common, f.commonStamp = sequence, f.last
@@ -246,7 +251,7 @@ func TestOutcomeRejectsImpossibleIDs(t *testing.T) {
 	for code, want := range map[pb.Code]error{
 		pb.Code_CODE_FUTURE_TIMESTAMP: txn.ErrMalformedID,
 		pb.Code_CODE_INVALID_ARGUMENT: ErrRefused,
-		pb.Code_CODE_VERSION:          ErrRefused,
+		pb.Code_CODE_VERSION:          ErrUpgrade,
 		pb.Code_CODE_WRONG_CLUSTER:    ErrRefused,
 	} {
 		t.Run(code.String(), func(t *testing.T) {

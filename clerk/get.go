@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/viewline/viewline/clerk/internal/link"
 	"github.com/viewline/viewline/internal/parts/route"
@@ -11,6 +12,9 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
+
+// declinedRetryDelay is how long the clerk fetches the timestamps of reads itself, after a shard could not.
+const declinedRetryDelay = 10 * time.Second
 
 // viewKeys is View for a function whose only read is that of these keys. If their shard can fetch the timestamp in its
 // process, the snapshot gets it with that read, which saves a round trip.
@@ -34,7 +38,7 @@ func (c *Clerk) timestampingShard(oids []string) txn.ShardID {
 	if slices.ContainsFunc(oids[1:], isElsewhere) || !c.router.BesideCoordinator(uint32(shard)) {
 		return 0
 	}
-	if declined := c.currentDeclined.Load(); declined != nil && c.env.Now().Sub(*declined) < unsupportedRetryDelay {
+	if declined := c.currentDeclined.Load(); declined != nil && c.env.Now().Sub(*declined) < declinedRetryDelay {
 		return 0
 	}
 	return shard
@@ -58,7 +62,7 @@ func (s *Snapshot) readCurrent(ctx context.Context, oids []string) (_ *link.Part
 				return nil, nil
 			}
 			return part, nil
-		case err == nil, errors.Is(err, route.ErrInvalidArgument): // the latter from release 1.2.0 or earlier
+		case err == nil:
 			c.currentDeclined.Store(new(c.env.Now()))
 		case errors.Is(err, route.ErrLimit): // the read at a timestamp splits a response that is too large
 		case !link.Retryable(err):

@@ -24,11 +24,10 @@ func TestGetLetsTheShardFetchItsTimestamp(t *testing.T) {
 	value := &pb.Value{Present: true, Value: []byte("1")}
 	for name, test := range map[string]struct {
 		current         func(*pb.Request) *pb.Response
-		asked, ordinary int // of three calls, the last of which follows unsupportedRetryDelay
+		asked, ordinary int // of three calls, the last of which follows declinedRetryDelay
 	}{
 		"served":        {snapshotResponse(ofShard, value), 3, 0},
 		"declined":      {snapshotResponse(0), 2, 3},
-		"older release": {refuse(pb.Code_CODE_INVALID_ARGUMENT), 2, 3},
 		"blocked":       {snapshotResponse(ofShard), 3, 3},
 		"moved":         {refuse(pb.Code_CODE_WRONG_SHARD), 3, 3},
 	} {
@@ -46,7 +45,7 @@ func TestGetLetsTheShardFetchItsTimestamp(t *testing.T) {
 				return snapshotResponse(0, value)(request)
 			}}
 			c := dialFakeWith(t, f, Options{Hooks: Hooks{Viewed: func(v Viewed) { reported = v.Timestamp }}})
-			for _, pause := range []time.Duration{0, 0, 0, unsupportedRetryDelay} {
+			for _, pause := range []time.Duration{0, 0, 0, declinedRetryDelay} {
 				time.Sleep(pause)
 				got, err := c.Get(t.Context(), "a")
 				synctest.Wait()

@@ -13,24 +13,6 @@ import (
 
 func addAndMax(tx *Txn) error { return errors.Join(tx.Add("n", 1), tx.Max("n", 0)) }
 
-// Writes that a read turns into a put need no atomic operations of the shard.
-func TestFoldedKeyIsReadIfAShardIsTooOld(t *testing.T) {
-	for _, code := range []pb.Code{pb.Code_CODE_INVALID_ARGUMENT, pb.Code_CODE_VERSION} {
-		synctest.Test(t, func(t *testing.T) {
-			s, c := startStore(t)
-			s.put("n", "1")
-			s.shard = func(request *pb.Request) *pb.Response {
-				if slices.ContainsFunc(request.GetCommitOnePhase().GetTransaction().GetWrites(), isBounded) {
-					return refuse(code)(request)
-				}
-				return s.serve(request)
-			}
-			require.NoError(t, c.Update(t.Context(), addAndMax))
-			require.Equal(t, "2", string(s.objects["n"].value))
-		})
-	}
-}
-
 // The shard rejects every folded add, although it fits the value that the clerk then sees.
 func TestFoldedKeyIsReadAfterRepeatedMisses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

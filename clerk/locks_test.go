@@ -46,15 +46,3 @@ func TestLockRequestsOfRetries(t *testing.T) {
 	})
 }
 
-// A node of 1.1.0 refuses a request of an unknown type as an invalid argument.
-func TestLocksNeedNewerNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := dialFake(t, &fake{shard: refuse(pb.Code_CODE_INVALID_ARGUMENT)})
-		ctx := callopt.WithMode(t.Context(), callopt.ModeNoWait)
-		require.ErrorIs(t, c.Put(ctx, "a", nil), ErrUpgrade)
-		require.ErrorIs(t, c.Update(ctx, func(tx *Txn) error {
-			_, err := tx.Get(ctx, "a")
-			return err
-		}), ErrUpgrade)
-	})
-}

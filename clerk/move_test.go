@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -46,9 +47,11 @@ func (m *moving) answer(request *pb.Request) *pb.Response {
 		keys.More, keys.Next = true, changes[size].GetOid()
 		page.Mark, page.Changes = changes[size-1].GetTimestamp(), changes[:size]
 	}
+	var entries []wire.PageEntry
 	for _, change := range page.GetChanges() {
-		keys.Oids = append(keys.Oids, change.GetOid())
+		entries = append(entries, wire.PageEntry{OID: string(change.GetOid())})
 	}
+	keys.Packed = pack(entries, scan.GetNamesOnly())
 	switch {
 	case scan != nil:
 		return &pb.Response{Body: &pb.Response_Scan{Scan: keys}}

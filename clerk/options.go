@@ -63,8 +63,7 @@ type Options struct {
 	// load. A function with a single read is no faster, because it fetches its timestamp during that read.
 	//
 	// With the cache, a function sees stale or mutually inconsistent values more often, and is then retried with values
-	// from the shards. Frequently written keys mostly bypass the cache. The shards' logs should have the newest format
-	// (see docs/operate/UPGRADING.md); otherwise a function that reads this Clerk's earlier writes may run twice.
+	// from the shards. Frequently written keys mostly bypass the cache.
 	// Cached bytes are shared, so a function that modifies a value it has read, which is never allowed, corrupts other
 	// transactions.
 	CacheBytes int

@@ -18,7 +18,7 @@ import (
 
 // A transaction without writes has nothing to make atomic or durable. Each shard validates its part as a single-shard
 // transaction, all at the same timestamp, and the transaction commits if all of them pass. A part has no effect, so it
-// can be repeated or abandoned like a read, and the outcome is never unknown. A shard of an earlier release logs it.
+// can be repeated or abandoned like a read, and the outcome is never unknown.
 
 // readOnlyResult is what follows from the responses to one round of validation. The greatest value prevails.
 type readOnlyResult uint8
@@ -120,7 +120,6 @@ func (t *Txn) validateRound(ctx context.Context, all workset.Content) (readOnlyR
 	if err != nil {
 		return readOnlyRound{}, err
 	}
-	// The id is new, because an older shard remembers the part that it has committed in an earlier round.
 	round := readOnlyRound{attempt: txn.Attempt{ID: t.clerk.newID(shards[0]), Number: 1, TS: timestamp}}
 	responses := t.clerk.sendValidations(ctx, parts, func(p *link.Part) *pb.Request {
 		i := slices.Index(shards, p.Shard)

@@ -29,7 +29,7 @@ import (
 type paging struct {
 	random      *rand.Rand
 	names       [3][]string // of each shard, ascending
-	fingerprint *uint64     // the fingerprint of all values; nil for an older server
+	fingerprint uint64      // of all values
 	sent        int         // keys
 }
 
@@ -46,11 +46,12 @@ func (p *paging) answer(request *pb.Request) *pb.Response {
 	if limit := int(scan.GetLimit()); limit > 0 {
 		most = min(most, limit)
 	}
+	var entries []wire.PageEntry
 	for _, name := range names {
 		if !within.Contains(name) {
 			continue
 		}
-		if page.More = len(page.GetOids()) == most; page.GetMore() {
+		if page.More = len(entries) == most; page.GetMore() {
 			page.Next = []byte(name)
 			if scan.GetReverse() {
 				page.Next = []byte(txn.Successor(name))
@@ -60,56 +61,26 @@ func (p *paging) answer(request *pb.Request) *pb.Response {
 			}
 			break
 		}
-		page.Oids = append(page.Oids, []byte(name))
-		if !scan.GetNamesOnly() {
-			page.Values = append(page.Values, &pb.Value{Present: true, Value: []byte("value of " + name), Version: 7, Print: p.fingerprint})
-		}
+		entries = append(entries, wire.PageEntry{OID: name, Value: []byte("value of " + name), Version: 7, Fingerprint: p.fingerprint})
 	}
-	p.sent += len(page.GetOids())
-	if scan.GetPacked() && p.random.IntN(2) == 0 { // as during an upgrade, when the primary changes its release
-		pack(page, scan.GetNamesOnly())
-	}
+	p.sent += len(entries)
+	page.Packed = pack(entries, scan.GetNamesOnly())
 	return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
 }
 
-// pack replaces the lists of a page with their packed form.
-func pack(page *pb.ScanResponse, keysOnly bool) {
-	page.Packed = wire.PackPage(len(page.GetOids()), keysOnly, func(i int) wire.PageEntry {
-		entry := wire.PageEntry{OID: string(page.GetOids()[i])}
-		if !keysOnly {
-			value := page.GetValues()[i]
-			entry.Value = value.GetValue()
-			entry.Version = txn.Timestamp(value.GetVersion())
-			entry.Expires = txn.Timestamp(value.GetExpires())
-			entry.Fingerprint = value.GetPrint()
-		}
-		return entry
-	})
-	page.Oids = nil
-	page.Values = nil
-}
-
-func TestPackedPageHasTheResultsOfAListedOne(t *testing.T) {
-	for _, keysOnly := range []bool{false, true} {
-		page := &pb.ScanResponse{Oids: wire.OIDs([]string{"a", "b"}), Values: []*pb.Value{
-			{Present: true, Value: []byte("x"), Version: 1, Expires: 2, Print: new(uint64(3))},
-			{Present: true, Version: 4},
-		}}
-		listed, err := resultsOf(page, keysOnly)
-		require.NoError(t, err)
-		pack(page, keysOnly)
-		packed, err := resultsOf(page, keysOnly)
-		require.NoError(t, err)
-		require.Equal(t, listed, packed)
+// pack returns ScanResponse.Packed.
+func pack(entries []wire.PageEntry, keysOnly bool) []byte {
+	if len(entries) == 0 {
+		return nil
 	}
+	return wire.PackPage(len(entries), keysOnly, func(i int) wire.PageEntry { return entries[i] })
 }
 
 func TestScanRefusesADamagedPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response {
 			assert.True(t, request.GetScan().GetPacked())
-			page := &pb.ScanResponse{Oids: wire.OIDs([]string{"a", "b"})}
-			pack(page, true)
+			page := &pb.ScanResponse{Packed: pack([]wire.PageEntry{{OID: "a"}, {OID: "b"}}, true)}
 			page.Packed = page.GetPacked()[:len(page.GetPacked())-1]
 			return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
 		}})
@@ -183,13 +154,15 @@ func TestScanMergesThePagesOfAllShards(t *testing.T) {
 func fullPages(shardOf func(i int) int, sent *atomic.Int64) func(*pb.Request) *pb.Response {
 	return func(request *pb.Request) *pb.Response {
 		scan, page := request.GetScan(), &pb.ScanResponse{}
+		var entries []wire.PageEntry
 		for i := 0; i < 2000 && !page.GetMore(); i++ {
 			if name := fmt.Sprintf("%04d", i); shardOf(i) == int(request.GetGroup()) && name >= string(scan.GetFrom()) {
-				page.Oids, page.Next = append(page.Oids, []byte(name)), []byte(txn.Successor(name))
-				page.More = len(page.GetOids()) == int(scan.GetLimit())
+				entries, page.Next = append(entries, wire.PageEntry{OID: name}), []byte(txn.Successor(name))
+				page.More = len(entries) == int(scan.GetLimit())
 				sent.Add(1)
 			}
 		}
+		page.Packed = pack(entries, scan.GetNamesOnly())
 		return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
 	}
 }
@@ -282,7 +255,8 @@ func TestShardsPassDeletedKeysTogether(t *testing.T) {
 		number := len(request.GetScan().GetFrom())
 		page := &pb.ScanResponse{More: number < pages-1, Next: []byte(strings.Repeat("b", number+1))}
 		if number == 0 || !page.GetMore() {
-			page.Oids = [][]byte{fmt.Append(nil, strings.Repeat("b", number), request.GetGroup())}
+			key := fmt.Sprint(strings.Repeat("b", number), request.GetGroup())
+			page.Packed = pack([]wire.PageEntry{{OID: key}}, request.GetScan().GetNamesOnly())
 		}
 		return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
 	}))
@@ -393,7 +367,7 @@ func TestALimitedScanCommitsWhereItHasRead(t *testing.T) {
 func TestScanOfAnUpdateSeesItsOwnWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, seen := &paging{random: rand.New(rand.NewPCG(3, 1))}, uint64(9)
-		p.fingerprint = &seen
+		p.fingerprint = seen
 		f := &fake{shard: p.answer, maps: make(chan *pb.ShardMap, 1)}
 		f.maps <- halves()
 		c := dialFake(t, f)
@@ -469,7 +443,6 @@ func TestScanErrors(t *testing.T) {
 		"too long":                  {within: Prefix(long), want: txn.ErrLimit, text: "4098, the limit is 4097"},
 		"limit":                     {options: ScanOptions{Limit: -1}, want: ErrScan, text: "Limit is -1; it must be positive"},
 		"too old":                   {code: pb.Code_CODE_SNAPSHOT_TOO_OLD, want: ErrSnapshotTooOld},
-		"old release":               {code: pb.Code_CODE_INVALID_ARGUMENT, want: ErrUpgrade},
 		"old format":                {code: pb.Code_CODE_VERSION, want: ErrUpgrade},
 		"no shard serves the range": {code: pb.Code_CODE_UNAVAILABLE, want: ErrUnavailable},
 	} {
@@ -546,22 +519,20 @@ func commitsScanPrefetched(t *testing.T, omitted omit.Set, page *pb.ScanResponse
 }
 
 func TestAScanUsesAPrefetchedTimestampWhereShardsCheckIt(t *testing.T) {
-	page := func(keys int, value *pb.Value) *pb.ScanResponse {
-		response := &pb.ScanResponse{Format: wire.FormatLargeTxns}
+	page := func(keys int, entry wire.PageEntry) *pb.ScanResponse {
+		var entries []wire.PageEntry
 		for i := range keys {
-			response.Oids = append(response.Oids, fmt.Appendf(nil, "%04d", i))
-			response.Values = append(response.Values, value)
+			entry.OID = fmt.Sprintf("%04d", i)
+			entries = append(entries, entry)
 		}
-		return response
+		return &pb.ScanResponse{Packed: pack(entries, false)}
 	}
-	plain, older := &pb.Value{Version: 1}, &pb.ScanResponse{Format: wire.FormatLargeTxns - 1}
+	plain := wire.PageEntry{Version: 1}
 	require.True(t, commitsScanPrefetched(t, "", page(10, plain), false))
 	require.False(t, commitsScanPrefetched(t, "", page(prefetchScannedMax, plain), false))
-	require.False(t, commitsScanPrefetched(t, "", page(1, &pb.Value{Version: 101}), false))
-	require.False(t, commitsScanPrefetched(t, "", page(1, &pb.Value{Version: 1, Expires: 1 << 40}), false))
+	require.False(t, commitsScanPrefetched(t, "", page(1, wire.PageEntry{Version: 101}), false))
+	require.False(t, commitsScanPrefetched(t, "", page(1, wire.PageEntry{Version: 1, Expires: 1 << 40}), false))
 
-	require.False(t, commitsScanPrefetched(t, "", older, false))
-	require.Equal(t, omit.Enabled, commitsScanPrefetched(t, omit.Of("clerk.RulePrefetchedScanNeedsFormat"), older, false))
 	require.False(t, commitsScanPrefetched(t, "", page(1, plain), true))
 	require.Equal(t, omit.Enabled, commitsScanPrefetched(t, omit.Of("clerk.RulePrefetchedScanKeepsMap"), page(1, plain), true))
 }

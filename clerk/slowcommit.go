@@ -29,7 +29,7 @@ const (
 	largeCommitBytes = 64 << 10
 	// loadBytesMin is the smallest request that counts in a linkLoad.
 	loadBytesMin = 1 << 10
-	// defaultTransitMax stands in for the limit of an older shard, which does not report it.
+	// defaultTransitMax stands in for the limit of a shard that has not responded.
 	defaultTransitMax = time.Minute
 	// transitLimit is the name of that limit.
 	transitLimit = "milliseconds for a commit to reach its shards"

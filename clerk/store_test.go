@@ -1,7 +1,6 @@
 package clerk
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"testing"
@@ -18,7 +17,6 @@ import (
 type store struct {
 	*fake
 	objects map[string]stored
-	format  uint32
 	// commits are the transactions received. refuse holds the reasons with which the next ones are rejected
 	// unconditionally.
 	commits []*pb.Transaction
@@ -38,7 +36,7 @@ type stored struct {
 func startStore(t *testing.T) (*store, *Clerk) { return startStoreWith(t, Options{}) }
 
 func startStoreWith(t *testing.T, options Options) (*store, *Clerk) {
-	s := &store{fake: &fake{}, objects: map[string]stored{}, format: wire.FormatLargeTxns}
+	s := &store{fake: &fake{}, objects: map[string]stored{}}
 	s.shard, s.last = s.serve, uint64(txn.TimestampAt(1000))
 	return s, dialFakeWith(t, s.fake, options)
 }
@@ -69,9 +67,6 @@ func (s *store) serve(request *pb.Request) *pb.Response {
 		s.commits = append(s.commits, part)
 		if s.before != nil {
 			s.before(part)
-		}
-		if slices.ContainsFunc(part.GetWrites(), isBounded) { // as release 1.0.0 does
-			return refuse(pb.Code_CODE_INVALID_ARGUMENT)(request)
 		}
 		reason, oids := s.commit(part)
 		if reason == 0 {
@@ -110,19 +105,19 @@ func (s *store) values(oids [][]byte) (values []*pb.Value) {
 
 func (s *store) scan(request *pb.ScanRequest) *pb.ScanResponse {
 	page, within := &pb.ScanResponse{}, Range{From: string(request.GetFrom()), To: string(request.GetTo())}
-	page.Format = s.format
-	for oid := range s.objects {
-		if within.Contains(oid) {
-			page.Oids = append(page.Oids, []byte(oid))
+	var entries []wire.PageEntry
+	for _, oid := range slices.Sorted(maps.Keys(s.objects)) {
+		if object := s.objects[oid]; within.Contains(oid) {
+			entries = append(entries, wire.PageEntry{
+				OID: oid, Value: object.value, Version: txn.Timestamp(object.version),
+				Expires: txn.TimestampAt(object.expires), Fingerprint: object.fingerprint(),
+			})
 		}
 	}
-	slices.SortFunc(page.Oids, func(a, b []byte) int { return cmp.Compare(string(a), string(b)) })
-	if limit := int(request.GetLimit()); limit > 0 && len(page.Oids) > limit {
-		page.More, page.Next, page.Oids = true, page.Oids[limit], page.Oids[:limit]
+	if limit := int(request.GetLimit()); limit > 0 && len(entries) > limit {
+		page.More, page.Next, entries = true, []byte(entries[limit].OID), entries[:limit]
 	}
-	if !request.GetNamesOnly() {
-		page.Values = s.values(page.GetOids())
-	}
+	page.Packed = pack(entries, request.GetNamesOnly())
 	return page
 }
 
@@ -150,13 +145,20 @@ func (s *store) commit(part *pb.Transaction) (reason pb.Reason, oids [][]byte) {
 		}
 	}
 	now, objects := txn.Timestamp(part.GetAttempt().GetTimestamp()), maps.Clone(s.objects)
-	for _, write := range part.GetWrites() {
+	for i, write := range part.GetWrites() {
 		oid := string(write.GetOid())
 		object, present := objects[oid]
 		entry := txn.WriteEntry{Kind: txn.WriteKind(write.GetKind()), Value: write.GetValue()}
 		ttl := write.GetLastsMillis()
 		if write.GetKind() == pb.WriteKind_WRITE_KIND_PUT_UNTIL {
 			entry.Kind, ttl = txn.Put, txn.Timestamp(write.GetUntil()).Millis()-now.Millis()
+		}
+		if isBounded(write) {
+			parsed, err := wire.ParseTransaction(part)
+			if err != nil {
+				return pb.Reason_REASON_INVARIANT, nil
+			}
+			entry = parsed.Writes[i]
 		}
 		value, exists, fits := entry.Apply(object.value, present)
 		if !fits {

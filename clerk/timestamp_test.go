@@ -204,7 +204,7 @@ func TestCommitInOneRoundTrip(t *testing.T) {
 		require.Zero(t, takes(put))
 		require.Zero(t, takes(compareAndSet))
 		denied := &pb.Error{Code: pb.Code_CODE_DENIED}
-		s.refuse = []*pb.Error{denied, denied}
+		s.refuse = []*pb.Error{denied}
 		require.ErrorIs(t, c.Put(t.Context(), "secret", nil), ErrDenied)
 		require.Zero(t, takes(put), "the rejection was not caused by the missing timestamp")
 		time.Sleep(placeholderIdleTimeout - time.Second)
@@ -233,17 +233,16 @@ func TestCachedFunctionInOneRoundTrip(t *testing.T) {
 }
 
 // TestCachedMultiShardFunctionInOneRoundTrip: the same across two shards, which both obtain the transaction's
-// timestamp. If the shards or their coordinator are of an older release, they cannot, and the clerk falls back to
-// fetching timestamps itself.
+// timestamp. If they cannot reach the coordinator, the clerk falls back to fetching timestamps itself.
 func TestCachedMultiShardFunctionInOneRoundTrip(t *testing.T) {
 	const far = 40 * time.Millisecond
 	for name, old := range map[string]func(*pb.Request) *pb.Response{
-		"": nil, "shards of an older release": refuse(pb.Code_CODE_INVALID_ARGUMENT), "a coordinator of an older release": refuseUndated,
+		"": nil, "no common timestamp": refuseUndated,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				timestamps, refused := map[uint64]bool{}, 0 // of the commits
-				f := &fake{far: far, old: old != nil, maps: make(chan *pb.ShardMap, 1), shard: func(request *pb.Request) *pb.Response {
+				f := &fake{far: far, assignsNoTimestamps: old != nil, maps: make(chan *pb.ShardMap, 1), shard: func(request *pb.Request) *pb.Response {
 					switch body := request.GetBody().(type) {
 					case *pb.Request_Read:
 						return &pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: make([]*pb.Value, len(body.Read.GetOids()))}}}
@@ -343,25 +342,6 @@ func TestPrefetchDelayedByLoadIsAwaited(t *testing.T) {
 			require.Equal(t, want, time.Since(began))
 		})
 	}
-}
-
-// TestCommitOnAnOldShard: a shard of an older release rejects a commit without a timestamp. The clerk resends it with
-// one, and tries without one again only after a while.
-func TestCommitOnAnOldShard(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &commits{}
-		f := &fake{far: 100 * time.Millisecond, old: true, shard: s.serve}
-		c := dialFake(t, f)
-		put := func() int {
-			before := f.requests()
-			require.NoError(t, c.Put(t.Context(), "a", nil))
-			return f.requests() - before
-		}
-		require.Equal(t, []int{1, 2, 1, 1}, []int{put(), put(), put(), put()})
-		require.Equal(t, uint32(2), s.attempts[1].GetNumber())
-		time.Sleep(unsupportedRetryDelay)
-		require.Equal(t, []int{2, 1, 1}, []int{put(), put(), put()}, "the shard may have been upgraded")
-	})
 }
 
 // TestUnknownWithoutATimestamp: if a commit gets no response, its ID has the placeholder timestamp, and Outcome finds

@@ -21,8 +21,7 @@ type Timing struct {
 	// Reads is the time in reads and scans, including waits for the decisions of earlier writers.
 	Reads time.Duration
 	// Queues is the time that the reads, commits and retries of all runs waited for their turn on hot keys, or for
-	// admission during an overload. Nodes of earlier releases do not report the turns: a read that waited then counts in
-	// full, and a commit not at all.
+	// admission during an overload.
 	Queues time.Duration
 	// Timestamp is the wait for the coordinator. It is zero if the timestamp arrived during the reads, or a shard
 	// fetched it.

@@ -132,7 +132,6 @@ func TestWatchErrors(t *testing.T) {
 		"too many":    {ranges: make([]Range, 65), want: txn.ErrLimit, text: "ranges of a watch is 65, the limit is 64"},
 		"future":      {ranges: []Range{{}}, after: 1 << 62, want: ErrFutureTimestamp, text: "the newest one is"},
 		"too old":     {ranges: []Range{{}}, code: pb.Code_CODE_SNAPSHOT_TOO_OLD, want: ErrSnapshotTooOld, text: "scan again"},
-		"old release": {ranges: []Range{{}}, code: pb.Code_CODE_INVALID_ARGUMENT, want: ErrUpgrade},
 		"old format":  {ranges: []Range{{}}, code: pb.Code_CODE_VERSION, want: ErrUpgrade},
 		"no primary":  {ranges: []Range{{}}, code: pb.Code_CODE_UNAVAILABLE, want: context.DeadlineExceeded},
 	} {

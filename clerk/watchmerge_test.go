@@ -17,29 +17,25 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// watchPage responds like a shard with a small page size, or like a shard of an older release.
+// watchPage responds like a shard with a small page size.
 func watchPage(all []*pb.Change, request *pb.WatchRequest, random *rand.Rand) *pb.WatchResponse {
-	older := random.IntN(4) == 0
 	rest := slices.DeleteFunc(slices.Clone(all), func(change *pb.Change) bool {
 		return change.GetTimestamp() <= request.GetAfter() ||
-			!older && wire.ChangePosition(change).Compare(wire.ChangePosition(request.GetLast())) <= 0
+			wire.ChangePosition(change).Compare(wire.ChangePosition(request.GetLast())) <= 0
 	})
 	if len(rest) == 0 {
 		return &pb.WatchResponse{Mark: 1000}
 	}
 	ts := rest[0].GetTimestamp()
 	rest = slices.DeleteFunc(rest, func(change *pb.Change) bool { return change.GetTimestamp() > ts })
-	if size := 1 + random.IntN(3); !older && size < len(rest) {
+	if size := 1 + random.IntN(3); size < len(rest) {
 		return &pb.WatchResponse{Mark: ts - 1, Changes: rest[:size]}
-	}
-	if older {
-		slices.SortFunc(rest, func(a, b *pb.Change) int { return slices.Compare(a.GetOid(), b.GetOid()) })
 	}
 	return &pb.WatchResponse{Mark: ts, Changes: rest}
 }
 
-// TestWatchMergesSplitPages of two shards whose primaries are of this release or of an older one: each change is
-// returned once, in order, and no progress notification interrupts or precedes the changes of a timestamp.
+// TestWatchMergesSplitPages of two shards: each change is returned once, in order, and no progress
+// notification interrupts or precedes the changes of a timestamp.
 func TestWatchMergesSplitPages(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {

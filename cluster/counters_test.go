@@ -23,7 +23,7 @@ func TestReplicasReportTheCountersThatAreRead(t *testing.T) {
 	require.NotEmpty(t, names)
 
 	// These are absent from an idle cluster. The tests of their features cover them.
-	reported := map[string]uint64{"in_term": 0, "old_client_scan_time_seconds": 0, "state_hash": 0, "state_hash_at": 0}
+	reported := map[string]uint64{"in_term": 0, "state_hash": 0, "state_hash_at": 0}
 	if runtime.GOOS != "linux" {
 		maps.Copy(reported, map[string]uint64{"resident_bytes": 0, "disk_free_bytes": 0, "disk_total_bytes": 0})
 	}

@@ -19,23 +19,13 @@ func (s *sequence) writing(c *cluster, write txn.WriteEntry) *txn.Transaction {
 	return t
 }
 
-func TestAtomicOpsNeedFormat4(t *testing.T) {
+func TestShardEvaluatesConditions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withFormat(history.FormatAtomicOps-1))
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 0)
-		for _, write := range []txn.WriteEntry{
-			{OID: x, Kind: txn.Add, Value: []byte("1")},
-			{OID: x, Kind: txn.Put, Lasts: 1},
-		} {
-			requireCode(t, pb.Code_CODE_VERSION, ask(t, server, onePhaseRequest(s.writing(c, write))))
-		}
 		provided := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", x)
 		provided.Conditions = []txn.Condition{{OID: x}}
-		requireCode(t, pb.Code_CODE_VERSION, ask(t, server, onePhaseRequest(provided)))
-		require.Zero(t, requestBytesOf(server))
-		require.NoError(t, upgrade(t, server, termOf(server).view, history.FormatAtomicOps))
-		provided.TS = c.newTimestamp()
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(provided)))
 		provided = s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", x)
 		provided.Conditions = []txn.Condition{{OID: x}}

@@ -300,7 +300,7 @@ func headerMessage(header history.Header) *pb.CheckpointHeader {
 		RecordHorizon: uint64(header.RecordHorizon), ReadStampLow: uint64(header.ReadStampLow), Applied: uint64(header.Applied),
 		Owns: header.Owned, MapVersion: header.MapVersion, Slots: wire.Slots(header.Slots), InvariantBreaks: header.InvariantBreaks,
 	}
-	if header.Format >= formatPrimaryValidates {
+	if header.Format > 1 {
 		message.Version, message.Format, message.Commits = decidedCheckpointVersion, header.Format, header.Commits
 		message.Placement = wire.Placement(&header.Plan)
 	}
@@ -364,7 +364,7 @@ func parseHeader(message *pb.CheckpointHeader) (history.Record, error) {
 	switch message.GetVersion() {
 	case checkpointVersion:
 	case decidedCheckpointVersion:
-		if format, commits = message.GetFormat(), message.GetCommits(); format < formatPrimaryValidates {
+		if format, commits = message.GetFormat(), message.GetCommits(); format <= 1 {
 			return nil, malformedCheckpoint("version %d is invalid for log format %d", decidedCheckpointVersion, format)
 		}
 	default:

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protodelim"
@@ -37,7 +36,7 @@ func checkpointOf(t testing.TB, server *Server) *bytes.Buffer {
 
 // forEachReleasedFormat runs a test for each log format that was the newest of a release.
 func forEachReleasedFormat(t *testing.T, test func(*testing.T, uint32)) {
-	for _, format := range []uint32{1, 4, 7, 8} {
+	for _, format := range []uint32{1, 4, 7, 8, 9, history.FormatNewest} {
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { test(t, format) })
 	}
 }
@@ -45,22 +44,10 @@ func forEachReleasedFormat(t *testing.T, test func(*testing.T, uint32)) {
 // busyCheckpoint is the checkpoint of a shard with every kind of record that its log format has.
 func busyCheckpoint(t *testing.T, format uint32) (checkpoint []byte, hash [32]byte) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.Format, o.InDoubtAge = format, time.Hour })
+		c := idleCluster(t, 2, 1, nil)
 		defer c.close()
-		server, s := c.shards[1].primary(), &sequence{}
-		ts := s.put(t, c, 1, c.key(1, 0), "value")
-		s.put(t, c, 1, c.key(1, 0), "newer")
-		reader := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", c.key(1, 1))
-		reader.Reads = []txn.ReadEntry{{OID: c.key(1, 2), Shard: 1, At: inStep(server, server.state.Applied)}}
-		reader.Writes[0] = txn.WriteEntry{OID: c.key(1, 1), Kind: txn.Delete}
-		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(reader)))
-		several := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "prepared", c.key(1, 3))
-		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(several)))
-		committed := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "committed", c.key(1, 4))
-		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(committed)))
-		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(committed.Attempt)))
-		fenced := s.transaction(ts+1, []txn.ShardID{1, 2}, "fenced", c.key(1, 5))
-		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, server, fenceRequest(fenced.Attempt)))
+		c.logInFormat(format)
+		server := c.shards[1].servers[0]
 		checkpoint, hash = checkpointOf(t, server).Bytes(), inStep(server, server.state.Hash)
 	})
 	return checkpoint, hash

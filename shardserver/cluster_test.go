@@ -1,6 +1,7 @@
 package shardserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/parts/route"
@@ -18,7 +20,6 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // cluster is a set of shards in one process, with a coordinator that fails only on request. It is the Router of
@@ -60,6 +61,16 @@ var errUnreachable = errors.New("the coordinator is unreachable")
 // newCluster starts shards 1, 2 ... with some replicas each. When it returns, the first replica of each shard is
 // primary and serves. The test must run in a synctest bubble.
 func newCluster(t testing.TB, shards, replicas int, tune func(*Options)) *cluster {
+	c := idleCluster(t, shards, replicas, tune)
+	for _, s := range c.shards {
+		s.group.elect(s.group.members[0])
+	}
+	synctest.Wait()
+	return c
+}
+
+// idleCluster is newCluster before any election.
+func idleCluster(t testing.TB, shards, replicas int, tune func(*Options)) *cluster {
 	c := &cluster{t: t, shards: map[txn.ShardID]*shard{}, common: map[txn.TxnID]txn.Timestamp{}}
 	ids := make([]uint32, shards)
 	for i := range ids {
@@ -69,21 +80,12 @@ func newCluster(t testing.TB, shards, replicas int, tune func(*Options)) *cluste
 	for _, id := range ids {
 		c.start(txn.ShardID(id), replicas, tune)
 	}
-	for _, s := range c.shards {
-		s.group.elect(s.group.members[0])
-	}
-	synctest.Wait()
 	return c
 }
 
-// options returns the options of a replica with a new cluster's log format. Moves are disabled, as in a new cluster.
+// options returns the options of a replica. Moves are disabled, as in a new cluster.
 func (c *cluster) options(shard txn.ShardID, replica replication.ReplicaID) Options {
-	return Options{Shard: shard, Replica: replica, Router: c, Format: history.FormatNewest}
-}
-
-// withFormat makes a new group start with an older log format.
-func withFormat(format uint32) func(*Options) {
-	return func(o *Options) { o.Format = format }
+	return Options{Shard: shard, Replica: replica, Router: c}
 }
 
 // keepInDoubt keeps the primary from terminating a prepared transaction because of its age.
@@ -291,8 +293,27 @@ type pending struct {
 // begin sends a request to a server and returns at once.
 func begin(server *Server, request *pb.Request, deadline time.Time) *pending {
 	p := &pending{}
-	server.Handle(request, deadline, p.respond)
+	server.Handle(withShares(server, request), deadline, p.respond)
 	return p
+}
+
+// withShares returns a request whose missing shares are those of the server, as from a clerk with the current map.
+func withShares(server *Server, request *pb.Request) *pb.Request {
+	if request.GetScan() == nil && request.GetWatch() == nil && len(wire.TransactionOf(request).GetRanges()) == 0 {
+		return request
+	}
+	share := inStep(server, func() uint64 { return server.state.Share() })
+	request = proto.CloneOf(request)
+	if scan := request.GetScan(); scan != nil {
+		scan.Share, scan.Packed = cmp.Or(scan.GetShare(), share), true
+	}
+	if watch := request.GetWatch(); watch != nil {
+		watch.Share = cmp.Or(watch.GetShare(), share)
+	}
+	for _, scanned := range wire.TransactionOf(request).GetRanges() {
+		scanned.Share = cmp.Or(scanned.GetShare(), share)
+	}
+	return request
 }
 
 func (p *pending) respond(response *pb.Response) {

@@ -106,3 +106,11 @@ func requireNoCoordinatorWaits(t *testing.T, server *Server) {
 	t.Helper()
 	require.Zero(t, inStep(server, func() [waitReasonCount]int { return server.timestamps.waiting }))
 }
+
+func prepareOperation(term uint64, transaction *pb.Transaction) *pb.ShardOperation {
+	return &pb.ShardOperation{Lead: term, Body: &pb.ShardOperation_PrepareTxn{PrepareTxn: transaction}}
+}
+
+func onePhaseOperation(term uint64, transaction *pb.Transaction) *pb.ShardOperation {
+	return &pb.ShardOperation{Lead: term, Body: &pb.ShardOperation_CommitOnePhase{CommitOnePhase: transaction}}
+}

@@ -12,7 +12,6 @@ import (
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // The tests in this file use default options, and the numbers of docs/guide/TRANSACTIONS.md as literals.
@@ -220,7 +219,6 @@ func TestOptionsAreChecked(t *testing.T) {
 		"shard":         func(o *Options) { o.Shard = 0 },
 		"replica":       func(o *Options) { o.Replica = 0 },
 		"router":        func(o *Options) { o.Router = nil },
-		"format":        func(o *Options) { o.Format = history.FormatNewest + 1 },
 		"version lag":   func(o *Options) { o.ThresholdLag, o.VersionHorizonLag = time.Minute, time.Second },
 		"record lag":    func(o *Options) { o.RecordHorizonLag = time.Second },
 		"in-doubt age":  func(o *Options) { o.InDoubtAge = -1 },

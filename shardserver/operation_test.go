@@ -108,24 +108,8 @@ func TestOperationsRoundTrip(t *testing.T) {
 	}
 }
 
-// The transaction in a client's frame is logged verbatim, and means the same to replicas of all releases.
-func TestTransactionsAreLoggedVerbatim(t *testing.T) {
+func TestCommitHasAFastPath(t *testing.T) {
 	single := someTransaction()
-	single.Participants = []txn.ShardID{1}
-	for name, create := range map[string]func(*pb.Transaction) *pb.ShardOperation{
-		"prepare":   func(message *pb.Transaction) *pb.ShardOperation { return prepareOperation(4, message) },
-		"one phase": func(message *pb.Transaction) *pb.ShardOperation { return onePhaseOperation(4, message) },
-	} {
-		want, err := encodeOperation(create(wire.Transaction(single)))
-		require.NoError(t, err)
-		got, err := encodeOperation(create(wire.EncodedTransaction(single)))
-		require.NoError(t, err)
-		require.Equal(t, want, got, name)
-		require.NotNil(t, decodeFast(got), name)
-		operation, err := decodeMessage(got)
-		require.NoError(t, err)
-		require.Equal(t, operation, decodeFast(got), name)
-	}
 	commit, err := encodeOperation(commitOperation(wire.Attempt(single.Attempt)))
 	require.NoError(t, err)
 	require.Equal(t, history.CommitTxn{Attempt: single.Attempt}, decodeFast(commit))

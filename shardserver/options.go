@@ -14,7 +14,6 @@ import (
 	"github.com/viewline/viewline/internal/parts/trace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // The defaults of Options.
@@ -47,12 +46,8 @@ type Options struct {
 	Shard txn.ShardID
 	// Replica is this replica's number in the group.
 	Replica replication.ReplicaID
-	// Format is the log format of a new group, from 1 to history.FormatNewest. Every release that may read the log must
-	// support it, and all replicas of a new group must use the same value. An existing group keeps its format. Default:
-	// 1.
-	Format uint32
-	// MovesEnabled has the effect of Server.RequireShares, and enables moves in a new group whose Format can hold them.
-	// A Format of history.FormatMoves implies it.
+	// MovesEnabled enables moves in a new group. All its replicas must use the same value. See Server.Upgrade for an
+	// existing group.
 	MovesEnabled bool
 	// AddressOf returns the address of a group member, for redirects and for reports to the coordinator. It returns ""
 	// if the replica is not a member or its address is unknown. It is called concurrently and must not block. By
@@ -182,8 +177,6 @@ func (o Options) Validate() error {
 		return invalid("Replica is 0; replicas are numbered from 1")
 	case o.Router == nil:
 		return invalid("Router is nil")
-	case o.Format > history.FormatNewest:
-		return invalid("Format is %d; the maximum is %d", o.Format, history.FormatNewest)
 	case o.VersionHorizonLag < o.ThresholdLag, o.RecordHorizonLag < o.ThresholdLag:
 		return invalid("VersionHorizonLag %v and RecordHorizonLag %v may not be smaller than ThresholdLag %v",
 			o.VersionHorizonLag, o.RecordHorizonLag, o.ThresholdLag)

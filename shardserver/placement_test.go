@@ -28,38 +28,29 @@ func TestHashPlacementEncodingIsStable(t *testing.T) {
 	require.Equal(t, "0a1908021001180220035009580160026a040005ff077803800104", hex.EncodeToString(header))
 }
 
-// A shard refuses keys outside its range, also after restoring a checkpoint. A log with an older format accepts no
-// placement plan, and the shard then does not serve.
+// A shard refuses keys outside its range, also after restoring a checkpoint.
 func TestAShardServesItsRange(t *testing.T) {
-	for _, format := range []uint32{history.FormatPlan - 1, history.FormatPlan} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 2, 1, func(o *Options) {
-				o.Format = format
-				router := o.Router.(*cluster)
-				router.plan = placement.Plan{Splits: []string{"m"}, Pins: []placement.Pin{{OID: "b", Slot: 1}}}
-				for slot := range router.slots {
-					router.slots[slot] = uint32(min(slot, 1) + 1)
-				}
-			})
-			defer c.close()
-			time.Sleep(time.Minute)
-			for oid, shard := range map[string]uint32{"a": 1, "b": 2, "l": 1, "m": 2} {
-				for id := range c.shards {
-					server := c.shards[id].servers[0]
-					owns := format >= history.FormatPlan && uint32(id) == shard
-					require.Equal(t, owns, inStep(server, func() bool { return server.state.Owns(oid) }), "%q on shard %d", oid, id)
-				}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, 1, func(o *Options) {
+			router := o.Router.(*cluster)
+			router.plan = placement.Plan{Splits: []string{"m"}, Pins: []placement.Pin{{OID: "b", Slot: 1}}}
+			for slot := range router.slots {
+				router.slots[slot] = uint32(min(slot, 1) + 1)
 			}
-			if format < history.FormatPlan {
-				server := c.shards[1].servers[0]
-				require.Zero(t, inStep(server, func() uint64 { return server.state.Counters().InvariantBreaks }), "it does not even try")
-				return
-			}
-			server := c.shards[1].servers[0]
-			restored := otherReplica(t)
-			require.NoError(t, restored.Machine().Restore(checkpointOf(t, server)))
-			require.True(t, inStep(restored, func() bool { return restored.state.Owns("a") && !restored.state.Owns("b") }))
-			require.Equal(t, inStep(server, server.state.Hash), inStep(restored, restored.state.Hash))
 		})
-	}
+		defer c.close()
+		time.Sleep(time.Minute)
+		for oid, shard := range map[string]uint32{"a": 1, "b": 2, "l": 1, "m": 2} {
+			for id := range c.shards {
+				server := c.shards[id].servers[0]
+				owns := uint32(id) == shard
+				require.Equal(t, owns, inStep(server, func() bool { return server.state.Owns(oid) }), "%q on shard %d", oid, id)
+			}
+		}
+		server := c.shards[1].servers[0]
+		restored := otherReplica(t)
+		require.NoError(t, restored.Machine().Restore(checkpointOf(t, server)))
+		require.True(t, inStep(restored, func() bool { return restored.state.Owns("a") && !restored.state.Owns("b") }))
+		require.Equal(t, inStep(server, server.state.Hash), inStep(restored, restored.state.Hash))
+	})
 }

@@ -153,8 +153,8 @@ func (c *contender) open() *waitqueue.Reservation {
 	return own
 }
 
-// reservationTimeout returns the timeout of the request's reservation. An older clerk asks for no extension, so its
-// timeout grows with its age.
+// reservationTimeout returns the timeout of the request's reservation. A request without a priority asks for no
+// extension, so its timeout grows with its age.
 func (c *contender) reservationTimeout() time.Duration {
 	extension := c.timeoutExtension
 	if c.priority == 0 && c.claim != 0 {
@@ -349,8 +349,8 @@ func (r *readCall) reserveKeys() {
 
 func hasBit(bitmap []byte, i int) bool { return i/8 < len(bitmap) && bitmap[i/8]>>(i%8)&1 != 0 }
 
-// reservesAll reports whether the transaction has met contention. The priority of an older clerk is inferred only after
-// a conflict.
+// reservesAll reports whether the transaction has met contention. A priority is inferred only after a
+// conflict.
 func (c *contender) reservesAll() bool { return c.reserveAll || c.owner.Kind == waitqueue.Inferred }
 
 // reopen is open for a transaction that runs its function, and so has no attempt that readers could overtake.

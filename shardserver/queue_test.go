@@ -37,7 +37,8 @@ type run struct {
 func (r *run) send(request *pb.Request) *pending {
 	request.Priority, request.LeaseMillis = uint64(r.priority), uint32(r.timeout.Milliseconds())
 	p := &pending{}
-	r.c.shards[1].primary().HandleFrom(r.caller, request, time.Time{}, p.respond)
+	server := r.c.shards[1].primary()
+	server.HandleFrom(r.caller, withShares(server, request), time.Time{}, p.respond)
 	return p
 }
 
@@ -454,7 +455,7 @@ func TestSnapshotsYieldToOvertakenWriter(t *testing.T) {
 			pass(timeouts.Blocked)
 			require.True(t, snapshot.done() && scan.done())
 			requireValue(t, want, snapshot.await(t))
-			require.Equal(t, want, string(requirePage(t, scan.await(t), writer.oid).GetValues()[0].GetValue()))
+			require.Equal(t, want, string(entriesOf(t, scan.await(t))[0].Value))
 		})
 	}
 }

@@ -443,10 +443,11 @@ func (w *staleReadWorkload) read(servers []*Server, ts txn.Timestamp, oid string
 	if servers[server] != w.cluster.shards[1].primary() {
 		w.atBackups++
 	}
-	values := append(response.GetSnapshot().GetValues(), response.GetScan().GetValues()...)
 	found := observedRead{ts: ts, oid: oid, server: server}
-	if len(values) > 0 {
-		found.value = string(values[0].GetValue())
+	if response.GetScan() == nil {
+		found.value = string(requireOne(w.t, response).GetValue())
+	} else if entries := entriesOf(w.t, response); len(entries) > 0 {
+		found.value = string(entries[0].Value)
 	}
 	w.seen = append(w.seen, found)
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // A forced shard begins a reset term, which refuses the reads below its floor; see package era. That limit ends with
-// the term, and older releases ignore it, so the primary also raises the version horizon to the floor. A prepared
+// the term, so the primary also raises the version horizon to the floor. A prepared
 // transaction or an incomplete import can delay that. The shard serves meanwhile, because only then can those end.
 
 // isResetting reports whether the current term is a reset term whose floor is above the version horizon.

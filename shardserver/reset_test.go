@@ -52,28 +52,26 @@ func requireSnapshotSurvivesFailover(t *testing.T, c *cluster) {
 
 // The first primary after a force fails when it has logged nothing, its term, or also the version horizon.
 func TestResetSurvivesAFailoverAtEachStep(t *testing.T) {
-	for _, format := range []uint32{history.FormatScans, history.FormatNewest} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1, 3, withFormat(format))
-			defer c.close()
-			g := c.shards[1].group
-			for logged := range 3 {
-				earlier := c.newTimestamp()
-				g.members[0].hold(true, false)
-				g.force()
-				for range logged {
-					require.Nil(t, termOf(c.shards[1].primary()))
-					g.members[0].round()
-					synctest.Wait()
-					requireNoStaleRead(t, c, earlier)
-				}
-				g.elect(g.members[1])
-				g.members[0].lose()
-				requireReset(t, c, earlier)
-				requireSnapshotSurvivesFailover(t, c)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, nil)
+		defer c.close()
+		g := c.shards[1].group
+		for logged := range 3 {
+			earlier := c.newTimestamp()
+			g.members[0].hold(true, false)
+			g.force()
+			for range logged {
+				require.Nil(t, termOf(c.shards[1].primary()))
+				g.members[0].round()
+				synctest.Wait()
+				requireNoStaleRead(t, c, earlier)
 			}
-		})
-	}
+			g.elect(g.members[1])
+			g.members[0].lose()
+			requireReset(t, c, earlier)
+			requireSnapshotSurvivesFailover(t, c)
+		}
+	})
 }
 
 // Two forced shards have a prepared transaction, which they cannot decide until they reach each other.

@@ -11,7 +11,6 @@ import (
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 func scanRequest(scan *pb.ScanRequest) *pb.Request {
@@ -20,37 +19,53 @@ func scanRequest(scan *pb.ScanRequest) *pb.Request {
 
 func requirePage(t testing.TB, response *pb.Response, oids ...string) *pb.ScanResponse {
 	t.Helper()
-	require.NotNil(t, response.GetScan(), "%v", response)
-	require.Equal(t, byteOIDs(oids), append([][]byte{}, response.GetScan().GetOids()...))
+	var found []string
+	for _, entry := range entriesOf(t, response) {
+		found = append(found, entry.OID)
+	}
+	require.Equal(t, oids, found)
 	return response.GetScan()
 }
 
-func TestPageIsPackedOnlyOnRequest(t *testing.T) {
+// entriesOf unpacks a page with values.
+func entriesOf(t testing.TB, response *pb.Response) []wire.PageEntry {
+	t.Helper()
+	require.NotNil(t, response.GetScan(), "%v", response)
+	packed := response.GetScan().GetPacked()
+	if len(packed) == 0 {
+		return nil
+	}
+	entries, err := wire.UnpackPage(packed, false, func(e wire.PageEntry) wire.PageEntry { return e })
+	require.NoError(t, err)
+	return entries
+}
+
+// A client without shares would miss the keys of a move, and one without packed pages would miss all keys.
+func TestOldClientsAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
-		server, s := c.shards[1].primary(), &sequence{}
-		for _, oid := range []string{"a", "b", "c"} {
-			s.put(t, c, 1, oid, "value of "+oid)
+		server := c.shards[1].primary()
+		askUnchanged := func(request *pb.Request) *pb.Response {
+			p := &pending{}
+			server.Handle(request, time.Time{}, p.respond)
+			return p.await(t)
 		}
-		scan := &pb.ScanRequest{Timestamp: uint64(c.newTimestamp()), Limit: 2}
-		listed := requirePage(t, ask(t, server, scanRequest(scan)), "a", "b")
-		require.Empty(t, listed.GetPacked())
+		scanned := (&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1}, "value", "a")
+		scanned.Ranges = []txn.RangeEntry{{}}
+		for name, request := range map[string]*pb.Request{
+			"a scan without a share":  scanRequest(&pb.ScanRequest{Packed: true}),
+			"a scan for a list":       scanRequest(&pb.ScanRequest{Share: inStep(server, server.state.Share)}),
+			"a watch without a share": watchRequest(c.newTimestamp(), 0),
+			"a range without a share": onePhaseRequest(scanned),
+		} {
+			refusal := requireCode(t, pb.Code_CODE_VERSION, askUnchanged(request))
+			require.Contains(t, refusal.GetMessage(), "upgrade the client", name)
+		}
+		require.Zero(t, requestBytesOf(server))
 
-		scan.Packed = true
-		packed := requirePage(t, ask(t, server, scanRequest(scan)))
-		require.Empty(t, packed.GetValues())
-		require.True(t, packed.GetMore())
-		require.Equal(t, listed.GetNext(), packed.GetNext())
-		entries, err := wire.UnpackPage(packed.GetPacked(), false, func(e wire.PageEntry) wire.PageEntry { return e })
-		require.NoError(t, err)
-		require.Len(t, entries, 2)
-		for i, value := range listed.GetValues() {
-			require.Equal(t, wire.PageEntry{
-				OID: string(listed.GetOids()[i]), Value: value.GetValue(), Version: txn.Timestamp(value.GetVersion()),
-				Fingerprint: value.GetPrint(),
-			}, entries[i])
-		}
+		probe := &pb.ScanRequest{From: []byte("a"), To: []byte(txn.Successor("a")), NamesOnly: true, Limit: 1}
+		require.EqualValues(t, wire.FormatServed, requirePage(t, askUnchanged(scanRequest(probe))).GetFormat())
 	})
 }
 
@@ -79,7 +94,7 @@ func TestScanSeesNoPhantom(t *testing.T) {
 		page := requirePage(t, read.await(t), "b", "c")
 		require.True(t, page.GetMore())
 		require.Equal(t, "c\x00", string(page.GetNext()))
-		require.Equal(t, "new", string(page.GetValues()[1].GetValue()))
+		require.Equal(t, "new", string(entriesOf(t, read.await(t))[1].Value))
 
 		insert := func(oid string) *pb.Response {
 			return ask(t, server, onePhaseRequest(s.transaction(slow, []txn.ShardID{1}, "phantom", oid)))
@@ -128,9 +143,11 @@ func TestPagesAreBounded(t *testing.T) {
 			scan.To = page.GetNext()
 		}
 		require.False(t, requirePage(t, ask(t, server, scanRequest(scan)), "a").GetMore())
-		page := requirePage(t, ask(t, server, scanRequest(&pb.ScanRequest{Timestamp: scan.GetTimestamp(), NamesOnly: true})), "a", "b", "c")
+		page := ask(t, server, scanRequest(&pb.ScanRequest{Timestamp: scan.GetTimestamp(), NamesOnly: true})).GetScan()
 		require.False(t, page.GetMore())
-		require.Empty(t, page.GetValues())
+		keys, err := wire.UnpackPage(page.GetPacked(), true, func(e wire.PageEntry) string { return e.OID })
+		require.NoError(t, err)
+		require.Equal(t, []string{"a", "b", "c"}, keys)
 	})
 }
 
@@ -160,18 +177,6 @@ func TestScansThatAreRefused(t *testing.T) {
 	})
 }
 
-// Below log format 4, an older release without scans may become primary.
-func TestScanNeedsFormat4(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withFormat(history.FormatScans-1))
-		defer c.close()
-		server, scan := c.shards[1].primary(), scanRequest(&pb.ScanRequest{Timestamp: uint64(c.newTimestamp())})
-		require.Contains(t, requireCode(t, pb.Code_CODE_VERSION, ask(t, server, scan)).GetMessage(), "viewline upgrade")
-		require.NoError(t, upgrade(t, server, termOf(server).view, history.FormatScans))
-		requirePage(t, ask(t, server, scan))
-	})
-}
-
 // A scan in an update transaction sees proposed writes, and waits briefly for transactions that may still abort.
 func TestScanForAnUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -196,17 +201,5 @@ func TestScanForAnUpdate(t *testing.T) {
 		read = begin(server, scan, time.Time{})
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(writer.Attempt)))
 		requirePage(t, read.await(t), a, b)
-	})
-}
-
-// Before the upgrade no transaction can include a range.
-func TestRangesNeedFormat4(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withFormat(history.FormatScans-1))
-		defer c.close()
-		reader := (&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1}, "new", "a")
-		reader.Ranges = []txn.RangeEntry{{}}
-		requireCode(t, pb.Code_CODE_VERSION, ask(t, c.shards[1].primary(), onePhaseRequest(reader)))
-		require.Zero(t, requestBytesOf(c.shards[1].primary()))
 	})
 }

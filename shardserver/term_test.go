@@ -14,7 +14,6 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // everyRead returns one read of each kind.
@@ -254,16 +253,11 @@ func TestNewTermAssignsSlotsAndReports(t *testing.T) {
 	})
 }
 
-// A shard waits for the map. In a format without moves it could never gain slots, so it waits for a map with some.
+// A shard waits for the map.
 func TestNoServiceWithoutSlots(t *testing.T) {
-	t.Run("no map", func(t *testing.T) { testNoServiceWithoutSlots(t, history.FormatNewest, true) })
-	t.Run("no slots in format 1", func(t *testing.T) { testNoServiceWithoutSlots(t, 1, false) })
-}
-
-func testNoServiceWithoutSlots(t *testing.T, format uint32, noMap bool) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, shards: map[txn.ShardID]*shard{}, noMap: noMap}
-		c.start(1, 1, withFormat(format))
+		c := &cluster{t: t, shards: map[txn.ShardID]*shard{}, noMap: true}
+		c.start(1, 1, nil)
 		defer c.close()
 		c.shards[1].group.elect(c.shards[1].group.members[0])
 		synctest.Wait()

@@ -31,7 +31,7 @@ func TestLineageFormats(t *testing.T) {
 		require.Equal(t, test.operation, decoded)
 	}
 
-	message := headerMessage(history.Header{Format: history.FormatLineage, Lineage: spans, CopyLineage: spans})
+	message := headerMessage(history.Header{Format: history.FormatNewest, Lineage: spans, CopyLineage: spans})
 	encoded, err := proto.Marshal(message)
 	require.NoError(t, err)
 	require.Contains(t, hex.EncodeToString(encoded), "9a010d09070000000000000010011802"+"a2010d09070000000000000010011802")

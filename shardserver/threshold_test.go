@@ -268,7 +268,7 @@ func TestEstimatedTimestampIsReadOnlyWhenResolved(t *testing.T) {
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, scan))
 		pass(100 * time.Millisecond)
 		requireValue(t, "1", ask(t, server, read))
-		require.Len(t, ask(t, server, scan).GetScan().GetOids(), 1)
+		require.Len(t, entriesOf(t, ask(t, server, scan)), 1)
 	})
 }
 

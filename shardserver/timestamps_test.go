@@ -70,16 +70,6 @@ func TestShardAssignedCommitFailsWithoutCoordinator(t *testing.T) {
 	})
 }
 
-// Log format 1 stores the transaction as the clerk sent it, so it cannot have a shard-assigned timestamp.
-func TestShardAssignedTimestampNeedsFormat2(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withFormat(1))
-		defer c.close()
-		s, oid := &sequence{}, c.key(1, 0)
-		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, c.shards[1].primary(), commitNowRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "1", oid))))
-	})
-}
-
 func prepareNowRequest(t *txn.Transaction) *pb.Request {
 	return &pb.Request{Body: &pb.Request_PrepareNow{PrepareNow: &pb.PrepareTxnRequest{Transaction: wire.Transaction(t)}}}
 }

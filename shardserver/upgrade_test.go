@@ -3,6 +3,7 @@ package shardserver
 import (
 	"bytes"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/parts/placement"
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
@@ -46,46 +48,152 @@ func requireEqualStates(t *testing.T, s *shard) {
 	require.Equal(t, hash, inStep(restored, restored.state.Hash))
 }
 
-func TestUpgradeFromFormat1(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, func(o *Options) { o.Format, o.InDoubtAge = 1, time.Hour })
-		defer c.close()
-		group, servers, s := c.shards[1].group, c.shards[1].servers, &sequence{}
-		s.put(t, c, 1, c.key(1, 0), "before")
-		reader := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "", c.key(1, 1))
-		reader.Reads, reader.Writes = []txn.ReadEntry{{OID: c.key(1, 2), Shard: 1, At: inStep(servers[0], servers[0].state.Applied)}}, nil
-		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, servers[0], prepareRequest(reader)))
+// logInFormat gives shard 1 of an idle cluster a log that a release with this format could have written. It leaves
+// every kind of record, and returns the transaction that is still prepared.
+func (c *cluster) logInFormat(format uint32) (undecided *txn.Transaction) {
+	g, s, commits := c.shards[1].group, &sequence{last: 1 << 20}, uint64(0)
+	log := func(message *pb.ShardOperation) {
+		encoded, err := encodeOperation(message)
+		require.NoError(c.t, err)
+		g.append(g.members[0], encoded, func(replication.Result) {})
+	}
+	logTxn := func(participants []txn.ShardID, value string, key int, change func(*txn.Transaction)) *txn.Transaction {
+		t := s.transaction(c.newTimestamp(), participants, value, c.key(1, key))
+		change(t)
+		if format > 1 {
+			t.Reads = nil
+		}
+		message := prepareOperation(1, wire.Transaction(t))
+		if t.OnePhase() {
+			message = onePhaseOperation(1, wire.Transaction(t))
+		}
+		if format > 1 {
+			message.Version, message.After = decidedVersion, commits
+		}
+		if t.OnePhase() {
+			commits++
+		}
+		log(message)
+		return t
+	}
+	unchanged := func(*txn.Transaction) {}
+	read := func(t *txn.Transaction) { t.Reads = []txn.ReadEntry{{OID: c.key(1, 2), Shard: 1, At: 2}} }
 
-		require.ErrorIs(t, upgrade(t, servers[0], 2, 2), ErrNotServing, "of another view")
-		require.ErrorIs(t, upgrade(t, servers[1], 1, 2), ErrNotServing, "a backup")
+	mapVersion, slots, _ := c.SlotsOf(1)
+	log(beginTermOperation(history.BeginTerm{Number: 1, Floor: c.newTimestamp(), Format: format}))
+	log(assignSlotsOperation(history.AssignSlots{MapVersion: mapVersion, Shard: 1, Slots: slots}))
+	logTxn([]txn.ShardID{1}, "value", 0, unchanged)
+	logTxn([]txn.ShardID{1}, "newer", 0, unchanged)
+	logTxn([]txn.ShardID{1}, "", 1, func(t *txn.Transaction) {
+		read(t)
+		t.Writes[0] = txn.WriteEntry{OID: c.key(1, 1), Kind: txn.Delete}
+	})
+	undecided = logTxn([]txn.ShardID{1, 2}, "prepared", 3, read)
+	committed := logTxn([]txn.ShardID{1, 2}, "committed", 4, unchanged)
+	g.append(g.members[0], encodeCommit(history.CommitTxn{Attempt: committed.Attempt}), func(replication.Result) {})
+	fenced := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "fenced", c.key(1, 5))
+	log(fenceOperation(fenceRequest(fenced.Attempt).GetFence()))
+	log(advanceOperation(history.Advance{Lead: 1, Threshold: undecided.TS - 1}))
+	return undecided
+}
+
+func TestAnOldLogIsServedOnlyInTheNewestFormat(t *testing.T) {
+	for format := uint32(1); format <= history.FormatNewest; format++ {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testServingAnOldLog(t, format) })
+		})
+	}
+}
+
+func testServingAnOldLog(t *testing.T, format uint32) {
+	c := idleCluster(t, 2, 3, keepInDoubt)
+	defer c.close()
+	undecided := c.logInFormat(format)
+	group, servers, key := c.shards[1].group, c.shards[1].servers, c.key(1, 0)
+	stale := []*pb.Request{
+		anyReplicaRequest(undecided.TS-1, key),
+		scanRequest(&pb.ScanRequest{Timestamp: uint64(undecided.TS - 1), Anywhere: true}),
+	}
+
+	c.setCoordinatorErr(errUnreachable) // the new term cannot get a floor
+	group.elect(group.members[0])
+	for _, server := range servers {
+		require.Equal(t, format, inStep(server, server.state.Format))
+		for _, request := range stale {
+			require.Equal(t, format < history.FormatNewest, ask(t, server, request).GetError() != nil)
+		}
+		require.NotNil(t, ask(t, server, readRequest(latestMode, key)).GetError())
+		require.NotNil(t, ask(t, server, watchRequest(undecided.TS-1, 0)).GetError())
+	}
+	if format < history.FormatNewest {
+		require.ErrorIs(t, upgrade(t, servers[0], 1, history.FormatNewest), ErrNotServing)
+	}
+
+	c.setCoordinatorErr(nil)
+	pass(time.Second)
+	for _, server := range servers {
+		require.EqualValues(t, history.FormatNewest, inStep(server, server.state.Format))
+		require.Equal(t, format == history.FormatMoves, inStep(server, server.state.MovesEnabled))
+		requireValue(t, "newer", ask(t, server, stale[0]))
+		require.NotEmpty(t, entriesOf(t, ask(t, server, stale[1])))
+	}
+	requireEqualStates(t, c.shards[1])
+	requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, servers[0], commitRequest(undecided.Attempt)))
+	requireValue(t, "prepared", ask(t, servers[0], readRequest(latestMode, c.key(1, 3))))
+	(&sequence{}).put(t, c, 1, key, "after")
+	requireEqualStates(t, c.shards[1])
+	require.Zero(t, sizesOf(servers[0]).InvariantBreaks)
+	require.Zero(t, sizesOf(servers[0]).ReadStamps)
+}
+
+func TestUpgradeOnlyEnablesMoves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, nil)
+		defer c.close()
+		group, servers := c.shards[1].group, c.shards[1].servers
+		term := termOf(servers[0])
+		for _, format := range []uint32{1, history.FormatMoves - 1, history.FormatMoves + 1, history.FormatNewest} {
+			require.NoError(t, upgrade(t, servers[0], 1, format))
+		}
+		require.Same(t, term, termOf(servers[0]))
 		require.ErrorIs(t, upgrade(t, servers[0], 1, history.FormatNewest+1), ErrFormat)
-		require.NoError(t, upgrade(t, servers[0], 1, 1), "the shard already has format 1")
+		require.ErrorIs(t, upgrade(t, servers[0], 2, history.FormatMoves), ErrNotServing, "of another view")
+		require.ErrorIs(t, upgrade(t, servers[1], 1, history.FormatMoves), ErrNotServing, "a backup")
 
 		c.setCoordinatorErr(errUnreachable) // the new term cannot get a floor
 		waiting := make(chan error, 1)
-		servers[0].Upgrade(1, 2, func(err error) { waiting <- err })
+		servers[0].Upgrade(1, history.FormatMoves, func(err error) { waiting <- err })
 		pass(time.Second)
 		require.Empty(t, waiting)
 		group.elect(group.members[1])
 		require.ErrorIs(t, <-waiting, ErrNotServing)
 		c.setCoordinatorErr(nil)
 		pass(time.Second)
-		require.Equal(t, uint32(1), inStep(servers[1], servers[1].state.Format))
+		require.EqualValues(t, history.FormatMoves-1, statusOf(servers[1]).GetFormat())
 
-		require.NoError(t, upgrade(t, servers[1], 2, 2))
-		require.NoError(t, upgrade(t, servers[1], 2, 2), "the shard already has this format")
-		require.NoError(t, upgrade(t, servers[0], 2, 2), "a backup knows the current format")
-		require.ErrorIs(t, upgrade(t, servers[1], 2, 1), ErrFormat, "the format never decreases")
-		s.put(t, c, 1, c.key(1, 0), "after")
-		requireEqualStates(t, c.shards[1])
+		require.NoError(t, upgrade(t, servers[1], 2, history.FormatMoves))
+		require.NoError(t, upgrade(t, servers[0], 2, history.FormatMoves), "a backup knows that moves are enabled")
 		group.elect(group.members[2])
-		s.put(t, c, 1, c.key(1, 0), "and after that")
-		require.Equal(t, uint32(2), inStep(servers[2], servers[2].state.Format))
-		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, servers[2], commitRequest(reader.Attempt)))
 		requireEqualStates(t, c.shards[1])
-		require.Zero(t, sizesOf(servers[0]).InvariantBreaks)
-		require.Zero(t, sizesOf(servers[0]).ReadStamps)
+		require.EqualValues(t, history.FormatNewest, statusOf(servers[2]).GetFormat())
+		require.EqualValues(t, history.FormatNewest, statusOf(servers[2]).GetActualFormat())
 	})
+}
+
+func TestOptionEnablesMovesOnlyInANewGroup(t *testing.T) {
+	for _, isNew := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := idleCluster(t, 1, 1, func(o *Options) { o.MovesEnabled = true })
+			defer c.close()
+			if !isNew {
+				c.logInFormat(history.FormatSpill)
+			}
+			s := c.shards[1]
+			s.group.elect(s.group.members[0])
+			require.NotNil(t, termOf(s.servers[0]))
+			require.Equal(t, isNew, inStep(s.servers[0], s.servers[0].state.MovesEnabled))
+		})
+	}
 }
 
 // A participant that only reads has nothing to install, and is prepared on every replica nevertheless.
@@ -188,28 +296,6 @@ func TestDecidedCommitsAreBounded(t *testing.T) {
 		}
 		require.Zero(t, inStep(server, func() int { return server.proposedBytes }))
 		s.put(t, c, 1, c.key(1, 0), "small")
-	})
-}
-
-// TestUpgradeFromFormat2: the second format is followed by the third, and then commits share an entry.
-func TestUpgradeFromFormat2(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, func(o *Options) { o.Format, o.InDoubtAge = 2, time.Hour })
-		defer c.close()
-		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
-		commitTwo := func(first int) (submitted int) {
-			writers := []*txn.Transaction{prepared(t, c, s, first), prepared(t, c, s, first+1)}
-			before := member.submissions()
-			one, other := begin(server, commitRequest(writers[0].Attempt), time.Time{}), begin(server, commitRequest(writers[1].Attempt), time.Time{})
-			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, one.await(t))
-			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, other.await(t))
-			requireEqualStates(t, c.shards[1])
-			return member.submissions() - before
-		}
-		require.Equal(t, 2, commitTwo(0))
-		require.NoError(t, upgrade(t, server, 1, 3))
-		require.Equal(t, 1, commitTwo(2))
-		require.Zero(t, sizesOf(server).InvariantBreaks)
 	})
 }
 

@@ -84,14 +84,7 @@ func (s *State) applyBeginTerm(o BeginTerm) {
 	s.term, s.termView = o.Number, o.View
 	s.floor, s.commits = max(s.floor, o.Floor), 0
 	s.line.dropIndex()
-	if o.Format > s.format {
-		s.format = o.Format
-		s.dropReplicatedReads()
-		s.versions.setFormat(s.format)
-	}
-	if o.Format == FormatMoves || o.Format > FormatMoves && o.EnableMoves {
-		s.movesEnabled = true
-	}
+	s.raiseFormat(&o)
 	if o.Reassign != nil {
 		s.reassign(o.Reassign)
 	}
@@ -111,11 +104,6 @@ func (s *State) applyAssignSlots(o AssignSlots) {
 		s.changed = true
 		s.setSlots(o.MapVersion, o.Slots, o.Plan)
 	}
-}
-
-// validPlan reports whether the plan is well formed and allowed in this log format.
-func validPlan(plan *placement.Plan, format uint32) bool {
-	return plan.ByHash() || format >= FormatForPlan(plan) && plan.Validate() == nil
 }
 
 func validSlots(slots []uint16) bool {
@@ -214,7 +202,7 @@ func (s *State) setRecord(id txn.TxnID, record *txnRecord, next txnRecord) {
 //  4. The attempt is validated, unless the primary has done so. It may depend on an attempt that step 3 has aborted.
 func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.Verdict {
 	t := o.Txn
-	if !s.wellFormedTxn(t) || onePhase && !t.OnePhase() || o.Decided && len(t.Reads) > 0 ||
+	if !s.wellFormedTxn(t) || s.exceedsOldFormat(t) || onePhase && !t.OnePhase() || o.Decided && len(t.Reads) > 0 ||
 		len(t.Ranges)+len(t.Conditions) > 0 || txn.HasBounds(t.Writes) {
 		s.invariantBreaks++
 		return s.reject(txn.Invariant, attemptOf(t))
@@ -261,6 +249,18 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 	s.addToLine(pending)
 	s.setRecord(t.ID, record, txnRecord{prepared: pending})
 	return s.preparedVerdict(pending)
+}
+
+// mayTakeEffect reports whether an entry's admission is still valid: it was admitted in the current term and format,
+// and every CommitOnePhase whose writes it may have read has committed.
+func (s *State) mayTakeEffect(o *PrepareTxn) bool {
+	if o.Lead != s.term { // rule: Term
+		return false
+	}
+	if o.Decided != s.primaryValidates() { // rule: Format
+		return false
+	}
+	return !o.Decided || o.After == s.commits // rule: After (true)
 }
 
 // checkEntry checks what can have changed since the primary validated a log entry. That excludes the slots, which
@@ -393,9 +393,8 @@ func (s *State) applyCommit(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
 	return s.invariantViolation(attempt)
 }
 
-// applyCommitMany refuses a CommitMany in an older format, whose log may be applied by releases that lack it.
 func (s *State) applyCommitMany(op txn.OpNumber, o CommitMany) Result {
-	if s.format < FormatCommitMany || len(o.Attempts) > CommitManyMax {
+	if !s.hasCommitMany() || len(o.Attempts) > CommitManyMax {
 		s.invariantBreaks++
 		return Result{Verdict: s.noVerdict(op)}
 	}

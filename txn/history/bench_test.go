@@ -23,13 +23,6 @@ type benchmarkShard struct {
 // perSecond is the number of transactions per second of timestamps.
 const perSecond = 5_000
 
-// forFormats runs a benchmark on shards of 100,000 and 1,000,000 keys, with logs of each format.
-func forFormats(b *testing.B, run func(s *benchmarkShard, n int)) {
-	for format := uint32(formatFirst); format <= FormatNewest; format++ {
-		b.Run(fmt.Sprintf("format%d", format), func(b *testing.B) { forSizes(b, format, run) })
-	}
-}
-
 // forSizes reports CPU time, which unlike wall time does not depend on the machine's load.
 func forSizes(b *testing.B, format uint32, run func(s *benchmarkShard, n int)) {
 	for _, objects := range []int{100_000, 1_000_000} {
@@ -101,7 +94,7 @@ func (s *benchmarkShard) advanceAndSnapshot() {
 }
 
 func BenchmarkApplyOnePhase(b *testing.B) {
-	forFormats(b, func(s *benchmarkShard, n int) {
+	forSizes(b, FormatNewest, func(s *benchmarkShard, n int) {
 		for range n {
 			s.apply(CommitOnePhase(s.entry(s.update())))
 			s.advanceAndSnapshot()
@@ -110,7 +103,7 @@ func BenchmarkApplyOnePhase(b *testing.B) {
 }
 
 func BenchmarkApplyTwoPhase(b *testing.B) {
-	forFormats(b, func(s *benchmarkShard, n int) {
+	forSizes(b, FormatNewest, func(s *benchmarkShard, n int) {
 		for range n {
 			t := s.update()
 			t.Participants = []txn.ShardID{1, 2}

@@ -49,7 +49,7 @@ type Header struct {
 	ImportHorizon txn.Timestamp
 	// MovesEnabled is set only above FormatMoves, which implies it.
 	MovesEnabled bool
-	// Lineage and CopyLineage, that of the keys being imported, are empty before FormatLineage.
+	// Lineage and CopyLineage, that of the keys being imported, are empty before formatLineage.
 	Lineage, CopyLineage []lineage.Span
 }
 
@@ -408,29 +408,26 @@ func (r *restorer) header(h Header) error {
 		return checkpointError("it belongs to shard %d, not shard %d", h.Shard, s.options.Shard)
 	case !validSlots(h.Slots) || !h.Owned && len(h.Slots) > 0:
 		return checkpointError("invalid slots")
-	case !validPlan(&h.Plan, h.Format) || !h.Owned && !h.Plan.ByHash():
-		return checkpointError("invalid placement plan for format %d", h.Format)
-	case h.Format > FormatNewest:
-		return checkpointError("log format %d is newer than %d", h.Format, FormatNewest)
-	case h.Move.Phase > MoveDropping || h.Format < FormatMoves && (h.Move != Move{} || h.ImportHorizon != 0),
-		h.Format <= FormatMoves && h.MovesEnabled:
-		return checkpointError("an invalid move for format %d", h.Format)
-	case !lineage.IsValid(h.Lineage) || !lineage.IsValid(h.CopyLineage),
-		h.Format < FormatLineage && len(h.Lineage)+len(h.CopyLineage) > 0:
-		return checkpointError("an invalid lineage for format %d", h.Format)
-	case h.Format == formatFirst && h.Commits > 0 || h.Format > formatFirst && h.ReadStampLow > 0:
-		return checkpointError("commit count %d or read timestamp %d is invalid in format %d", h.Commits, h.ReadStampLow, h.Format)
+	case !h.Owned && !h.Plan.ByHash():
+		return checkpointError("invalid placement plan: the shard has no slots")
+	case h.Move.Phase > MoveDropping:
+		return checkpointError("an invalid move in phase %d", h.Move.Phase)
+	case !lineage.IsValid(h.Lineage) || !lineage.IsValid(h.CopyLineage):
+		return checkpointError("an invalid lineage")
 	case max(h.VersionHorizon, h.RecordHorizon) > h.Threshold:
 		return checkpointError("a horizon above the threshold %d: %d and %d", h.Threshold, h.VersionHorizon, h.RecordHorizon)
+	}
+	if err := checkHeaderFormat(&h); err != nil {
+		return err
 	}
 	s.applied, s.term, s.termView = h.Applied, h.LeadNumber, h.LeadView
 	s.floor, s.threshold = h.Floor, h.Threshold
 	s.versions.horizon, s.records.horizon, s.keyReads.lowWater = h.VersionHorizon, h.RecordHorizon, h.ReadStampLow
-	s.invariantBreaks, s.format, s.commits = h.InvariantBreaks, h.Format, h.Commits
+	s.invariantBreaks, s.commits = h.InvariantBreaks, h.Commits
 	s.move, s.importHorizon = h.Move, h.ImportHorizon
 	s.lineage, s.copyLineage = h.Lineage, h.CopyLineage
 	s.movesEnabled = h.MovesEnabled || h.Format == FormatMoves
-	s.versions.setFormat(s.format)
+	s.setFormat(h.Format)
 	if h.Owned {
 		s.setSlots(h.MapVersion, h.Slots, h.Plan)
 	}
@@ -481,7 +478,7 @@ func (s *State) wellFormedVersion(v *Version) bool {
 	if v.Expires|txn.Timestamp(v.Print) == 0 && !isAtomicOp(v.Kind) {
 		return v.Kind == txn.Put || len(v.Value) == 0
 	}
-	return s.format >= FormatAtomicOps && write.Check() == nil && (v.Expires == 0 || v.Expires > v.TS && (v.Kind == txn.Put || v.Kind == txn.SetIfAbsent)) &&
+	return s.format >= formatAtomicOps && write.Check() == nil && (v.Expires == 0 || v.Expires > v.TS && (v.Kind == txn.Put || v.Kind == txn.SetIfAbsent)) &&
 		(v.Print == 0 || v.Kind == txn.Put)
 }
 
@@ -497,7 +494,7 @@ func (r *restorer) violatesHorizon(oid string, v Version) bool {
 
 func (r *restorer) prepared(p Prepared) error {
 	s := r.state
-	if !s.wellFormedTxn(p.Txn) || p.Op > s.applied || s.primaryValidates() && len(p.Txn.Reads) > 0 {
+	if !s.wellFormedTxn(p.Txn) || s.exceedsOldFormat(p.Txn) || p.Op > s.applied || s.primaryValidates() && len(p.Txn.Reads) > 0 {
 		return checkpointError("an invalid prepared transaction")
 	}
 	if p.Txn.TS <= s.versions.horizon {

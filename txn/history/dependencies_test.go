@@ -250,11 +250,6 @@ func TestCommitThatCannotHaveDependenciesIsRejected(t *testing.T) {
 			s.chain(1)
 			return s.txn(2, 20).readAhead("x")
 		},
-		"older format": func(s *shard) *txnBuilder {
-			s = newShardIn(s.t, FormatDependencies-1)
-			s.applyAdmitted(s.mustAdmit(s.link(1)))
-			return s.link(2)
-		},
 		"long chain": func(s *shard) *txnBuilder { return s.link(len(s.chain(ancestorsMax+1)) + 1) },
 		"old head": func(s *shard) *txnBuilder {
 			s.chain(1)

@@ -17,7 +17,7 @@
 //  2. validate.go checks its reads and writes for conflicts. Start reading there.
 //  3. The shard server replicates [Primary.Operation].
 //  4. [State.Apply] (apply.go) puts the attempt on the history line, or commits it if it has only this participant.
-//     Only in log format 1 (format1.go) does Apply validate again.
+//     Only in log format 1 (replay.go) does Apply validate again.
 //  5. A [CommitTxn] installs the writes as versions (versions.go), or an [AbortTxn] discards them. Either leaves a
 //     transaction record (records.go), which answers duplicate requests and fences. sealer.go packs older records.
 //

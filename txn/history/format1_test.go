@@ -12,7 +12,7 @@ import (
 )
 
 // newFormat1Shard returns a shard in log format 1 with one key for each source of conflicts, all at timestamps from 20
-// to 27. Only the primary knows the pending commit, the proposals and the snapshot.
+// to 24.
 func newFormat1Shard(t *testing.T) *shard {
 	s := newShardIn(t, formatFirst)
 	s.advance(5, 0, 0)
@@ -20,28 +20,19 @@ func newFormat1Shard(t *testing.T) *shard {
 	s.commit(s.txn(2, 21).read("committed read"))
 	s.prepared(s.txn(3, 22, 1, 2).put("prepared write", "1"))
 	s.prepared(s.txn(4, 23, 1, 2).read("prepared read"))
-	s.primary.AddPendingCommit(s.prepared(s.txn(5, 24, 1, 2).put("committing write", "1")).Attempt)
-	for _, b := range []*txnBuilder{s.txn(6, 25).put("proposed write", "1"), s.txn(7, 26).read("proposed read")} {
-		_, admitted := s.admit(b)
-		require.True(t, admitted)
-	}
-	s.primary.RecordSnapshotRead([]string{"snapshot read"}, 27)
-	s.primary.CloseTimestamp(7)
+	s.prepared(s.txn(5, 24, 1, 2).put("committing write", "1"))
 	return s
 }
 
-// format1Result describes the verdicts of Admit and Apply for a transaction, and the resulting state. It requires that
-// a backup, which lacks the primary's memory, gets the same result.
+// format1Result describes the verdict of Apply for a transaction, and the resulting state. It requires that a replica
+// that starts from a checkpoint gets the same result.
 func format1Result(t *testing.T, b *txnBuilder) string {
 	summary := func(v txn.Verdict) string { return fmt.Sprintf("%s %q @%d", describe(v), v.OIDs, v.Other.TS) }
-	s, backup, admission := b.shard, restore(t, b.shard.State), "admitted"
-	if verdict, admitted := s.admit(b); !admitted {
-		admission = summary(verdict)
-	}
+	s, backup := b.shard, restore(t, b.shard.State)
 	verdict := s.onePhase(b)
 	require.Equal(t, verdict, backup.Apply(s.Applied(), s.log[len(s.log)-1]).Verdict)
 	require.Equal(t, s.Hash(), backup.Hash())
-	return fmt.Sprintf("%s | %s | %.8x", admission, summary(verdict), s.Hash())
+	return fmt.Sprintf("%s | %.8x", summary(verdict), s.Hash())
 }
 
 // Replicas of different releases validate the same log in format 1, so the recorded results of Apply must never change.

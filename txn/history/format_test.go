@@ -74,7 +74,7 @@ func formatRules() []ruleTest {
 		run: func(f *shard) string {
 			s, err := New(f.options)
 			require.NoError(f.t, err)
-			s.Apply(1, BeginTerm{Number: 1, View: 1, Format: FormatTags - 1})
+			s.Apply(1, BeginTerm{Number: 1, View: 1, Format: formatTags - 1})
 			own := AssignSlots{MapVersion: 1, Shard: f.options.Shard, Slots: []uint16{1}, Plan: placement.Plan{Tags: true}}
 			return fmt.Sprint("took effect: ", s.Apply(2, own).TookEffect)
 		},
@@ -220,7 +220,7 @@ func TestCommitMany(t *testing.T) {
 	checkPrimary(t, many.primary)
 	require.False(t, many.apply(CommitMany{Attempts: attempts[:1]}).TookEffect)
 
-	older, _ := begin(FormatCommitMany - 1)
+	older, _ := begin(formatCommitMany - 1)
 	for _, s := range []*shard{older, many} {
 		breaks := s.Counters().InvariantBreaks
 		o := CommitMany{Attempts: attempts}
@@ -265,7 +265,7 @@ func TestRestoreRefusesAnotherFormat(t *testing.T) {
 		"commits in format 1":                    header(func(h *Header) { h.Format, h.Commits = 0, 1 }),
 		"read timestamps":                        append(all[:len(all):len(all)], ReadStamp{OID: "a", TS: 100}),
 		"a low-water mark":                       header(func(h *Header) { h.ReadStampLow = 1 }),
-		"an atomic operation in an older format": {header(func(h *Header) { h.Format, h.Commits = FormatAtomicOps-1, 0 })[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Add, Value: []byte("1")}}}},
+		"an atomic operation in an older format": {header(func(h *Header) { h.Format, h.Commits = formatAtomicOps-1, 0 })[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Add, Value: []byte("1")}}}},
 		"expired long ago":                       {all[0], Object{OID: "a", Versions: []Version{{TS: 3, Kind: txn.Put, Expires: 4}}}},
 		"expired at once":                        {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Put, Expires: 70}}}},
 		"a delete with a TTL":                    {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Delete, Expires: 80}}}},
@@ -281,19 +281,11 @@ func TestRestoreRefusesAnotherFormat(t *testing.T) {
 	require.NotEqual(t, s.Hash(), changed.Hash())
 }
 
-// newestFormatModel returns a model that starts in the newest format, or upgrades from format 1 at some change of
-// primary.
-func newestFormatModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
-	m := newModel(t, seed, []uint32{FormatNewest, formatFirst}[seed%2], omitted...)
-	m.newest = true
-	return m
-}
-
-func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
-	commits, upgrades := 0, 0
+func TestRandomHistoriesAreSerializable(t *testing.T) {
+	commits := 0
 	seeds := testutil.Size(300, 5_000)
 	for seed := range uint64(seeds) {
-		m := newestFormatModel(t, seed)
+		m := newModel(t, seed)
 		require.Empty(t, m.run(), "seed %d", seed)
 		require.Zero(t, m.broken, "seed %d", seed)
 		for _, id := range []txn.ShardID{1, 2} {
@@ -301,33 +293,45 @@ func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
 			check(t, s.State)
 			checkPrimary(t, s.primary)
 			require.Zero(t, s.Counters().Prepared)
-			if s.Format() == FormatNewest {
-				upgrades++
-				require.Zero(t, s.Counters().ReadStamps)
-			}
+			require.Zero(t, s.Counters().ReadStamps)
 			require.Equal(t, s.Hash(), restore(t, s.State).Hash())
 		}
 		commits += len(m.done)
 	}
-	t.Logf("%d commits, %d shards in the newest format", commits, upgrades)
 	require.Greater(t, commits, seeds)
-	require.Greater(t, upgrades, seeds)
 }
 
-func TestRandomHistoriesOfTheNewestFormatCatchMutants(t *testing.T) {
+func TestRandomHistoriesCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string]omit.Rule{
 		"raised at admission": "history.RuleReadTimestampAtAdmission", "after": "history.RuleAfter", "3c": "history.RuleConflictWithPrepared",
 		"floor": "history.RuleFloor", "term": "history.RuleTerm", "in flight": "history.RuleInFlight",
+		"4a": "history.RuleKeyReadTimestamp",
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(20_000) {
-				if wrong := newestFormatModel(t, seed, omitted).run(); wrong != "" {
+				if wrong := newModel(t, seed, omitted).run(); wrong != "" {
 					t.Logf("seed %d: %s", seed, wrong)
 					return
 				}
 			}
 			require.Fail(t, "nothing wrong found")
 		})
+	}
+}
+
+// The releases of an old format have skipped the entries that it lacks.
+func TestOldFormatsSkipLaterFeatures(t *testing.T) {
+	for _, format := range []uint32{formatFirst, formatAtomicOps - 1} {
+		s := newShardIn(t, format)
+		for _, b := range []*txnBuilder{s.txn(1, 10).atomicOp(txn.Add, "x", "1"), s.txn(2, 11).putWithTTL("x", "1", 1)} {
+			require.Equal(t, "refused: invariant", describe(s.apply(CommitOnePhase(s.entry(b.Transaction))).Verdict))
+		}
+	}
+	for format, want := range map[uint32]string{formatDependencies - 1: "refused: invariant", formatDependencies: "unknown: conflict with prepared"} {
+		s := newShardIn(t, format)
+		first, second := s.prepared(s.txn(1, 10, 1, 2).put("x", "1")), s.txn(2, 20, 1, 2).put("x", "2")
+		second.Dependencies = []txn.Attempt{first.Attempt}
+		require.Equal(t, want, describe(s.apply(s.entry(second.Transaction)).Verdict))
 	}
 }

@@ -73,7 +73,7 @@ func (d *digest) header(h Header) {
 	if h.Format > FormatMoves {
 		d.numbers(flag(h.MovesEnabled))
 	}
-	if h.Format >= FormatLineage {
+	if h.Format >= formatLineage {
 		d.lineage(h.Lineage)
 		d.lineage(h.CopyLineage)
 	}

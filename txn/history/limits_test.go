@@ -378,32 +378,30 @@ func TestOptionsAreValidated(t *testing.T) {
 // TestDecisionsAreBounded: the oldest decisions are forgotten early, but never above the threshold; after that, new
 // transactions must wait.
 func TestDecisionsAreBounded(t *testing.T) {
-	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
-		s := newShardInWith(t, format, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 4})
-		for i := range 4 {
-			s.commit(s.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
-		}
-		fresh := s.txn(5, 20).put("x", "1")
-		require.Equal(t, "refused: limit", describe(s.onePhase(fresh)))
-		require.Equal(t, "refused: limit", describe(s.prepare(fresh)))
-		require.Equal(t, "refused: limit", describe(s.fence(fresh)), "a fence that cannot be recorded must fail")
-		v, passed := s.admit(fresh)
-		require.False(t, passed)
-		require.Equal(t, "refused: limit", describe(v))
-		require.Equal(t, "committed", describe(s.onePhase(s.txn(1, 10).put("x", "1"))), "a known transaction gets its recorded verdict")
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 4})
+	for i := range 4 {
+		s.commit(s.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
+	}
+	fresh := s.txn(5, 20).put("x", "1")
+	require.Equal(t, "refused: limit", describe(s.onePhase(fresh)))
+	require.Equal(t, "refused: limit", describe(s.prepare(fresh)))
+	require.Equal(t, "refused: limit", describe(s.fence(fresh)), "a fence that cannot be recorded must fail")
+	v, passed := s.admit(fresh)
+	require.False(t, passed)
+	require.Equal(t, "refused: limit", describe(v))
+	require.Equal(t, "committed", describe(s.onePhase(s.txn(1, 10).put("x", "1"))), "a known transaction gets its recorded verdict")
 
-		s.advance(11, 0, 0)
-		_, passed = s.admit(fresh)
-		require.True(t, passed)
-		require.Equal(t, "committed", describe(s.applyAdmitted(fresh.proposal)))
-		require.Equal(t, txn.Timestamp(10), s.RecordHorizon(), "only as much as necessary")
-		require.Equal(t, "forgotten: forgotten", describe(s.fence(s.txn(1, 10))))
-		require.Equal(t, "committed", describe(s.fence(s.txn(2, 11))))
-		require.Equal(t, "committed", describe(s.onePhase(s.txn(6, 21).put("x", "1"))))
-		require.Equal(t, "refused: limit", describe(s.onePhase(s.txn(7, 22).put("x", "1"))), "12 is above the threshold")
-		require.Equal(t, 4, s.Counters().Decisions)
-		check(t, s.State)
-	})
+	s.advance(11, 0, 0)
+	_, passed = s.admit(fresh)
+	require.True(t, passed)
+	require.Equal(t, "committed", describe(s.applyAdmitted(fresh.proposal)))
+	require.Equal(t, txn.Timestamp(10), s.RecordHorizon(), "only as much as necessary")
+	require.Equal(t, "forgotten: forgotten", describe(s.fence(s.txn(1, 10))))
+	require.Equal(t, "committed", describe(s.fence(s.txn(2, 11))))
+	require.Equal(t, "committed", describe(s.onePhase(s.txn(6, 21).put("x", "1"))))
+	require.Equal(t, "refused: limit", describe(s.onePhase(s.txn(7, 22).put("x", "1"))), "12 is above the threshold")
+	require.Equal(t, 4, s.Counters().Decisions)
+	check(t, s.State)
 }
 
 // TestFullTableKeepsUnendedCommits: commits that await EndTxn are kept even if the table is full.
@@ -437,23 +435,21 @@ func TestFullTableKeepsUnendedCommits(t *testing.T) {
 }
 
 func TestTheHistoryLineIsBounded(t *testing.T) {
-	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
-		s := newShardInWith(t, format, Options{Shard: 1, SlotOf: slotOf, PreparedMax: 2})
-		first := s.prepared(s.txn(1, 10, 1, 2).put("a", "1"))
-		second, onePhase := s.txn(2, 11, 1, 2).put("b", "1"), s.txn(4, 13).put("d", "1")
-		_, passed := s.admit(second)
-		require.True(t, passed)
-		v, passed := s.admit(s.txn(3, 12, 1, 2).put("c", "1"))
-		require.False(t, passed, "a transaction in flight may become prepared")
-		require.Equal(t, "refused: limit", describe(v))
-		_, passed = s.admit(onePhase)
-		require.True(t, passed, "a one-phase commit does not use the history line")
-		require.Equal(t, "prepared", describe(s.applyAdmitted(second.proposal)))
-		require.Equal(t, "committed", describe(s.applyAdmitted(onePhase.proposal)))
-		require.Equal(t, "refused: limit", describe(s.prepare(s.txn(3, 12, 1, 2).put("c", "1"))))
-		require.Equal(t, "prepared", describe(s.prepare(first.nextAttempt(20))), "it replaces attempt 1")
-		require.Equal(t, "committed", describe(s.onePhase(s.txn(5, 14).put("e", "1"))))
-		s.abortTxn(first.nextAttempt(20))
-		require.Equal(t, "prepared", describe(s.prepare(s.txn(3, 12, 1, 2).put("c", "1"))), "a rejection at a limit is not recorded")
-	})
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, PreparedMax: 2})
+	first := s.prepared(s.txn(1, 10, 1, 2).put("a", "1"))
+	second, onePhase := s.txn(2, 11, 1, 2).put("b", "1"), s.txn(4, 13).put("d", "1")
+	_, passed := s.admit(second)
+	require.True(t, passed)
+	v, passed := s.admit(s.txn(3, 12, 1, 2).put("c", "1"))
+	require.False(t, passed, "a transaction in flight may become prepared")
+	require.Equal(t, "refused: limit", describe(v))
+	_, passed = s.admit(onePhase)
+	require.True(t, passed, "a one-phase commit does not use the history line")
+	require.Equal(t, "prepared", describe(s.applyAdmitted(second.proposal)))
+	require.Equal(t, "committed", describe(s.applyAdmitted(onePhase.proposal)))
+	require.Equal(t, "refused: limit", describe(s.prepare(s.txn(3, 12, 1, 2).put("c", "1"))))
+	require.Equal(t, "prepared", describe(s.prepare(first.nextAttempt(20))), "it replaces attempt 1")
+	require.Equal(t, "committed", describe(s.onePhase(s.txn(5, 14).put("e", "1"))))
+	s.abortTxn(first.nextAttempt(20))
+	require.Equal(t, "prepared", describe(s.prepare(s.txn(3, 12, 1, 2).put("c", "1"))), "a rejection at a limit is not recorded")
 }

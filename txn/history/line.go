@@ -38,7 +38,7 @@ type line struct {
 	// objects holds the index by key. The two lines share it, so validation needs one lookup for each key.
 	objects  *objectTable
 	inFlight bool // this is the in-flight list
-	indexed  bool // the index by key is built; from format 2 on only the primary needs it
+	indexed  bool // the index by key is built; only the primary needs it
 	// total is the usage of all transactions, and byParticipant that of the transactions that involve each shard.
 	total         usage
 	byParticipant shardUsages

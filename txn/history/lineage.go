@@ -8,14 +8,14 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// From FormatLineage on, the state records which term has resolved each timestamp; see package lineage. A move takes
+// The state records which term has resolved each timestamp; see package lineage. A move takes
 // that record along with the keys. So the terms that all serving shards name for a timestamp change only if a shard
 // has lost its state as of that timestamp.
 
 // TermsAt returns the IDs of the terms that have resolved a timestamp for the keys that the shard serves, or false if
 // the timestamp is not resolved yet. An ID of 0 means that some of these terms are not known.
 func (s *State) TermsAt(ts txn.Timestamp) (ids []uint64, resolved bool) {
-	if s.format < FormatLineage {
+	if !s.hasLineage() {
 		return []uint64{lineage.Unknown}, true
 	}
 	if ts > s.Resolved() { // rule: TermsResolved
@@ -46,7 +46,7 @@ func (s *State) termStart() termStart {
 
 // beginSpan records a term that has just begun.
 func (s *State) beginSpan(id uint64, before termStart) {
-	if s.format < FormatLineage {
+	if !s.hasLineage() {
 		return
 	}
 	if len(s.lineage) == 0 {
@@ -72,7 +72,7 @@ func (s *State) beginSpan(id uint64, before termStart) {
 // importLineage adds the spans of a page to those of the copy. The copy's history is unknown if the source does not
 // record its own, or has lost writes that earlier pages contain.
 func (s *State) importLineage(o *Import) {
-	if s.format < FormatLineage {
+	if !s.hasLineage() {
 		return
 	}
 	continues := slices.Equal(s.copyLineage.At(o.From.UpTo), lineage.Lineage(o.Lineage).At(o.From.UpTo))

@@ -10,9 +10,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// beginIdentified begins a term with an ID, in FormatLineage.
+// beginIdentified begins a term with an ID.
 func (s *shard) beginIdentified(id uint64, floor txn.Timestamp, r *Reassignment) {
-	s.apply(BeginTerm{Number: s.Term() + 1, Floor: floor, Format: FormatLineage, ID: id, Reassign: r})
+	s.apply(BeginTerm{Number: s.Term() + 1, Floor: floor, Format: FormatNewest, ID: id, Reassign: r})
 	s.primary.StartServing(s.Term())
 }
 

@@ -26,9 +26,6 @@ type model struct {
 	done   []*modelTxn
 	views  []*modelView
 	broken uint64
-	// newest makes new terms use the newest format. Proposals may then be lost, and transactions read the proposed
-	// state.
-	newest bool
 	// atomicOps makes transactions use all kinds of writes, and validate reads by fingerprint. Timestamps are then a
 	// millisecond apart.
 	atomicOps bool
@@ -60,11 +57,11 @@ func shardOf(oid string) txn.ShardID {
 	return 1
 }
 
-func newModel(t testing.TB, seed uint64, format uint32, omitted ...omit.Rule) *model {
+func newModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
 	m := &model{t: t, random: rand.New(rand.NewPCG(seed, 1)), clock: 10, shards: map[txn.ShardID]*modelShard{}}
 	for _, id := range []txn.ShardID{1, 2} {
 		options := omit.In(omit.Of(omitted...), Options{Shard: id, SlotOf: slotOf})
-		m.shards[id] = &modelShard{shard: newShardInWith(t, format, options)}
+		m.shards[id] = &modelShard{shard: newShardWith(t, options)}
 	}
 	for i := range 3 + m.random.IntN(3) {
 		m.actors = append(m.actors, newModelTxn(m, i+1))
@@ -130,12 +127,12 @@ func (s *modelShard) step(m *model) {
 	switch {
 	case len(s.delayed) > 0 && m.chance(40):
 		i := m.random.IntN(len(s.delayed))
-		if m.newest && m.chance(90) {
+		if m.chance(90) {
 			i = 0
 		}
 		next := s.delayed[i]
 		s.delayed = slices.Delete(s.delayed, i, i+1)
-		if m.newest && next.applied != nil && m.chance(10) { // the log refuses it
+		if next.applied != nil && m.chance(10) { // the log refuses it
 			next.applied(Result{Verdict: s.reject(txn.OtherLead, txn.Attempt{})})
 			return
 		}
@@ -164,10 +161,7 @@ func (s *modelShard) changePrimary(m *model) {
 		s.primary.StopServing()
 	}
 	s.nextTerm = s.Term() + 1
-	term := BeginTerm{Number: s.nextTerm, View: s.nextTerm, Floor: m.now()}
-	if m.newest {
-		term.Format = FormatNewest
-	}
+	term := BeginTerm{Number: s.nextTerm, View: s.nextTerm, Floor: m.now(), Format: FormatNewest}
 	s.queue = append(s.queue, modelOperation{operation: term, applied: func(Result) {
 		s.nextTerm = 0
 		s.primary.StartServing(s.Term())
@@ -251,59 +245,6 @@ func (m *model) checkHistory() string {
 	return ""
 }
 
-// TestRandomHistoriesAreSerializable runs the model in format 1 with all rules, and then without each rule that a
-// random schedule can miss; in that case it must find an error.
-func TestRandomHistoriesAreSerializable(t *testing.T) {
-	commits, attempts := 0, uint32(0)
-	seeds := testutil.Size(300, 3_000)
-	for seed := range uint64(seeds) {
-		m := newModel(t, seed, formatFirst)
-		require.Empty(t, m.run(), "seed %d", seed)
-		require.Zero(t, m.broken, "seed %d", seed)
-		for _, id := range []txn.ShardID{1, 2} {
-			check(t, m.shards[id].State)
-			checkPrimary(t, m.shards[id].primary)
-			require.Zero(t, m.shards[id].Counters().Prepared)
-			require.Zero(t, m.shards[id].primary.InFlight())
-		}
-		commits += len(m.done)
-		for _, d := range m.done {
-			attempts = max(attempts, d.attempt.Number)
-		}
-	}
-	t.Logf("%d commits, up to attempt %d", commits, attempts)
-	require.Greater(t, commits, seeds)
-	require.Greater(t, attempts, uint32(1))
-}
-
-func TestRandomHistoriesCatchMutants(t *testing.T) {
-	testutil.SkipUnlessMutants(t)
-	for name, omitted := range map[string][]omit.Rule{
-		"3b":                   {"history.RuleStaleRead", "history.RuleInstalledAfter"},
-		"3c":                   {"history.RuleConflictWithPrepared"},
-		"4a, read timestamps":  {"history.RuleReplicatedReadTimestamp"},
-		"4a, raised at commit": {"history.RuleReadTimestampAtCommit"},
-		"4a, snapshot reads":   {"history.RuleKeyReadTimestamp"},
-		"4b":                   {"history.RulePreparedReader"},
-		"absent keys":          {"history.RuleAbsent"},
-		"in flight":            {"history.RuleInFlight"},
-		"as printed":           asPrinted(),
-		"term":                 {"history.RuleTerm"},
-		"floor":                {"history.RuleFloor"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			const seeds = 20_000
-			for seed := range uint64(seeds) {
-				if wrong := newModel(t, seed, formatFirst, omitted...).run(); wrong != "" {
-					t.Logf("seed %d: %s", seed, wrong)
-					return
-				}
-			}
-			require.Fail(t, "nothing wrong found", "%d seeds", seeds)
-		})
-	}
-}
-
 // modelTxn is an update transaction with its clerk. It reads, requests a timestamp, sends one copy of a prepare to
 // every participant, and commits or aborts. If a refusal is retimeable, it retries with a new timestamp.
 type modelTxn struct {
@@ -348,7 +289,7 @@ func (t *modelTxn) step(m *model) bool {
 		}
 		if _, ok := t.seen[oid]; !ok {
 			s := m.shards[shardOf(oid)]
-			if m.newest && s.primary.Serving() {
+			if s.primary.Serving() {
 				if len(s.primary.Undecided([]string{oid})) == 0 {
 					t.seen[oid] = txn.ReadEntry{OID: oid, Version: s.primary.Read(oid).Version, At: s.primary.ProposedOp(), Shard: shardOf(oid)}
 				}
@@ -454,7 +395,7 @@ func (t *modelTxn) decide(m *model) bool {
 func (t *modelTxn) sendDecision(m *model, id txn.ShardID, o Operation) {
 	if p := t.parts[id]; !p.notified {
 		p.notified = true
-		if commit, ok := o.(CommitTxn); ok && m.newest {
+		if commit, ok := o.(CommitTxn); ok {
 			m.shards[id].primary.AddPendingCommit(commit.Attempt)
 		}
 		m.shards[id].delayed = append(m.shards[id].delayed, modelOperation{operation: o})
@@ -476,10 +417,10 @@ func (t *modelTxn) abort(m *model) bool {
 	return !retime
 }
 
-// atomicOpsModel is a newestFormatModel with atomic operations, TTLs, and conditions in place of some reads.
+// atomicOpsModel is a model with atomic operations, TTLs, and conditions in place of some reads.
 func atomicOpsModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
-	m := newModel(t, seed, FormatNewest, omitted...)
-	m.newest, m.atomicOps = true, true
+	m := newModel(t, seed, omitted...)
+	m.atomicOps = true
 	for _, actor := range m.actors {
 		if t, ok := actor.(*modelTxn); ok {
 			for _, oid := range t.writes {

@@ -80,7 +80,7 @@ type Import struct {
 	Horizon txn.Timestamp
 	// Objects are installed in this order. Their Installed fields are ignored.
 	Objects []Object
-	// Lineage is the source's, from From.UpTo to To.UpTo. It is ignored before FormatLineage.
+	// Lineage is the source's, from From.UpTo to To.UpTo. It is ignored before formatLineage.
 	Lineage []lineage.Span
 }
 

@@ -26,7 +26,7 @@ type BeginTerm struct {
 	EnableMoves bool
 	// Reassign, if set, changes the shard's slots for a move. The term begins even if that has no effect.
 	Reassign *Reassignment
-	// ID is a random number that identifies the term from FormatLineage on; see State.TermsAt.
+	// ID is a random number that identifies the term from formatLineage on; see State.TermsAt.
 	ID uint64
 }
 
@@ -99,7 +99,7 @@ type AssignSlots struct {
 	MapVersion uint64
 	Shard      txn.ShardID
 	Slots      []uint16
-	// Plan maps keys to slots. The zero Plan means Options.SlotOf; any other requires FormatPlan.
+	// Plan maps keys to slots. The zero Plan means Options.SlotOf.
 	Plan placement.Plan
 }
 
@@ -177,7 +177,10 @@ func wellFormed(attempt txn.Attempt) bool {
 // wellFormedTxn reports whether a transaction fulfils the contract of txn.Transaction, as far as the rules rely on
 // it.
 func (s *State) wellFormedTxn(t *txn.Transaction) bool {
-	if t == nil || !wellFormed(t.Attempt) || s.checkSize(t) != nil || len(t.Participants) > txn.ParticipantsMax {
+	if t == nil || !wellFormed(t.Attempt) || len(t.Participants) > txn.ParticipantsMax {
+		return false
+	}
+	if checkSize(t, txn.TxnKeysMax, txn.TxnScansMax) != nil {
 		return false
 	}
 	for i := range t.Participants {
@@ -203,17 +206,15 @@ func (s *State) wellFormedTxn(t *txn.Transaction) bool {
 		if txn.CheckOID(w.OID) != nil || txn.CheckValue(w.Value) != nil || i > 0 && t.Writes[i-1].OID >= w.OID {
 			return false
 		}
-		if !s.wellFormedWrite(w) {
+		if w.Until != 0 || !isPlainWrite(w) && w.Check() != nil {
 			return false
 		}
 	}
-	return (len(t.Conditions) == 0 || s.format >= FormatAtomicOps) && s.wellFormedDependencies(t)
+	return wellFormedDependencies(t)
 }
 
-// wellFormedWrite reports whether a write is valid in the state's log format.
-func (s *State) wellFormedWrite(w *txn.WriteEntry) bool {
-	return w.Until == 0 && (!needsAtomicOps(w) || s.format >= FormatAtomicOps && w.Check() == nil)
-}
+// isPlainWrite reports whether a write is a put without a TTL, or a deletion.
+func isPlainWrite(w *txn.WriteEntry) bool { return w.Lasts == 0 && !isAtomicOp(w.Kind) }
 
 func contains(ascending []txn.ShardID, shard txn.ShardID) bool {
 	_, found := slices.BinarySearch(ascending, shard)

@@ -20,7 +20,7 @@ const (
 	RangeStampsMaxDefault = 1 << 12
 	WaitsMaxDefault       = 1 << 14
 
-	// ManyDecisionsMaxDefault replaces DecisionsMaxDefault from FormatManyDecisions on.
+	// ManyDecisionsMaxDefault replaces DecisionsMaxDefault from formatManyDecisions on.
 	ManyDecisionsMaxDefault = 1 << 26
 
 	PreparedBytesMaxDefault = 512 << 20

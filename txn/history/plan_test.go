@@ -53,30 +53,30 @@ func TestShardOwnsKeysByItsLoggedPlan(t *testing.T) {
 	require.NotEqual(t, byHash.Hash(), byPins.Hash())
 }
 
-// TestNoPlanInAnOldLog: replicas of older releases may read a log below FormatPlan, and would own different keys.
+// TestNoPlanInAnOldLog: replicas of older releases may read a log below formatPlan, and would own different keys.
 func TestNoPlanInAnOldLog(t *testing.T) {
 	own := AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1}, Plan: placement.Plan{Splits: []string{"g"}}}
-	s := planned(t, FormatPlan-1)
+	s := planned(t, formatPlan-1)
 	require.False(t, s.Apply(2, own).TookEffect)
 	_, owned := s.Owned()
 	require.False(t, owned)
 	require.EqualValues(t, 1, s.Counters().InvariantBreaks)
 	own.Plan.Splits = []string{"n", "g"}
-	require.False(t, planned(t, FormatPlan).Apply(2, own).TookEffect, "a bad plan")
+	require.False(t, planned(t, formatPlan).Apply(2, own).TookEffect, "a bad plan")
 }
 
 // TestHashTagsArePartOfTheState: a replica that lost them would own different keys.
 func TestHashTagsArePartOfTheState(t *testing.T) {
 	pins := []placement.Pin{{OID: "pinned", Slot: 1}}
 	own := AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{placement.Slot("u7")}, Plan: placement.Plan{Tags: true, Pins: pins}}
-	s := planned(t, FormatTags)
+	s := planned(t, formatTags)
 	require.True(t, s.Apply(2, own).TookEffect)
 	restored, err := Restore(s.options, recordReader(records(t, s.Snapshot())))
 	require.NoError(t, err)
 	require.True(t, restored.Owns("{u7}/name"))
 	require.False(t, restored.Owns("{u8}/name"))
 
-	untagged := planned(t, FormatTags)
+	untagged := planned(t, formatTags)
 	own.Plan.Tags = false
 	require.True(t, untagged.Apply(2, own).TookEffect)
 	require.NotEqual(t, s.Hash(), untagged.Hash())

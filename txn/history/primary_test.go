@@ -71,27 +71,25 @@ func TestCopiesInFlight(t *testing.T) {
 
 // TestInFlightCountsAsPrepared: admission treats in-flight transactions as prepared.
 func TestInFlightCountsAsPrepared(t *testing.T) {
-	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
-		s := newShardIn(t, format)
-		inFlight := s.txn(1, 20, 1, 2).read("r").put("w", "1")
-		_, passed := s.admit(inFlight)
-		require.True(t, passed)
-		for want, b := range map[string]*txnBuilder{
-			"refused: conflict with prepared": s.txn(2, 30).read("w"),
-			"refused: read by later":          s.txn(3, 10).put("r", "1"),
-			"refused: needs newer timestamp":  s.txn(4, 20).put("other", "1"),
-		} {
-			v, passed := s.admit(b)
-			require.False(t, passed)
-			require.Equal(t, want, describe(v))
-			if format == formatFirst || v.Reason != txn.ReadByLater { // later formats keep only the reader's timestamp
-				require.Equal(t, inFlight.Attempt, v.Other)
-			}
-			require.Zero(t, v.Op)
+	s := newShard(t)
+	inFlight := s.txn(1, 20, 1, 2).read("r").put("w", "1")
+	_, passed := s.admit(inFlight)
+	require.True(t, passed)
+	for want, b := range map[string]*txnBuilder{
+		"refused: conflict with prepared": s.txn(2, 30).read("w"),
+		"refused: read by later":          s.txn(3, 10).put("r", "1"),
+		"refused: needs newer timestamp":  s.txn(4, 20).put("other", "1"),
+	} {
+		v, passed := s.admit(b)
+		require.False(t, passed)
+		require.Equal(t, want, describe(v))
+		if v.Reason != txn.ReadByLater { // only the reader's timestamp is kept
+			require.Equal(t, inFlight.Attempt, v.Other)
 		}
-		_, passed = s.admit(s.txn(5, 10).read("w").put("w", "earlier, and blind to nothing"))
-		require.True(t, passed)
-	})
+		require.Zero(t, v.Op)
+	}
+	_, passed = s.admit(s.txn(5, 10).read("w").put("w", "earlier, and blind to nothing"))
+	require.True(t, passed)
 }
 
 func TestInFlightIsBounded(t *testing.T) {
@@ -190,40 +188,4 @@ func TestWaitsEndWithTheTermOrWhenDropped(t *testing.T) {
 	require.True(t, primary.Wait(5, blockers))
 	require.True(t, primary.StartServing(1), "again")
 	require.Equal(t, []uint64{5}, primary.TakeReleased())
-}
-
-// TestAdmitAgreesWithApply: without in-flight transactions and snapshots, Admit accepts exactly the
-// transactions that Apply accepts, and refuses the others for the same reason and keys.
-func TestAdmitAgreesWithApply(t *testing.T) {
-	agreed := 0
-	for seed := range uint64(300) {
-		s := newShardIn(t, formatFirst)
-		random := &source{data: randomBytes(seed, 900)}
-		for !random.done() {
-			o := random.plausibleOperation(s.State)
-			if term, ok := o.(BeginTerm); ok {
-				term.Format = 0 // from format 2 on, Apply does not validate
-				o = term
-			}
-			prepare, ok := o.(PrepareTxn)
-			if !ok || prepare.Lead != s.Term() || prepare.Txn == nil {
-				s.apply(o)
-				s.primary.StartServing(s.Term())
-				continue
-			}
-			v, passed := s.primary.Admit(prepare.Txn, false)
-			r := s.apply(o)
-			s.primary.RemoveInFlight(s.primary.Term(), prepare.Txn.Attempt)
-			s.primary.TakeReleased()
-			checkPrimary(t, s.primary)
-			require.Equal(t, r.Verdict.Status == txn.StatusPrepared, passed || v.Status == txn.StatusPrepared, "%+v %+v", v, r.Verdict)
-			if !passed && !v.Logged() {
-				require.Equal(t, r.Verdict.Reason, v.Reason)
-				require.Equal(t, r.Verdict.OIDs, v.OIDs)
-				require.Equal(t, r.Verdict.Other, v.Other)
-				agreed++
-			}
-		}
-	}
-	require.Greater(t, agreed, 1_000)
 }

@@ -144,7 +144,7 @@ func (p *Primary) Read(oid string) Value {
 }
 
 // ReadUndecided is like Read, but assumes that the undecided transactions commit. Validation admits the reader only if
-// they do, and compares fingerprints to find out, so this needs FormatAtomicOps.
+// they do, and compares fingerprints to find out.
 func (p *Primary) ReadUndecided(oid string) Value {
 	v := p.versionWith(p.mayCommit, p.state.line.accessOf(oid), oid, latest, txn.TxnID{}, true)
 	return v.read(p.MaxObserved())

@@ -7,7 +7,7 @@ import (
 )
 
 // ValidateReadOnly validates a single-shard transaction without writes, which needs no log entry. Like a snapshot, it
-// raises the read timestamps, and may lie below the threshold. It needs FormatAtomicOps. For prefetched, see
+// raises the read timestamps, and may lie below the threshold. For prefetched, see
 // AdmitPrefetched. It may pause like Admit; see TakePaused.
 //
 // If it returns writers, the result depends on them. The caller should pass them to WaitForNewest, and then validate

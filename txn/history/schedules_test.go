@@ -221,7 +221,7 @@ func TestScheduleCompaction(t *testing.T) {
 		require.Equal(t, rejectedIn(format, "stale read"), describe(s.onePhase(alive)))
 		require.Equal(t, rejectedIn(format, "stale read"), describe(s.onePhase(dead)),
 			"its reads can no longer be validated")
-		if format >= FormatAtomicOps {
+		if format >= formatAtomicOps {
 			require.Equal(t, "committed", describe(s.onePhase(deadByValue)), "every absent key has the same fingerprint")
 		}
 		require.Equal(t, "committed", describe(s.onePhase(absent)), "the key was absent when it was read, and still is")
@@ -322,8 +322,8 @@ func TestScheduleTwoAttemptsCommit(t *testing.T) {
 
 // Attempt 2 of a transaction does not conflict with attempt 1, whether that is on the line or in flight.
 func TestScheduleAttemptTwoAgainstAttemptOne(t *testing.T) {
-	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
-		s := newShardIn(t, format)
+	t.Run("on the primary", func(t *testing.T) {
+		s := newShard(t)
 		first := s.txn(1, 10, 1, 2).read("x").put("x", "1")
 		_, passed := s.admit(first)
 		require.True(t, passed)
@@ -339,14 +339,14 @@ func TestScheduleAttemptTwoAgainstAttemptOne(t *testing.T) {
 		require.Equal(t, "aborted: superseded", describe(s.fence(first)))
 		require.Equal(t, "aborted: superseded", describe(s.abortTxn(first)))
 		require.Equal(t, "refused: invariant", describe(s.commitTxn(first)))
-		if format > formatFirst { // it logs no rejections
-			return
-		}
-
+	})
+	t.Run("a logged rejection of format 1", func(t *testing.T) {
+		s := newShardIn(t, formatFirst)
+		s.prepared(s.txn(1, 10, 1, 2).read("x").put("x", "1").nextAttempt(20))
 		// Attempt 1 is removed although attempt 2 is refused, because attempt 2 proves that attempt 1 can never commit.
 		reader := s.prepared(s.txn(2, 40, 1, 2).read("y"))
-		first = s.prepared(s.txn(3, 25, 1, 2).put("z", "1"))
-		second = first.nextAttempt(30).put("y", "1")
+		first := s.prepared(s.txn(3, 25, 1, 2).put("z", "1"))
+		second := first.nextAttempt(30).put("y", "1")
 		require.Equal(t, "aborted: read by later", describe(s.prepare(second)))
 		require.Equal(t, "2@201@40", s.onLine())
 		require.Equal(t, "aborted: superseded", describe(s.fence(first)))

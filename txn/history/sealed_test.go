@@ -162,9 +162,10 @@ func sealRules() []ruleTest {
 		with: "forgotten: forgotten", without: "committed",
 	}, {
 		rule: "history.RuleDecisionsMaxOfFormat", name: "more records than an older release keeps",
-		formats: []uint32{formatFirst, FormatManyDecisions - 1},
+		formats: []uint32{formatFirst, formatManyDecisions - 1},
 		run: func(s *shard) string {
 			s.recordLimits = recordLimits{before: 1, from: 2}
+			s.setFormat(s.format)
 			s.commit(s.txn(1, 10))
 			return describe(s.onePhase(s.txn(2, 11))) // an older replica refuses it
 		},

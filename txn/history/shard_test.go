@@ -211,7 +211,7 @@ func rejectedIn(format uint32, reason string) string {
 
 // forEachReleasedFormat runs a test for each log format that was the newest of a release.
 func forEachReleasedFormat(t *testing.T, test func(*testing.T, uint32)) {
-	for _, format := range []uint32{1, 4, 7, 8, 9} {
+	for _, format := range []uint32{1, 4, 7, 8, 9, FormatNewest} {
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { test(t, format) })
 	}
 }
@@ -255,7 +255,7 @@ func (b *txnBuilder) read(oid string) *txnBuilder {
 // readValue adds a read of a value as a clerk does: with its fingerprint, if the log format has them.
 func (b *txnBuilder) readValue(oid string, value Value, at txn.OpNumber) *txnBuilder {
 	read := txn.ReadEntry{OID: oid, Version: value.Version, At: at, Shard: b.shard.options.Shard}
-	if b.shard.Format() >= FormatAtomicOps {
+	if b.shard.Format() >= formatAtomicOps {
 		read.Print, read.Printed = value.Print, true
 	}
 	return b.addRead(read)

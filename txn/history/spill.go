@@ -25,7 +25,7 @@ func (p *Primary) SpillStatus() rows.Status {
 	if b == nil {
 		outgrown := limit > 0 && p.outgrown || isOutgrown(s.DataBytes(), limit)
 		return rows.Status{
-			SpillDue: outgrown && p.diskState() == rows.DiskAvailable, Saturated: p.isSaturated(), FileBytes: fileBytes,
+			SpillDue: outgrown && p.disk == rows.DiskAvailable, Saturated: p.isSaturated(), FileBytes: fileBytes,
 			LogicalBytes: s.versions.logicalBytes,
 		}
 	}

@@ -345,14 +345,6 @@ func spillLimitRules() []ruleTest {
 		},
 		with: "bad block bad block bad block", without: "<nil> <nil> <nil>",
 	}, {
-		rule: "history.RuleSpillFormat", name: "a full shard of an older format",
-		run: func(options *shard) string {
-			s := newSpiller(options.t, omit.From(&options.options), FormatMoves)
-			s.primary.SetMemoryMax(100)
-			return fmt.Sprint(s.admission(s.txn(1, 10).put("x", "1")), ", spills: ", s.primary.SpillStatus().SpillDue)
-		},
-		with: "refused: limit, spills: false", without: "slowed, spills: true",
-	}, {
 		rule: "history.RuleSlowWriters", name: "writes at the memory limit",
 		run: func(options *shard) string {
 			s := spilledWithKey(options)

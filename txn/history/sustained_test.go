@@ -85,24 +85,25 @@ func TestOutcomesLastTenMinutes(t *testing.T) {
 		l := newSteadyLoad(t, format, rate/1000, 64, 0)
 		l.recordLimits.before /= 1000
 		l.recordLimits.from /= 1000
+		l.setFormat(format)
 		l.records.runRowsMax /= 1000
 		return l
 	}
-	scaled(FormatManyDecisions, 100_000).requireTenMinutesOfOutcomes(t)
+	scaled(formatManyDecisions, 100_000).requireTenMinutesOfOutcomes(t)
 
-	early := scaled(FormatManyDecisions-1, 20_000)
+	early := scaled(formatManyDecisions-1, 20_000)
 	require.Zero(t, early.runUntil(220))
 	require.Equal(t, "committed", early.outcome(200, 0))
 	require.Equal(t, "forgotten: forgotten", early.outcome(215, 0))
 
-	refusing := scaled(FormatManyDecisions-1, 70_000)
+	refusing := scaled(formatManyDecisions-1, 70_000)
 	require.Equal(t, "refused: limit", describe(refusing.runUntil(70)))
 }
 
 func TestLongOutcomesAt100000CommitsPerSecond(t *testing.T) {
 	skipUnlessLong(t)
 	before := heapBytes()
-	l := newSteadyLoad(t, FormatManyDecisions, 100_000, 4096, 0)
+	l := newSteadyLoad(t, formatManyDecisions, 100_000, 4096, 0)
 	l.requireTenMinutesOfOutcomes(t)
 	heap := heapBytes() - before
 	t.Logf("%d decisions in %d runs: %d MiB, reported as %d MiB", l.records.len(), len(l.records.sealed.runs), heap>>20, l.DecisionBytes()>>20)
@@ -113,7 +114,7 @@ func TestLongOutcomesAt100000CommitsPerSecond(t *testing.T) {
 func TestLongBytesAt10000PutsPerSecond(t *testing.T) {
 	skipUnlessLong(t)
 	before := heapBytes()
-	l := newSteadyLoad(t, FormatManyDecisions, 10_000, 4096, 100_000)
+	l := newSteadyLoad(t, formatManyDecisions, 10_000, 4096, 100_000)
 	for _, row := range []struct{ seconds, heapMiB int }{{10, 40}, {140, 340}, {450, 380}, {660, 400}} {
 		require.Zero(t, l.runUntil(row.seconds))
 		heap := heapBytes() - before

@@ -1,7 +1,6 @@
 package history
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"testing"
 
@@ -39,13 +38,12 @@ func (b *txnBuilder) writeMany(count int, w txn.WriteEntry) *txnBuilder {
 
 func largeTxnRules() []ruleTest {
 	return []ruleTest{{
-		rule: "history.RuleSizeOfFormat", name: "a large transaction before the upgrade", formats: []uint32{FormatLineage},
+		rule: "history.RuleSizeOfFormat", name: "a large transaction before the upgrade", formats: []uint32{formatLineage},
 		run: func(s *shard) string {
-			verdict := s.onePhase(s.txn(1, 5).writeMany(txn.KeysMax, txn.WriteEntry{Kind: txn.Put}).read("x"))
-			return fmt.Sprint(verdict.Status, ": ", verdict.Exceeded)
+			large := s.txn(1, 5).writeMany(txn.KeysMax+1, txn.WriteEntry{Kind: txn.Put})
+			return describe(s.apply(CommitOnePhase(s.entry(large.Transaction))).Verdict)
 		},
-		with:    "refused: txn: keys of a transaction before `viewline upgrade` is 10001, the limit is 10000",
-		without: "committed: <nil>",
+		with: "refused: invariant", without: "committed",
 	}, {
 		rule: "history.RulePauseIsRead", name: "an insert behind a paused validation",
 		run: func(s *shard) (insert string) {

@@ -45,7 +45,7 @@ func TestVerdictDescribesTheWholeConflict(t *testing.T) {
 		require.Equal(t, rejectedIn(format, "conflict with prepared"), describe(v))
 		require.Equal(t, []string{"a", "c"}, v.OIDs)
 		require.Equal(t, line.Attempt, v.Other)
-		if format >= FormatDependencies { // the reader could have depended on the prepared writes
+		if format >= formatDependencies { // the reader could have depended on the prepared writes
 			v = s.prepare(s.txn(12, 61, 1, 2).read("a").read("b").read("c"))
 			require.Equal(t, "refused: stale read", describe(v))
 			require.Equal(t, []string{"a", "c"}, v.OIDs)

@@ -334,15 +334,6 @@ func (s *versionStore) countCompacted(oid string, number uint32, v *version, sig
 	}
 }
 
-// setFormat selects how a log format compacts. A restore replays compactions in the format of the head, so the next
-// checkpoint must not reuse delta files from before a change.
-func (s *versionStore) setFormat(format uint32) {
-	if format >= FormatSpill && !s.putHidesInstalled {
-		s.putHidesInstalled = true
-		s.journal.layouts = nil // rule: UpgradeRewrites
-	}
-}
-
 func isAtomicOp(kind txn.WriteKind) bool { return kind != txn.Put && kind != txn.Delete }
 
 func (v *version) isAtomicOp() bool { return v.meta != nil && isAtomicOp(v.meta.kind) }

@@ -64,7 +64,6 @@ const (
 
 // scenario bounds what is enumerated.
 type scenario struct {
-	format   uint32 // of the shards' logs
 	shards   int
 	refusing int // a mask of shards that refuse the first attempt, because another transaction has read the key later
 	attempts int
@@ -110,14 +109,8 @@ func (d *dyingClerk) apply(shard txn.ShardID, o history.Operation) txn.Verdict {
 	return state.Apply(state.Applied()+1, o).Verdict
 }
 
-// submit sends a transaction to a shard. In format 1, Apply validates it; in later formats, the primary does.
+// submit sends a transaction to a shard.
 func (d *dyingClerk) submit(shard txn.ShardID, t *txn.Transaction, onePhase bool) txn.Verdict {
-	switch {
-	case d.format == 1 && onePhase:
-		return d.apply(shard, history.CommitOnePhase{Lead: 1, Txn: t})
-	case d.format == 1:
-		return d.apply(shard, history.PrepareTxn{Lead: 1, Txn: t})
-	}
 	primary := d.primaries[shard-1]
 	if verdict, admitted := primary.Admit(t, onePhase); !admitted {
 		return verdict
@@ -135,17 +128,15 @@ func (d *dyingClerk) begin(without omit.Set) {
 		require.NoError(d.t, err)
 		d.states[i] = state
 		d.apply(number, history.AssignSlots{MapVersion: 1, Shard: number, Slots: []uint16{uint16(i)}})
-		d.apply(number, history.BeginTerm{Number: 1, View: 1, Format: d.format})
-		if d.format > 1 {
-			primary, err := history.NewPrimary(state, history.PrimaryOptions{})
-			require.NoError(d.t, err)
-			primary.StartServing(1)
-			d.primaries = append(d.primaries, primary)
-		}
+		d.apply(number, history.BeginTerm{Number: 1, View: 1, Format: history.FormatNewest})
+		primary, err := history.NewPrimary(state, history.PrimaryOptions{})
+		require.NoError(d.t, err)
+		primary.StartServing(1)
+		d.primaries = append(d.primaries, primary)
 		if d.refusing>>i&1 != 0 {
 			reader := txn.Transaction{
 				Attempt: txn.Attempt{ID: txn.TxnID{Sequence: 1, Home: number}, Number: 1, TS: 15}, Participants: []txn.ShardID{number},
-				Reads: []txn.ReadEntry{{OID: oid, At: state.Applied(), Shard: number, Printed: d.format > 1}},
+				Reads: []txn.ReadEntry{{OID: oid, At: state.Applied(), Shard: number, Printed: true}},
 			}
 			require.Equal(d.t, txn.StatusCommitted, d.submit(number, &reader, true).Status)
 		}
@@ -388,11 +379,6 @@ func exploreSchedules(t testing.TB, g scenario, clerk, shard omit.Set) (roundCou
 // loses contact, and the fates of each of its messages. Two replicated rounds after the in-doubt age nothing is
 // prepared any more, all shards agree, and the caller saw the correct outcome.
 func TestTwoRoundsAfterTheInDoubtAge(t *testing.T) {
-	t.Run("newest format", func(t *testing.T) { testTwoRounds(t, history.FormatNewest, testutil.Size(2, 4)) })
-	t.Run("format 1", func(t *testing.T) { testTwoRounds(t, 1, testutil.Size(1, 4)) })
-}
-
-func testTwoRounds(t *testing.T, format uint32, faultsMax int) {
 	for _, g := range []scenario{
 		{shards: 1, attempts: 2, faults: 4, failures: 1},
 		{shards: 1, attempts: 2, faults: 4, refusing: 1},
@@ -402,7 +388,7 @@ func testTwoRounds(t *testing.T, format uint32, faultsMax int) {
 		{shards: 2, attempts: 2, faults: 3, refusing: 2},
 		{shards: 3, attempts: 1, faults: 4},
 	} {
-		g.format, g.faults = format, min(g.faults, faultsMax)
+		g.faults = min(g.faults, testutil.Size(2, 4))
 		counts, problem := exploreSchedules(t, g, "", "")
 		require.Empty(t, problem, "%+v", g)
 		t.Logf("%+v: %+v", g, counts)
@@ -426,7 +412,7 @@ func TestAFailedClerkExposesEachMutant(t *testing.T) {
 		"every prepared, terminator":      {shard: omit.Of("terminate.RuleEveryPrepared")},
 		"committed everywhere":            {shard: omit.Of("terminate.RuleCommittedEverywhere")},
 	} {
-		g := scenario{format: history.FormatNewest, shards: 2, attempts: 2, faults: 3, failures: 1}
+		g := scenario{shards: 2, attempts: 2, faults: 3, failures: 1}
 		_, problem := exploreSchedules(t, g, without.clerk, without.shard)
 		t.Logf("without %q: %s", name, problem)
 		require.NotEmpty(t, problem, "without %q", name)

@@ -16,7 +16,6 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 const groupSize = 3
@@ -64,7 +63,7 @@ func (n *node) start() (err error) {
 		}
 		s, err := shardserver.New(shardserver.Options{
 			Shard: txn.ShardID(r.group), Replica: r.id, Router: shardserver.OverRoute(router), Env: n.host,
-			Format: history.FormatNewest, AddressOf: r.addressOf, PeriodicMarks: true,
+			AddressOf: r.addressOf, PeriodicMarks: true,
 		})
 		if err != nil {
 			return err

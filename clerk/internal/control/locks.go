@@ -2,7 +2,6 @@ package control
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -178,8 +177,6 @@ func (l *Locks) lockOnce(ctx context.Context, run *Run, oids []string, use keyUs
 		}
 		longestWait = max(longestWait, link.QueuedAtShard(p.Response))
 		switch {
-		case errors.Is(p.Err, route.ErrInvalidArgument):
-			return nil, fmt.Errorf("%w: two-phase locking needs nodes newer than 1.1.0: %w", link.ErrUpgrade, p.Err)
 		case p.Err != nil && !link.Retryable(p.Err):
 			return nil, link.ClientError(p.Err)
 		case p.Err != nil:

@@ -64,8 +64,10 @@ func ClientError(err error) error {
 	case refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD && refusal.LimitName != "":
 		limit := &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual}
 		return fmt.Errorf("%w: %w", ErrSnapshotTooOld, limit)
-	case refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD: // older servers do not name the limit
+	case refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD:
 		return fmt.Errorf("%w: %w", ErrSnapshotTooOld, err)
+	case refusal.Code == pb.Code_CODE_VERSION:
+		return fmt.Errorf("%w: %s", ErrUpgrade, refusal.Message)
 	case refusal.Code == pb.Code_CODE_LIMIT:
 		return &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual}
 	case refusal.Code == pb.Code_CODE_DENIED:

@@ -7,8 +7,6 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/internal/parts/callopt"
-	"github.com/viewline/viewline/internal/parts/health/counters"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // Mode is a row of the table.
@@ -23,11 +21,6 @@ type Mode struct {
 	Label, Note string
 	// Color is that of the published plots. It must equal the color that a report takes from its palette for this row.
 	Color string
-
-	// MinFormat is the oldest log format in which a shard supports the mode.
-	MinFormat uint32
-	// NodeSupports, if set, detects the nodes of earlier releases that would silently run another mode.
-	NodeSupports func(counters.Shard) bool
 
 	// Published includes the mode in the published measurement of contention, whose stored results must then have it.
 	Published bool
@@ -48,16 +41,14 @@ func All() []Mode {
 	}, {
 		Name: "queues", Clerk: callopt.ModeQueues, Hint: "adds wait queues",
 		Label: "queues", Color: "#7a5fd0",
-		Note:         "With queues, the transactions on a hot key take turns.",
-		NodeSupports: func(s counters.Shard) bool { return s.CanForbidDependencies },
-		Published:    true,
+		Note:      "With queues, the transactions on a hot key take turns.",
+		Published: true,
 	}, {
 		Name: Default, Clerk: callopt.ModeDependencies, Hint: "adds commit dependencies",
 		Label: "dependencies", Color: "#009e73",
 		Note: "With dependencies, the default mode, transactions are optimistic, " +
 			"but take turns on a hot key instead of aborting each other. " +
 			"One that spans shards can prepare before its predecessor is decided.",
-		MinFormat: history.FormatDependencies,
 		Published: true,
 	}, {
 		Name: "no-wait", Clerk: callopt.ModeNoWait,

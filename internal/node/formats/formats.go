@@ -108,9 +108,6 @@ func (f *Upgrader) confirm(format uint32) error {
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, err)
 	}
-	if shard, is := f.options.Server.(*shardserver.Server); is && f.MovesEnabled() {
-		shard.RequireShares()
-	}
 	return nil
 }
 

@@ -143,8 +143,6 @@ func shardMetrics() []metric {
 	oldest := secondsGauge("oldest_prepared_seconds", "oldest_prepared_milliseconds", "Age of the oldest prepared, undecided transaction; 0 if there is none.")
 	return append([]metric{
 		gauge("slots", "slots", "Slots that the shard serves, of 1,024."),
-		gauge("old_client_scan_timestamp_seconds", "old_client_scan_time_seconds",
-			"When a client last scanned or watched that could not do so after `viewline upgrade --moves`. Absent if none has since the start."),
 		gauge("prepared_txns", "prepared", "Prepared, undecided transactions."),
 		oldest,
 		gauge("txns_in_flight", "in_flight", "Operations that passed validation and are not yet applied."),

@@ -169,11 +169,7 @@ func responseBytes(response *pb.Response) int {
 	case *pb.Response_Snapshot:
 		return fields + valuesBytes(body.Snapshot.GetValues())
 	case *pb.Response_Scan:
-		size := fields + len(body.Scan.GetNext()) + len(body.Scan.GetPacked()) + valuesBytes(body.Scan.GetValues())
-		for _, oid := range body.Scan.GetOids() {
-			size += len(oid) + 8
-		}
-		return size
+		return fields + len(body.Scan.GetNext()) + len(body.Scan.GetPacked())
 	case *pb.Response_Watch:
 		size := fields
 		for _, change := range body.Watch.GetChanges() {

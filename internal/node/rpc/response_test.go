@@ -55,9 +55,8 @@ func drawResponse(t *rapid.T) *pb.Response {
 		return &pb.Response{Body: &pb.Response_WhoServes{WhoServes: &pb.WhoServesResponse{Shards: []uint32{small.Draw(t, "shard")}}}}
 	case 7:
 		return &pb.Response{Body: &pb.Response_Scan{Scan: &pb.ScanResponse{
-			Oids: rapid.SliceOfN(bytes, 0, 20).Draw(t, "oids"), More: true, Next: bytes.Draw(t, "next"),
+			More: true, Next: bytes.Draw(t, "next"),
 			Packed: make([]byte, rapid.IntRange(0, 2000).Draw(t, "packed")),
-			Values: []*pb.Value{{Present: true, Value: bytes.Draw(t, "value"), Version: number.Draw(t, "version")}},
 		}}}
 	case 8:
 		return &pb.Response{Body: &pb.Response_Watch{Watch: &pb.WatchResponse{Mark: number.Draw(t, "mark"), Changes: []*pb.Change{

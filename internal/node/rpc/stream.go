@@ -274,6 +274,7 @@ func (s *clientStream) newFrame(items []*pb.Response) *pb.SessionResponse {
 // handshake sends the server's first frame, and rejects a client with another protocol version or cluster id.
 func (s *clientStream) handshake(first *pb.SessionRequest, sendsReceipts bool) error {
 	greeting := &pb.SessionResponse{Version: StreamVersion, Cluster: s.node.options.Cluster[:], WatchesMax: streamWatchesMax}
+	greeting.ShardFormat = wire.FormatServed
 	if sendsReceipts {
 		greeting.FramesReceived = 1
 	}

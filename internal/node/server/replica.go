@@ -336,7 +336,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 	tuning := &r.options.Tuning
 	serving, err := shardserver.New(shardserver.Options{
 		Shard: txn.ShardID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), AddressOf: r.addresses.lookup, Router: r.node.router, Logger: r.options.Logger,
-		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(r.node.memory.Budget()), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
+		MemoryMax: r.memoryMax(r.node.memory.Budget()), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 		Disk: disk, MovesEnabled: r.directory.MovesEnabled(), ObserveQueueWait: r.node.latencies.ObserveQueueWait,
 		PageBytesMax: r.options.test.pageBytes, Backlog: &r.backlog, MayRest: r.mayRest,

@@ -3,12 +3,12 @@ package wire
 // formatMoves is history.FormatMoves.
 const formatMoves = 7
 
-// FormatLargeTxns is history.FormatLargeTxns, for clients.
-const FormatLargeTxns = 10
+// FormatServed is history.FormatNewest, for clients.
+const FormatServed = 10
 
-// ShardFormat returns a shard's format for the fields that older releases read. They take any format from 7 on to mean
-// that moves are enabled: their `upgrade --moves` would skip the shard, and their primaries would accept a new member
-// that still serves older clients.
+// ShardFormat returns a shard's format for the fields in which any format from 7 on means that moves are enabled.
+//
+// For 1.4.0: its nodes and commands read the state of moves there.
 func ShardFormat(actual uint32, movesEnabled bool) uint32 {
 	if movesEnabled {
 		return actual
@@ -16,7 +16,7 @@ func ShardFormat(actual uint32, movesEnabled bool) uint32 {
 	return min(actual, formatMoves-1)
 }
 
-// ParseFormat is the inverse of ShardFormat. Older releases and the coordinator send no actual format.
+// ParseFormat is the inverse of ShardFormat. The coordinator sends no actual format.
 func ParseFormat(reported, actual uint32) (format uint32, movesEnabled bool) {
 	return max(reported, actual), reported >= formatMoves
 }

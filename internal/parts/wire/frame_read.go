@@ -15,11 +15,12 @@ import (
 
 // The field numbers of SessionRequest and SessionResponse.
 const (
-	frameVersion    protowire.Number = 1
-	frameCluster    protowire.Number = 2
-	frameItems      protowire.Number = 3
-	frameWatchesMax protowire.Number = 4
-	frameReceived   protowire.Number = 5
+	frameVersion     protowire.Number = 1
+	frameCluster     protowire.Number = 2
+	frameItems       protowire.Number = 3
+	frameWatchesMax  protowire.Number = 4
+	frameReceived    protowire.Number = 5
+	frameShardFormat protowire.Number = 6
 )
 
 // The field numbers of Request and of its common bodies.
@@ -134,6 +135,7 @@ func Unmarshal(data []byte, frame any) error {
 		frame.Responses, err = readItems(&fields, readResponse)
 		frame.WatchesMax = fields.Number32(frameWatchesMax)
 		frame.FramesReceived = fields.Number(frameReceived)
+		frame.ShardFormat = fields.Number32(frameShardFormat)
 	}
 	if err != nil || fields.Complete() {
 		return err

@@ -57,7 +57,7 @@ func responseFrame() *pb.SessionResponse {
 		{Id: 9, Body: &pb.Response_Bound{Bound: &pb.BoundResponse{Bound: 5}}},
 		{Id: 10, Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: read.GetValues(), Timestamp: 1}}},
 		{Id: 11, Body: &pb.Response_Scan{Scan: &pb.ScanResponse{
-			Oids: OIDs([]string{"a", "bc"}), Values: read.GetValues(), More: true, Next: []byte("d"), Format: 1,
+			More: true, Next: []byte("d"), Format: 1,
 			Packed: []byte("page"),
 		}}},
 	}}

@@ -26,8 +26,6 @@ const (
 	scanShare        protowire.Number = 11
 	scanPacked       protowire.Number = 12
 
-	pageOIDs   protowire.Number = 1
-	pageValues protowire.Number = 2
 	pageMore   protowire.Number = 3
 	pageNext   protowire.Number = 4
 	pageFormat protowire.Number = 5
@@ -75,21 +73,12 @@ func (w *writer) page(page *pb.ScanResponse) {
 	w.number(pageFormat, uint64(page.GetFormat()))
 	w.bytes(pageNext, page.GetNext())
 	w.number(pageMore, protowire.EncodeBool(page.GetMore()))
-	w.readValues(pageValues, page.GetValues())
-	w.values(pageOIDs, page.GetOids())
 	w.header(responseScan, end)
 }
 
 // readPage decodes a ScanResponse. The result does not alias the input.
 func readPage(body *Fields) *pb.Response_Scan {
 	field, page := allocPair[pb.Response_Scan, pb.ScanResponse]()
-	page.Oids = body.each(pageOIDs)
-	keys := bytes.Join(page.GetOids(), nil) // one copy for all
-	for i, oid := range page.GetOids() {
-		page.Oids[i] = keys[:len(oid):len(oid)]
-		keys = keys[len(oid):]
-	}
-	page.Values = readValues(body, pageValues, nil)
 	page.More = body.boolean(pageMore)
 	page.Next = bytes.Clone(body.Bytes(pageNext))
 	page.Format = body.Number32(pageFormat)

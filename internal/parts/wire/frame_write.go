@@ -82,6 +82,7 @@ func (w *writer) frame(frame any) {
 		w.number(frameVersion, uint64(frame.GetVersion()))
 	case *pb.SessionResponse:
 		w.unknown(frame)
+		w.number(frameShardFormat, uint64(frame.GetShardFormat()))
 		w.number(frameReceived, frame.GetFramesReceived())
 		w.number(frameWatchesMax, uint64(frame.GetWatchesMax()))
 		responses := frame.GetResponses()

@@ -92,8 +92,11 @@ type SessionResponse struct {
 	// A receipt: the server has this many of the stream's frames, and the next one is arriving slowly. 0: no receipt.
 	// In the first frame, 1 means that the server sends receipts.
 	FramesReceived uint64 `protobuf:"varint,5,opt,name=frames_received,json=framesReceived,proto3" json:"frames_received,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// In the first frame: the only log format in which the node serves shards. Releases up to 1.4.0 send none, and may
+	// serve older formats.
+	ShardFormat   uint32 `protobuf:"varint,6,opt,name=shard_format,json=shardFormat,proto3" json:"shard_format,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionResponse) Reset() {
@@ -161,12 +164,19 @@ func (x *SessionResponse) GetFramesReceived() uint64 {
 	return 0
 }
 
+func (x *SessionResponse) GetShardFormat() uint32 {
+	if x != nil {
+		return x.ShardFormat
+	}
+	return 0
+}
+
 type Request struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Id              uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                                  // unique among the stream's requests in flight
 	Group           uint32                 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`                                            // 0: the coordinator
 	RemainingMillis uint32                 `protobuf:"varint,3,opt,name=remaining_millis,json=remainingMillis,proto3" json:"remaining_millis,omitempty"` // how much longer the caller will wait; 0: no limit
-	// The next four fields and run_flags belong to a request with a claim. Older servers ignore them.
+	// The next four fields and run_flags belong to a request with a claim.
 	//
 	// When the transaction began, as a timestamp. It is the same for all requests of the transaction, and orders the wait
 	// queues of all shards. A shard ignores one that is more than 30 s from the present. 0: none.
@@ -1307,14 +1317,15 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x0eSessionRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x120\n" +
-	"\brequests\x18\x03 \x03(\v2\x14.viewline.v1.RequestR\brequests\"\xc4\x01\n" +
+	"\brequests\x18\x03 \x03(\v2\x14.viewline.v1.RequestR\brequests\"\xe7\x01\n" +
 	"\x0fSessionResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
 	"watchesMax\x12'\n" +
-	"\x0fframes_received\x18\x05 \x01(\x04R\x0eframesReceived\"\xf4\x11\n" +
+	"\x0fframes_received\x18\x05 \x01(\x04R\x0eframesReceived\x12!\n" +
+	"\fshard_format\x18\x06 \x01(\rR\vshardFormat\"\xf4\x11\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +

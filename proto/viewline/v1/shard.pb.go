@@ -195,17 +195,16 @@ type ReadRequest struct {
 	// in the log, and is rejected if they do not commit. With Request.priority, the read also returns the writes of undecided
 	// transactions, reserves the keys that are contended, and waits for older transactions that have reserved them.
 	Claim uint64 `protobuf:"varint,3,opt,name=claim,proto3" json:"claim,omitempty"`
-	// With a claim: the transaction intends to write the keys, so the shard reserves all of them for writing. Older
-	// servers ignore it.
+	// With a claim: the transaction intends to write the keys, so the shard reserves all of them for writing.
 	WriteIntent bool `protobuf:"varint,4,opt,name=write_intent,json=writeIntent,proto3" json:"write_intent,omitempty"`
-	// With a claim: bit i%8 of byte i/8 is set if the transaction expects to write oids[i]. If the field is empty, or the
-	// server is older, the shard guesses.
+	// With a claim: bit i%8 of byte i/8 is set if the transaction expects to write oids[i]. If the field is empty, the
+	// shard guesses.
 	ExpectedWrites []byte `protobuf:"bytes,5,opt,name=expected_writes,json=expectedWrites,proto3" json:"expected_writes,omitempty"`
 	// With a claim: the same kind of bitmap, for keys that the transaction only reads. It overrides write_intent and
-	// expected_writes for them. Older servers ignore it.
+	// expected_writes for them.
 	ReadOnly []byte `protobuf:"bytes,6,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	// With a claim: the shard should read a new snapshot when the turn comes, instead of the newest values. It may
-	// decline, as releases up to 1.3.0 do.
+	// decline.
 	Snapshot bool `protobuf:"varint,7,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	// With `snapshot`: more keys of the shard, whose fingerprints in that snapshot are wanted. They are not reserved.
 	Compared      [][]byte `protobuf:"bytes,8,rep,name=compared,proto3" json:"compared,omitempty"`
@@ -305,7 +304,7 @@ type Value struct {
 	Value   []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	Version uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // the version that was read; for an absent key, the tombstone's or 0
 	// The fingerprint of the writes that produced the value: the sum, modulo 2^64, of a hash of the timestamp of the
-	// newest put, if any, and of each later atomic operation. 0 if the key is absent. Older servers send none.
+	// newest put, if any, and of each later atomic operation. 0 if the key is absent.
 	Print         *uint64 `protobuf:"fixed64,4,opt,name=print,proto3,oneof" json:"print,omitempty"`
 	Expires       uint64  `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"` // the expiry timestamp; 0: none
 	unknownFields protoimpl.UnknownFields
@@ -464,7 +463,6 @@ type SnapshotRequest struct {
 	Estimated bool `protobuf:"varint,4,opt,name=estimated,proto3" json:"estimated,omitempty"`
 	// Instead of `timestamp`: the primary fetches one after the request has arrived. If it cannot, the response is empty.
 	// If the read stays blocked, the response has only the timestamp, for the retry.
-	// Releases up to 1.2.0 respond with CODE_INVALID_ARGUMENT.
 	Current       bool `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -587,7 +585,7 @@ func (x *SnapshotResponse) GetTimestamp() uint64 {
 	return 0
 }
 
-// ScanRequest reads one page of a key range, in byte order. It requires log format 4 or later.
+// ScanRequest reads one page of a key range, in byte order.
 type ScanRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                  // the snapshot; 0: the newest state, for an update transaction, which is validated later
@@ -597,14 +595,14 @@ type ScanRequest struct {
 	NamesOnly bool                   `protobuf:"varint,5,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"` // without the values
 	Limit     uint32                 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`                          // the maximum number of keys; 0: only the page size limits it
 	Anywhere  bool                   `protobuf:"varint,7,opt,name=anywhere,proto3" json:"anywhere,omitempty"`                    // as in SnapshotRequest
-	// Values whose version is at or below this timestamp are omitted. Older servers send all values.
+	// Values whose version is at or below this timestamp are omitted.
 	ChangedSince uint64 `protobuf:"varint,8,opt,name=changed_since,json=changedSince,proto3" json:"changed_since,omitempty"`
 	Estimated    bool   `protobuf:"varint,9,opt,name=estimated,proto3" json:"estimated,omitempty"` // as in SnapshotRequest
 	Claim        uint64 `protobuf:"varint,10,opt,name=claim,proto3" json:"claim,omitempty"`        // without a timestamp: as in ReadRequest
 	// The fingerprint of the slots that the client expects the shard to serve; see docs/internals/FORMATS.md. If the shard serves
-	// others, the error is CODE_WRONG_SHARD. Older clients send none, and get CODE_VERSION once slots can move.
+	// others, the error is CODE_WRONG_SHARD. Without one, it is CODE_VERSION.
 	Share         uint64 `protobuf:"fixed64,11,opt,name=share,proto3" json:"share,omitempty"`
-	Packed        bool   `protobuf:"varint,12,opt,name=packed,proto3" json:"packed,omitempty"` // the client can read ScanResponse.packed; releases up to 1.3.0 ignore this
+	Packed        bool   `protobuf:"varint,12,opt,name=packed,proto3" json:"packed,omitempty"` // must be set; clients up to release 1.3.0 cannot read ScanResponse.packed, and get CODE_VERSION
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -725,15 +723,13 @@ func (x *ScanRequest) GetPacked() bool {
 
 // ScanResponse covers the range from its beginning to `next`, or in reverse from its end back to `next`.
 type ScanResponse struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Oids   [][]byte               `protobuf:"bytes,1,rep,name=oids,proto3" json:"oids,omitempty"`
-	Values []*Value               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"` // in the order of oids; empty with names_only
-	More   bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`    // the page ends before the range does
-	Next   []byte                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`     // the `from` of the next page, or in reverse its `to`
-	// The shard's log format. Releases up to 1.2.0 send none. A probe for it needs no share, if it asks for the name of
+	state protoimpl.MessageState `protogen:"open.v1"`
+	More  bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"` // the page ends before the range does
+	Next  []byte                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`  // the `from` of the next page, or in reverse its `to`
+	// For 1.4.0: the shard's log format. A probe for it needs neither `share` nor `packed`, if it asks for the name of
 	// one key, with limit 1 and without a timestamp.
 	Format uint32 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`
-	// Replaces oids and values if the request allows it and the page has keys; see docs/internals/FORMATS.md.
+	// The keys and values, if the page has any; see docs/internals/FORMATS.md.
 	Packed        []byte `protobuf:"bytes,6,opt,name=packed,proto3" json:"packed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -767,20 +763,6 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
 	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{6}
-}
-
-func (x *ScanResponse) GetOids() [][]byte {
-	if x != nil {
-		return x.Oids
-	}
-	return nil
-}
-
-func (x *ScanResponse) GetValues() []*Value {
-	if x != nil {
-		return x.Values
-	}
-	return nil
 }
 
 func (x *ScanResponse) GetMore() bool {
@@ -821,7 +803,7 @@ type WatchRequest struct {
 	// Another shard has changes up to this timestamp, which the clerk cannot deliver until this shard has resolved it. 0:
 	// none.
 	Reach uint64 `protobuf:"varint,4,opt,name=reach,proto3" json:"reach,omitempty"`
-	// The response may end among the changes of one timestamp. Older servers ignore this and `last`.
+	// The response may end among the changes of one timestamp.
 	Split bool `protobuf:"varint,5,opt,name=split,proto3" json:"split,omitempty"`
 	// The last change received, without its value, if it is above `after`. The response resumes after it.
 	Last          *Change `protobuf:"bytes,6,opt,name=last,proto3" json:"last,omitempty"`
@@ -914,7 +896,7 @@ func (x *WatchRequest) GetShare() uint64 {
 type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Mark  uint64                 `protobuf:"varint,1,opt,name=mark,proto3" json:"mark,omitempty"`
-	// Ascending by timestamp; within one, expiries before writes, each by oid. Older servers sort by timestamp and oid only.
+	// Ascending by timestamp; within one, expiries before writes, each by oid.
 	// With `split`, they may be the first changes of the timestamp mark + 1, of which more follow.
 	Changes       []*Change `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
 	Undecided     *Attempt  `protobuf:"bytes,3,opt,name=undecided,proto3" json:"undecided,omitempty"` // the undecided writer in the ranges that holds back the resolved timestamp, if any
@@ -1051,7 +1033,7 @@ func (x *Change) GetExpired() bool {
 }
 
 // TermsRequest asks a primary which terms have resolved a timestamp for the keys that it serves. The terms of all serving
-// shards together change only if writes up to that timestamp may have been lost. It requires log format 9 or later.
+// shards together change only if writes up to that timestamp may have been lost.
 type TermsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
@@ -1332,8 +1314,7 @@ type CommitOnePhaseRequest struct {
 	// The timestamp was issued before the caller asked to commit. The shard rejects the attempt if another transaction
 	// writes one of its keys with a later timestamp. Not logged.
 	Prefetched bool `protobuf:"varint,3,opt,name=prefetched,proto3" json:"prefetched,omitempty"`
-	// The sender never asks for the outcome of this transaction, so the shard need not log it if it has no writes. Older
-	// servers log it.
+	// The sender never asks for the outcome of this transaction, so the shard need not log it if it has no writes.
 	Unlogged      bool `protobuf:"varint,4,opt,name=unlogged,proto3" json:"unlogged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1403,10 +1384,10 @@ type ReserveRequest struct {
 	Claim  uint64                 `protobuf:"varint,1,opt,name=claim,proto3" json:"claim,omitempty"`
 	Action ReserveAction          `protobuf:"varint,2,opt,name=action,proto3,enum=viewline.v1.ReserveAction" json:"action,omitempty"`
 	// A commit is about to get its timestamp, and may need this long to arrive. The shard keeps its threshold far enough
-	// behind, within its own limit. This needs no reservation. Older servers ignore it.
+	// behind, within its own limit. This needs no reservation.
 	TransitMillis uint32 `protobuf:"varint,3,opt,name=transit_millis,json=transitMillis,proto3" json:"transit_millis,omitempty"`
 	// In a wait: the retry expects to write in each of its reserved ranges that contains one of these keys, and takes
-	// turns with others that do. Older servers ignore it.
+	// turns with others that do.
 	RangeWrites   [][]byte `protobuf:"bytes,4,rep,name=range_writes,json=rangeWrites,proto3" json:"range_writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1472,7 +1453,7 @@ func (x *ReserveRequest) GetRangeWrites() [][]byte {
 
 type ReserveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The shard's limit for transit_millis, if the request had that field. Older servers send 0.
+	// The shard's limit for transit_millis, if the request had that field.
 	TransitMillisMax uint32 `protobuf:"varint,1,opt,name=transit_millis_max,json=transitMillisMax,proto3" json:"transit_millis_max,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -4127,14 +4108,12 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x05claim\x18\n" +
 	" \x01(\x04R\x05claim\x12\x14\n" +
 	"\x05share\x18\v \x01(\x06R\x05share\x12\x16\n" +
-	"\x06packed\x18\f \x01(\bR\x06packed\"\xa6\x01\n" +
+	"\x06packed\x18\f \x01(\bR\x06packed\"\x80\x01\n" +
 	"\fScanResponse\x12\x12\n" +
-	"\x04oids\x18\x01 \x03(\fR\x04oids\x12*\n" +
-	"\x06values\x18\x02 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\fR\x04next\x12\x16\n" +
 	"\x06format\x18\x05 \x01(\rR\x06format\x12\x16\n" +
-	"\x06packed\x18\x06 \x01(\fR\x06packed\"\xde\x01\n" +
+	"\x06packed\x18\x06 \x01(\fR\x06packedJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03R\x04oidsR\x06values\"\xde\x01\n" +
 	"\fWatchRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12.\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x16.viewline.v1.NameRangeR\x06ranges\x12\x1d\n" +
@@ -4491,72 +4470,71 @@ var file_viewline_v1_shard_proto_depIdxs = []int32{
 	4,  // 1: viewline.v1.ReadResponse.values:type_name -> viewline.v1.Value
 	4,  // 2: viewline.v1.ReadResponse.compared:type_name -> viewline.v1.Value
 	4,  // 3: viewline.v1.SnapshotResponse.values:type_name -> viewline.v1.Value
-	4,  // 4: viewline.v1.ScanResponse.values:type_name -> viewline.v1.Value
-	51, // 5: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
-	12, // 6: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
-	12, // 7: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
-	52, // 8: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
-	53, // 9: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
-	53, // 10: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
-	1,  // 11: viewline.v1.ReserveRequest.action:type_name -> viewline.v1.ReserveAction
-	52, // 12: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	52, // 13: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
-	52, // 14: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	52, // 15: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
-	54, // 16: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
-	22, // 17: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
-	28, // 18: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
-	53, // 19: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
-	53, // 20: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
-	52, // 21: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
-	52, // 22: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
-	24, // 23: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
-	25, // 24: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
-	38, // 25: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
-	39, // 26: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
-	52, // 27: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
-	31, // 28: viewline.v1.ShardOperation.import_page:type_name -> viewline.v1.ImportOperation
-	32, // 29: viewline.v1.ShardOperation.drop_keys:type_name -> viewline.v1.DropOperation
-	29, // 30: viewline.v1.LeadOperation.reassignment:type_name -> viewline.v1.Reassignment
-	39, // 31: viewline.v1.Reassignment.own:type_name -> viewline.v1.OwnOperation
-	30, // 32: viewline.v1.ImportOperation.from:type_name -> viewline.v1.CopyPosition
-	30, // 33: viewline.v1.ImportOperation.to:type_name -> viewline.v1.CopyPosition
-	45, // 34: viewline.v1.ImportOperation.objects:type_name -> viewline.v1.CheckpointObject
-	15, // 35: viewline.v1.ImportOperation.lineage:type_name -> viewline.v1.TermSpan
-	2,  // 36: viewline.v1.MoveRequest.step:type_name -> viewline.v1.MoveStep
-	39, // 37: viewline.v1.MoveRequest.own:type_name -> viewline.v1.OwnOperation
-	30, // 38: viewline.v1.MoveRequest.from:type_name -> viewline.v1.CopyPosition
-	31, // 39: viewline.v1.MoveResponse.page:type_name -> viewline.v1.ImportOperation
-	30, // 40: viewline.v1.MoveResponse.position:type_name -> viewline.v1.CopyPosition
-	55, // 41: viewline.v1.SampleRequest.placement:type_name -> viewline.v1.Placement
-	37, // 42: viewline.v1.SampleResponse.runs:type_name -> viewline.v1.KeyRun
-	55, // 43: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
-	56, // 44: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
-	40, // 45: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
-	42, // 46: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
-	45, // 47: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
-	46, // 48: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
-	47, // 49: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
-	48, // 50: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
-	50, // 51: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
-	49, // 52: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
-	49, // 53: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
-	55, // 54: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
-	43, // 55: viewline.v1.CheckpointHeader.move:type_name -> viewline.v1.CheckpointMove
-	15, // 56: viewline.v1.CheckpointHeader.lineage:type_name -> viewline.v1.TermSpan
-	15, // 57: viewline.v1.CheckpointHeader.copy_lineage:type_name -> viewline.v1.TermSpan
-	30, // 58: viewline.v1.CheckpointMove.position:type_name -> viewline.v1.CopyPosition
-	57, // 59: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
-	44, // 60: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
-	53, // 61: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
-	52, // 62: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
-	58, // 63: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
-	59, // 64: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
-	65, // [65:65] is the sub-list for method output_type
-	65, // [65:65] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	51, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
+	12, // 5: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
+	12, // 6: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
+	52, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
+	53, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
+	53, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
+	1,  // 10: viewline.v1.ReserveRequest.action:type_name -> viewline.v1.ReserveAction
+	52, // 11: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	52, // 12: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
+	52, // 13: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	52, // 14: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
+	54, // 15: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
+	22, // 16: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
+	28, // 17: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
+	53, // 18: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
+	53, // 19: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
+	52, // 20: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
+	52, // 21: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
+	24, // 22: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
+	25, // 23: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
+	38, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
+	39, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
+	52, // 26: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
+	31, // 27: viewline.v1.ShardOperation.import_page:type_name -> viewline.v1.ImportOperation
+	32, // 28: viewline.v1.ShardOperation.drop_keys:type_name -> viewline.v1.DropOperation
+	29, // 29: viewline.v1.LeadOperation.reassignment:type_name -> viewline.v1.Reassignment
+	39, // 30: viewline.v1.Reassignment.own:type_name -> viewline.v1.OwnOperation
+	30, // 31: viewline.v1.ImportOperation.from:type_name -> viewline.v1.CopyPosition
+	30, // 32: viewline.v1.ImportOperation.to:type_name -> viewline.v1.CopyPosition
+	45, // 33: viewline.v1.ImportOperation.objects:type_name -> viewline.v1.CheckpointObject
+	15, // 34: viewline.v1.ImportOperation.lineage:type_name -> viewline.v1.TermSpan
+	2,  // 35: viewline.v1.MoveRequest.step:type_name -> viewline.v1.MoveStep
+	39, // 36: viewline.v1.MoveRequest.own:type_name -> viewline.v1.OwnOperation
+	30, // 37: viewline.v1.MoveRequest.from:type_name -> viewline.v1.CopyPosition
+	31, // 38: viewline.v1.MoveResponse.page:type_name -> viewline.v1.ImportOperation
+	30, // 39: viewline.v1.MoveResponse.position:type_name -> viewline.v1.CopyPosition
+	55, // 40: viewline.v1.SampleRequest.placement:type_name -> viewline.v1.Placement
+	37, // 41: viewline.v1.SampleResponse.runs:type_name -> viewline.v1.KeyRun
+	55, // 42: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
+	56, // 43: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
+	40, // 44: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
+	42, // 45: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
+	45, // 46: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
+	46, // 47: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
+	47, // 48: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
+	48, // 49: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
+	50, // 50: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
+	49, // 51: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
+	49, // 52: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
+	55, // 53: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
+	43, // 54: viewline.v1.CheckpointHeader.move:type_name -> viewline.v1.CheckpointMove
+	15, // 55: viewline.v1.CheckpointHeader.lineage:type_name -> viewline.v1.TermSpan
+	15, // 56: viewline.v1.CheckpointHeader.copy_lineage:type_name -> viewline.v1.TermSpan
+	30, // 57: viewline.v1.CheckpointMove.position:type_name -> viewline.v1.CopyPosition
+	57, // 58: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
+	44, // 59: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
+	53, // 60: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
+	52, // 61: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
+	58, // 62: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
+	59, // 63: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_shard_proto_init() }

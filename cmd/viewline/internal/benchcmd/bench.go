@@ -282,9 +282,6 @@ func (a *app) cleanupHint(options bench.Options) string {
 func (a *app) benchTarget(ctx context.Context, f *benchFlags, given func(flag string) bool) (target bench.Target, end func() error, err error) {
 	if a.CoordinatorsExplicit {
 		existing, err := a.connectExisting(ctx)
-		if err == nil && given("concurrency") {
-			err = existing.checkMode(f.Concurrency)
-		}
 		if err != nil {
 			return bench.Target{}, nil, err
 		}

@@ -28,13 +28,6 @@ func TestBriefOutput(t *testing.T) {
 		`\nThe cluster made 1000 commits/s; the largest part of the latency was "queues" \(70 %\).\n$`, text.String())
 }
 
-func TestAnOldClusterRefusesModesThatItLacks(t *testing.T) {
-	old := existingCluster{replicas: []operator.Replica{{Group: 1, Serving: true, Format: 4}}}
-	require.NoError(t, old.checkMode(bench.OCC))
-	require.ErrorIs(t, old.checkMode(bench.Queues), clerk.ErrUpgrade)
-	require.ErrorIs(t, old.checkMode(bench.Dependencies), clerk.ErrUpgrade)
-}
-
 func TestCallsAndRatesThatWereNotReached(t *testing.T) {
 	for want, result := range map[string]bench.Result{
 		`(?s)DROPPED\n200 +50 +25.00 % +50.00 % +20.00 % +5.00 % +0.00 %\n\n` +

@@ -69,7 +69,7 @@ func (a *app) connectShared(cmd *cobra.Command, s *singleRun, name string) (targ
 			return target, err
 		}
 		existing.target.Name = existing.String()
-		return existing.target, existing.checkMode(s.Concurrency)
+		return existing.target, nil
 	}
 	ctx, cancel := a.WithTimeout(cmd.Context())
 	defer cancel()

@@ -9,11 +9,8 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/admin/operator"
-	"github.com/viewline/viewline/internal/measure/benchmode"
-	"github.com/viewline/viewline/internal/parts/health/counters"
 )
 
 // temporaryFlags configure a temporary cluster.
@@ -61,22 +58,6 @@ func (a *app) noteIgnoredFlags(given func(flag string) bool, hashTags bool) {
 			fmt.Fprintf(a.Err, "--%s is ignored: it applies only to a temporary cluster\n", flag)
 		}
 	}
-}
-
-// checkMode refuses a concurrency mode that a shard would silently replace with another.
-func (c *existingCluster) checkMode(mode bench.Concurrency) error {
-	row, _ := benchmode.Find(string(mode))
-	for _, r := range c.replicas {
-		switch {
-		case r.Group == 0 || r.Witness || r.Error != "":
-		case row.NodeSupports != nil && !row.NodeSupports(counters.OfShard(r.Counters)):
-			return fmt.Errorf("%w: --concurrency %s needs a newer release on node %s", clerk.ErrUpgrade, mode, r.Address)
-		case r.Serving && r.Format < row.MinFormat:
-			return fmt.Errorf("%w: --concurrency %s needs log format %d, but shard %d has %d",
-				clerk.ErrUpgrade, mode, row.MinFormat, r.Group, r.Format)
-		}
-	}
-	return nil
 }
 
 // String describes what must stay the same for runs to be comparable.

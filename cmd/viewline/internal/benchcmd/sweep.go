@@ -389,10 +389,7 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 	if f.existing == nil {
 		return sweep.Setting{Cluster: s.cluster, Load: s.WithDefaults()}, nil
 	}
-	if s.flags.Changed("concurrency") {
-		err = f.existing.checkMode(s.Concurrency)
-	}
-	return sweep.Setting{Load: s.WithDefaults()}, err
+	return sweep.Setting{Load: s.WithDefaults()}, nil
 }
 
 // measuredVersion identifies the binary by version and content hash, because development builds share a version.

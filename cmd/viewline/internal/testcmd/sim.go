@@ -283,7 +283,7 @@ object1:run7 is the value that run 7 wrote. The exit code is 8 if a guarantee is
 	flags.Uint64Var(&f.start, "start", 1, "first seed")
 	flags.Uint64Var(&f.seed, "seed", 0, "run only this seed")
 	flags.BoolVar(&f.trace, "trace", false, "with --seed: print the events (to standard error with -o json)")
-	flags.StringVar(&f.profile, "profile", "", "use this fault profile, such as failovers or oldFormats (default: chosen by the seed)")
+	flags.StringVar(&f.profile, "profile", "", "use this fault profile, such as failovers or spills (default: chosen by the seed)")
 	cli.CommandLineOnly(flags, "profile", "seed")
 	return command
 }

@@ -73,8 +73,6 @@ type Shard struct {
 	QueueWaitTime            time.Duration
 	// CallsRefused counts the calls that could not finish before their deadlines, as their clerks have reported.
 	CallsRefused uint64
-	// CanForbidDependencies is set if the release knows PrepareTxnRequest.no_dependencies.
-	CanForbidDependencies bool
 	// TermsServed counts the terms in which this process was the primary.
 	TermsServed uint64
 }
@@ -95,7 +93,6 @@ func OfShard(values map[string]uint64) Shard {
 	if _, reported := values["disk_spare_bytes"]; !reported {
 		spare, writable = math.MaxInt64, math.MaxInt64
 	}
-	_, canForbidDependencies := values["queued_milliseconds"] // both came in the same release
 	logicalBytes, hasLogicalBytes := values["logical_bytes"]
 	extraRoom, hasExtraHistory := values["extra_history_room_bytes"]
 	return Shard{
@@ -143,9 +140,8 @@ func OfShard(values map[string]uint64) Shard {
 		DiskSpareBytes: spare, DiskWritableBytes: writable,
 
 		QueueWaiters: values["queue_waiters"], QueueWaits: values["queue_waits"],
-		QueueWaitTime:         time.Duration(values["queue_wait_microseconds"]) * time.Microsecond,
-		CallsRefused:          values["calls_refused"],
-		CanForbidDependencies: canForbidDependencies,
+		QueueWaitTime: time.Duration(values["queue_wait_microseconds"]) * time.Microsecond,
+		CallsRefused:  values["calls_refused"],
 	}
 }
 

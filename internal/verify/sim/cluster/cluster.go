@@ -17,7 +17,6 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // A seed that exceeds these limits is considered stuck.
@@ -165,11 +164,6 @@ func (c *cluster) build() {
 	if c.operating = p.Fleet.Founders > 0; c.operating {
 		c.operator.Go(c.operate)
 	}
-	for _, g := range c.groups[1:] {
-		if p.Upgrade > 0 {
-			c.operator.AfterFunc(p.Upgrade, func() { c.upgrade(g) })
-		}
-	}
 }
 
 // addGroup adds a group with its first replicas, and returns it as in the map.
@@ -224,30 +218,6 @@ func (c *cluster) place(ids []uint32) {
 		c.layout.Technique, c.layout.Placement = pb.Technique_TECHNIQUE_NAMES, wire.Placement(&c.plan)
 		c.covered[EventByRange]++
 	}
-}
-
-// upgrade upgrades a shard's log to the newest format, and retries until that succeeds.
-func (c *cluster) upgrade(g *group) {
-	done := false
-	var try func()
-	try = func() {
-		if done {
-			return
-		}
-		if n := g.primary(); n != nil && n.shard != nil {
-			shard, view := n.shard, n.replica.Status().View
-			n.machine.Process().AfterFunc(0, func() {
-				shard.Upgrade(view, history.FormatNewest, func(err error) {
-					if err == nil && !done {
-						done = true
-						c.covered[EventUpgrade]++
-					}
-				})
-			})
-		}
-		c.operator.AfterFunc(50*time.Millisecond, try)
-	}
-	try()
 }
 
 func (c *cluster) machine(name string) *virtual.Machine {

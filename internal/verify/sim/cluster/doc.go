@@ -17,9 +17,6 @@
 // In some seeds, goroutines share transactions and snapshots (shared.go). In some, updates append stamped entries to a
 // log, whose follower must receive each of them once and in order (stamps.go).
 //
-// The logs have the formats of a new cluster. Only the profiles oldFormats, format1 and format1LateRequests use earlier
-// ones.
-//
 // Some seeds also have raw clients (rawclient.go), a second implementation of the client protocol. They cache reads,
 // fetch timestamps at other times than a clerk, or use a timestamp twice. The shards must reject any such transaction
 // that would break serializability.

@@ -23,6 +23,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/history"
 )
 
 // group is a shard, or the coordinator.
@@ -168,7 +169,7 @@ func (n *node) run(p *virtual.Process) error {
 func (n *node) runCoordinator(p *virtual.Process) error {
 	options := coordinator.Options{Cluster: clusterID(), Layout: n.cluster.layout, Env: p, Trace: n.probe}
 	n.cluster.params.Omit.Apply(&options)
-	options.Format = min(n.cluster.params.Format, state.FormatRoster)
+	options.Format = state.FormatRoster
 	if n.cluster.params.MoveEvery > 0 {
 		options.Format, options.CallShard, options.MovePartBytes = state.FormatMoves, n.shardCaller(p), n.cluster.params.MovePartBytes
 	}
@@ -205,8 +206,8 @@ func (n *node) runShard(p *virtual.Process) error {
 	params := &n.cluster.params
 	s, err := shardserver.New(omit.In(params.Omit, shardserver.Options{
 		Shard: txn.ShardID(n.group.id), Replica: replication.ReplicaID(n.id), Router: shardserver.OverRoute(router),
-		Env:    shardEnv{Process: p, termIDs: &n.cluster.termIDs},
-		Format: params.Format, MovesEnabled: params.MoveEvery > 0, Trace: n.probe, Disk: n.spillDisk(p),
+		Env:          shardEnv{Process: p, termIDs: &n.cluster.termIDs},
+		MovesEnabled: params.MoveEvery > 0, Trace: n.probe, Disk: n.spillDisk(p),
 		AddressOf:  n.addressOf,
 		InDoubtAge: params.InDoubtAge, RedriveAge: params.RedriveAge,
 		ThresholdLag: params.Threshold, VersionHorizonLag: params.Versions, RecordHorizonLag: params.Records,
@@ -237,9 +238,9 @@ func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler rpc.Handle
 	n.hosted.Settled = func() bool { return true } // as with VR
 	n.hosted.StreamHandler, _ = handler.(rpc.StreamHandler)
 	if n.host != nil {
-		format := n.cluster.params.Format
+		format := uint32(history.FormatNewest)
 		if n.group.id == 0 {
-			format = min(format, state.FormatNewest)
+			format = state.FormatNewest
 		}
 		n.hosted.Formats = fixedFormat{replica, format}
 		n.hosted.Handover, _ = handler.(rpc.HandoverPreparer)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/verify/sim/virtual"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // Params are the workload and the fault profile of one seed. Rates are per thousand.
@@ -70,13 +69,9 @@ type Params struct {
 	// DamagedFile is the rate of restarts of a group's first replica that find a file of its checkpoint damaged.
 	DamagedFile int
 
-	// Format is the initial format of the shards' logs, and limits the coordinator's. Upgrade is the time at which the
-	// shards are upgraded to the newest format; 0 means never.
-	Format  uint32
-	Upgrade time.Duration
-	// ByRange selects range placement, which the format must support.
+	// ByRange selects range placement.
 	ByRange bool
-	// MoveEvery is the mean interval between changes of the slots, which need history.FormatMoves and two shards; 0 means
+	// MoveEvery is the mean interval between changes of the slots, which need two shards; 0 means
 	// never. CrashInMove is the rate of the steps of a move during which a primary crashes.
 	MoveEvery   time.Duration
 	CrashInMove int
@@ -131,7 +126,7 @@ func DrawBaseParams(seed uint64) Params {
 		Stutter: sometimes(3), ClockOffset: time.Duration(sometimes(3000)) * ms, ClockPPM: int64(sometimes(20_000)),
 		SlowDisk: sometimes(100), CrashInWrite: sometimes(4), FailingWrite: sometimes(2),
 		CheckpointEvery: uint64(r.Between(5, 200)), Leases: r.Below(2) == 0,
-		InDoubtAge: r.Span(50*ms, 300*ms), RedriveAge: r.Span(100*ms, 300*ms), Format: history.FormatNewest,
+		InDoubtAge: r.Span(50*ms, 300*ms), RedriveAge: r.Span(100*ms, 300*ms),
 	}
 	for i := range p.Replicas {
 		p.Replicas[i] = 3

@@ -13,7 +13,6 @@ import (
 	"github.com/viewline/viewline/internal/parts/wire"
 	"github.com/viewline/viewline/internal/verify/sim/virtual"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // The limits of a Script.
@@ -123,7 +122,7 @@ func (s *Script) validate() error {
 func newPlayground(script *Script) *playground {
 	params := Params{
 		Shards: script.Shards, Objects: script.Shards, Replicas: [4]int{1, script.Replicas, script.Replicas, script.Replicas},
-		Network: virtual.Network{LatencyMin: playLatency, LatencyMax: playLatency}, Format: history.FormatNewest, Leases: true,
+		Network: virtual.Network{LatencyMin: playLatency, LatencyMax: playLatency}, Leases: true,
 		CheckpointEvery: 1 << 20, Threshold: playLag, Versions: playLag, Records: playLag,
 	}
 	const seed = 1

@@ -11,7 +11,7 @@ import (
 func namedProfiles() []func(*Params) {
 	return append(rareProfiles(), nil, failovers, laggingReplicas, inDoubt, longPartitions, forgottenOutcomes, rawClients, manyScans, atomicOps,
 		staleReads, recentStaleReads, chains, atomicChains, brokenChains, overflows, expiryInFailover, rawShardAssigned, rawOverdue,
-		briefMoves, movingScans, movingChains, movingHistory, joins, spills, format1, format1LateRequests, oldFormats,
+		briefMoves, movingScans, movingChains, movingHistory, joins, spills,
 		boundedAdds, watchesInDoubt, sharedRuns, stampedFailovers, stampedMoves)
 }
 

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/verify/sim/virtual"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // rareProfiles returns the profiles that share one seed in 64, round-robin. A short batch reaches only the first ones,
@@ -302,35 +301,6 @@ func silentClerks(p *Params) {
 	p.Trouble, p.FaultEvery, p.AwayMax = 25*time.Second, 300*time.Millisecond, 5*time.Second
 	p.Faults = [faultCount]int{faultClerkCut: 10}
 	p.Delays = Delays{Requests: 200, Max: 2 * time.Second}
-}
-
-// format1: the log format of the first release, in which every replica validates.
-func format1(p *Params) {
-	p.Format, p.ByRange, p.Scans, p.Ago, p.Changes, p.Watchers = 1, false, 0, 0, 0, 0
-}
-
-// format1LateRequests: lateRequests in format 1, where a new attempt conflicts with its predecessor.
-func format1LateRequests(p *Params) {
-	lateRequests(p)
-	format1(p)
-}
-
-// oldFormats: any earlier log format, sometimes with another profile. Half of the clusters are upgraded under load.
-func oldFormats(p *Params) {
-	r := virtual.NewRandom(uint64(p.Trouble), 109) // the base parameters differ in each seed
-	others := []func(*Params){failovers, laggingReplicas, inDoubt, lateRequests, forgottenOutcomes, rawClients}
-	if r.Below(4) == 0 {
-		others[r.Below(len(others))](p)
-	}
-	format := uint32(r.Between(1, history.FormatNewest-1))
-	if format == history.FormatMoves {
-		briefMoves(p)
-	}
-	p.Upgrade = time.Duration(r.Below(2)) * r.Span(20*time.Millisecond, p.Trouble)
-	if format < history.FormatScans && p.Upgrade == 0 {
-		format1(p) // no later feature ever becomes available
-	}
-	p.Format, p.ByRange = format, p.ByRange && format >= history.FormatPlan
 }
 
 // The profiles with raw clients.

@@ -1,14 +1,18 @@
 package cluster
 
 import (
+	"cmp"
 	"compress/gzip"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -187,6 +191,73 @@ func TestRecordedLogsReplayToTheirStates(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The next primary begins its term in the newest format, whatever the log has been left with.
+func TestRecordedLogsContinueInTheNewestFormat(t *testing.T) {
+	for format := uint32(1); format <= lastRecordedFormat; format++ {
+		for _, log := range readRecording(t, format) {
+			if log.Group != 0 {
+				t.Run(fmt.Sprint("format", format), func(t *testing.T) { testContinuation(t, &log) })
+			}
+		}
+	}
+}
+
+func testContinuation(t *testing.T, log *recordedLog) {
+	r := newReplayer(t, log).(shardReplayer)
+	for _, entry := range log.Entries {
+		r.apply(entry)
+	}
+	shard, movesEnabled := r.shard, r.shard.MovesEnabled()
+	apply := func(o history.Operation) history.Result { return shard.Apply(shard.Applied()+1, o) }
+	term := history.BeginTerm{Number: shard.Term() + 1, View: shard.TermView() + 1, Format: history.FormatNewest, ID: 1}
+	require.True(t, apply(term).TookEffect) // with the old floor, so that no key expires
+	want, got := log.Final, r.state()
+	want.Format, want.Hash = history.FormatNewest, got.Hash
+	require.Equal(t, want, got, log.Origin)
+	require.Equal(t, movesEnabled, shard.MovesEnabled())
+
+	breaks, prepared := shard.Counters().InvariantBreaks, []txn.Attempt{}
+	snapshot := shard.Snapshot()
+	defer snapshot.Release()
+	require.NoError(t, snapshot.Each(func(record history.Record) error {
+		if p, ok := record.(history.Prepared); ok {
+			prepared = append(prepared, p.Txn.Attempt)
+		}
+		return nil
+	}))
+	slices.SortFunc(prepared, func(a, b txn.Attempt) int { return cmp.Compare(a.TS, b.TS) })
+	for _, attempt := range prepared { // each after those on which it depends
+		require.Equal(t, txn.StatusCommitted, apply(history.CommitTxn{Attempt: attempt}).Verdict.Status, log.Origin)
+	}
+	require.Zero(t, shard.Counters().Prepared)
+	require.Equal(t, breaks, shard.Counters().InvariantBreaks)
+	for _, quoted := range slices.Sorted(maps.Keys(log.Final.Keys)) {
+		key, err := strconv.Unquote(quoted)
+		require.NoError(t, err)
+		if shard.Owns(key) { // during a move, it may not
+			requireAcceptsWrite(t, shard, txn.ShardID(log.Group), key)
+			break
+		}
+	}
+}
+
+// requireAcceptsWrite commits a put with a TTL, which the first formats lack.
+func requireAcceptsWrite(t *testing.T, shard *history.State, id txn.ShardID, key string) {
+	late := shard.Closed() + txn.TimestampAt(uint64(time.Hour.Milliseconds()))
+	shard.Apply(shard.Applied()+1, history.Advance{Lead: shard.Term(), Threshold: late, RecordHorizon: late})
+	primary, err := history.NewPrimary(shard, history.PrimaryOptions{})
+	require.NoError(t, err)
+	require.True(t, primary.StartServing(shard.Term()))
+	put := &txn.Transaction{
+		Attempt:      txn.Attempt{ID: txn.TxnID{Sequence: 1, Home: id}, Number: 1, TS: late + 1},
+		Participants: []txn.ShardID{id}, Writes: []txn.WriteEntry{{OID: key, Kind: txn.Put, Value: []byte("7"), Lasts: 9}},
+	}
+	verdict, admitted := primary.Admit(put, true)
+	require.True(t, admitted, "%+v", verdict)
+	require.Equal(t, txn.StatusCommitted, shard.Apply(shard.Applied()+1, primary.Operation()).Verdict.Status)
+	require.Equal(t, "7", string(shard.Read(key).Value))
 }
 
 // The recordings cannot be made again without the writers of their formats, so none may be lost unnoticed.

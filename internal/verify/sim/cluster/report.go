@@ -70,7 +70,6 @@ const (
 	EventUndated
 	EventUndatedPrepared
 	EventHandover
-	EventUpgrade
 	EventCommitMany
 	EventCheckpoint
 	EventFetch
@@ -110,7 +109,7 @@ func (e Event) String() string {
 		"sum beyond its bounds",
 		"change heard of by a watcher", "watch that was away for too long",
 		"update by a client of another make committed", "object taken from such a client's cache", "committed with a timestamp from its shard", "prepared with a timestamp from its shards", "primary's role handed over",
-		"newest format begun by a shard's log", "commits that share an entry",
+		"commits that share an entry",
 		"checkpoint written", "checkpoint fetched from another replica", "crash while writing", "disk failed",
 		"committed by a later attempt", "committed with a shard that was only read", "object deleted", "attempt fenced before it came",
 		"read waited for a writer", "snapshot too old", "refused: shard full", "refused: wrong shard",

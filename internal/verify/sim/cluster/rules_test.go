@@ -48,12 +48,9 @@ var asPrinted = omit.Of("history.RulePreparedReader", "history.RuleReadTimestamp
 func commonMutants() []mutant {
 	return []mutant{
 		{"history.RuleFloor", failovers, omit.Of("history.RuleFloor")},
-		{"history.RuleAbsent", format1, omit.Of("history.RuleAbsent")},
 		{"history.RuleConflictWithPrepared", nil, omit.Of("history.RuleConflictWithPrepared")},
-		{"history.RuleReplicatedReadTimestamp", format1, omit.Of("history.RuleReplicatedReadTimestamp")},
 		{"history.RuleReadTimestampOfWrites", nil, omit.Of("history.RuleReadTimestampOfWrites")},
 		{"history.RuleKeyReadTimestamp", failovers, omit.Of("history.RuleKeyReadTimestamp")},
-		{"history.RulePreparedReader", format1, omit.Of("history.RulePreparedReader")},
 		{"history.RuleInFlight", nil, omit.Of("history.RuleInFlight")},
 		{"history.RuleTombstone", nil, omit.Of("history.RuleTombstone")},
 		{"history.RuleCloseLater", inDoubt, omit.Of("history.RuleCloseLater")},
@@ -64,7 +61,6 @@ func commonMutants() []mutant {
 		{"history.RuleSealSettled", forgottenOutcomes, omit.Of("history.RuleSealSettled")},
 		{"history.RuleSealUnchanged", nil, omit.Of("history.RuleSealUnchanged")},
 		{"history.RuleReplaceSealed", nil, omit.Of("history.RuleReplaceSealed")},
-		{"history.RuleReadTimestampAtCommit", format1, omit.Of("history.RuleReadTimestampAtCommit")},
 		{"history.RuleReadTimestampAtAdmission", nil, omit.Of("history.RuleReadTimestampAtAdmission")},
 
 		{printedRules, nil, asPrinted},
@@ -141,7 +137,6 @@ func specialMutants() []mutant {
 		// These need delayed requests or long partitions.
 		{"history.RuleRecordedVerdict", lateRequests, omit.Of("history.RuleRecordedVerdict")},
 		{"history.RuleSuperseded", lateRequests, omit.Of("history.RuleSuperseded")},
-		{"history.RuleRemoveOlderAttempt", format1LateRequests, omit.Of("history.RuleRemoveOlderAttempt")},
 		{"history.RuleSnapshotHorizon", longSnapshots, omit.Of("history.RuleSnapshotHorizon")},
 		{"history.RuleCompactBelowPrepared", deletesInDoubt, omit.Of("history.RuleCompactBelowPrepared")},
 		{"history.RuleHorizonsBelowThreshold", silentClerks, omit.Of("history.RuleHorizonsBelowThreshold")},
@@ -222,7 +217,7 @@ func (m *mutant) detect(t *testing.T, first, count uint64) uint64 {
 // TestFaultProfiles runs the profiles of the mutants with all rules enabled.
 func TestFaultProfiles(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	for _, profile := range append(rareProfiles(), failovers, laggingReplicas, inDoubt, longPartitions, forgottenOutcomes, rawClients, manyScans, atomicOps, staleReads, recentStaleReads, chains, atomicChains, brokenChains, format1, format1LateRequests, boundedAdds) {
+	for _, profile := range append(rareProfiles(), failovers, laggingReplicas, inDoubt, longPartitions, forgottenOutcomes, rawClients, manyScans, atomicOps, staleReads, recentStaleReads, chains, atomicChains, brokenChains, boundedAdds) {
 		t.Run(nameOf(profile), func(t *testing.T) {
 			r := mutant{profile: profile}
 			totals := Batch{Start: *start, Count: max(5, *seedCount/50), Params: r.params}.Run(t.Context())

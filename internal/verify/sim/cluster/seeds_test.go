@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/testing/testutil"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // The flags select other seeds than the default ones.
@@ -56,45 +55,15 @@ func TestReplay(t *testing.T) {
 	require.Equal(t, report, Run(*seed, params, nil))
 }
 
-// TestOldFormats runs the first seeds of the profile oldFormats that start in each earlier log format, with and without
-// an upgrade.
-func TestOldFormats(t *testing.T) {
-	params, err := Profile("oldFormats")
-	require.NoError(t, err)
-	for format := uint32(1); format < history.FormatNewest; format++ {
-		for _, upgrade := range []bool{false, true} {
-			t.Run(fmt.Sprintf("format %d, upgrade %t", format, upgrade), func(t *testing.T) {
-				t.Parallel()
-				var coverage Coverage
-				// A seed with few calls may commit nothing, or end before its upgrade.
-				for seed, left := *start, int(max(1, *seedCount/25)); left > 0 || coverage[EventCommitted] == 0; seed++ {
-					require.Less(t, seed, *start+1000**seedCount, "the profile has no such seeds that commit")
-					if p := params(seed); p.Format == format && (p.Upgrade > 0) == upgrade {
-						report := Run(seed, p, nil)
-						require.Empty(t, report.Problems, describeFailure(report, "oldFormats"))
-						if report.Lasted > p.Upgrade {
-							coverage.Add(&report.Coverage)
-							left--
-						}
-					}
-				}
-				require.Equal(t, upgrade, coverage[EventUpgrade] > 0)
-			})
-		}
-	}
-}
-
 func TestSeeds(t *testing.T) {
 	totals := Batch{Start: *start, Count: *seedCount}.Run(t.Context())
 	require.Empty(t, totals.TwoWays, "these seeds are not deterministic")
 	for _, failure := range totals.Failures {
 		t.Error(describeFailure(failure, ""))
 	}
-	require.Zero(t, totals.Coverage[EventUpgrade], "a new cluster has the newest format")
 	// Some events happen in few seeds.
 	incomplete := func() bool {
-		expected := slices.Concat(totals.Coverage[:EventUpgrade], totals.Coverage[EventUpgrade+1:])
-		return slices.Contains(expected, 0) || min(totals.Chains.Cascaded, totals.Chains.TimedOut, totals.Chains.Inherited, totals.DamagedFiles) == 0
+		return slices.Contains(totals.Coverage[:], 0) || min(totals.Chains.Cascaded, totals.Chains.TimedOut, totals.Chains.Inherited, totals.DamagedFiles) == 0
 	}
 	for next := *start + *seedCount; totals.Seeds >= 200 && incomplete(); next += *seedCount {
 		require.Less(t, next, *start+4000, "an event never occurred: %v %+v", totals.Coverage, totals.Chains)

@@ -57,7 +57,7 @@ func (w *watcher) watch(p *virtual.Process) {
 		case errors.Is(err, clerk.ErrSnapshotTooOld):
 			w.segments = append(w.segments, watchSegment{})
 			c.covered[EventWatchTooOld]++
-		case err != nil && !errors.Is(err, clerk.ErrUpgrade) && !errors.Is(err, clerk.ErrUnavailable):
+		case err != nil && !errors.Is(err, clerk.ErrUnavailable):
 			c.problem("a watch failed: %v", err)
 			return
 		}

@@ -436,25 +436,7 @@ func forEachSeed(t *testing.T, test func(t *testing.T, w *world, seed uint64)) {
 	}
 }
 
-// forEachFormat is forEachSeed for shards that start with each of some log formats.
-func forEachFormat(t *testing.T, formats []uint32, test func(t *testing.T, w *world, seed uint64)) {
-	for _, format := range formats {
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
-			forEachSeed(t, func(t *testing.T, w *world, seed uint64) {
-				w.format = format
-				test(t, w, seed)
-			})
-		})
-	}
-}
-
 func TestHistories(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
 	forEachSeed(t, runHistory)
-}
-
-// Formats 2 and 3 validate reads by version, and not by fingerprint.
-func TestHistoriesInOlderFormats(t *testing.T) {
-	testutil.SkipUnlessFull(t)
-	forEachFormat(t, []uint32{2, 3}, runHistory)
 }

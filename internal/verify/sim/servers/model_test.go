@@ -18,7 +18,6 @@ import (
 	"github.com/viewline/viewline/internal/testing/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/shardserver"
-	shardhistory "github.com/viewline/viewline/txn/history"
 )
 
 // countingStream counts the kinds of commit, and the timestamps that shards piggyback.
@@ -56,7 +55,7 @@ func (w *world) startForModel() {
 		w.skews = append(w.skews, w.between(-3*time.Second, 3*time.Second))
 	}
 	page := []int{0, 16}[w.below(2)]
-	if w.format >= shardhistory.FormatPlan && w.below(2) == 0 {
+	if w.below(2) == 0 {
 		w.layout.Technique = pb.Technique_TECHNIQUE_NAMES
 		w.layout.Placement = &pb.Placement{Splits: [][]byte{[]byte("hn")}, Pins: []*pb.Pin{{Oid: []byte("bt"), Slot: 1}}}
 		for slot := range w.layout.Slots {
@@ -85,20 +84,6 @@ func (w *world) modelClerk(t *testing.T, h *history, n int, configure func(*cler
 	})
 }
 
-// upgradeShards raises both shards to the newest log format.
-func (w *world) upgradeShards(h *history) {
-	for shard := uint32(1); shard <= 2; time.Sleep(w.between(0, 300*time.Millisecond)) {
-		if n := w.primary(shard); n != nil {
-			done := make(chan error, 1)
-			n.shard.Upgrade(n.replica.Status().View, shardhistory.FormatNewest, func(err error) { done <- err })
-			if <-done == nil {
-				h.count("upgrade")
-				shard++
-			}
-		}
-	}
-}
-
 func runModel(t *testing.T, w *world, seed uint64) {
 	w.startForModel()
 	h := newHistory()
@@ -110,10 +95,6 @@ func runModel(t *testing.T, w *world, seed uint64) {
 	workload := model.New(model.Options{Seed: seed, Dial: dial, Pause: 30 * time.Millisecond})
 	defer workload.Stop()
 	require.NoError(t, workload.Start(t.Context()))
-	if w.format < shardhistory.FormatNewest {
-		injectFaults(t.Context(), t, w, h, 4*time.Second)
-		w.upgradeShards(h)
-	}
 	injectFaults(t.Context(), t, w, h, *faultDuration)
 	workload.Stop()
 	for range testutil.Size(12, 30) {
@@ -128,7 +109,7 @@ func runModel(t *testing.T, w *world, seed uint64) {
 	w.requireResolved(t)
 	w.close()
 	require.NoError(t, workload.Check())
-	t.Logf("seed %d, format %d: %v, %v", seed, w.format, h.counts, workload.Counts())
+	t.Logf("seed %d: %v, %v", seed, h.counts, workload.Counts())
 }
 
 func (w *world) compareReplicas(t *testing.T, h *history) {
@@ -148,10 +129,4 @@ func (w *world) compareReplicas(t *testing.T, h *history) {
 
 func TestModelOfAllFeatures(t *testing.T) {
 	forEachSeed(t, runModel)
-}
-
-// The shards start with the log format of each earlier release, and are upgraded under load.
-func TestModelAcrossAnUpgrade(t *testing.T) {
-	testutil.SkipUnlessFull(t)
-	forEachFormat(t, []uint32{1, 4, 7}, runModel)
 }

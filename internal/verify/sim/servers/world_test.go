@@ -34,7 +34,6 @@ import (
 	"github.com/viewline/viewline/replication/vr/vrtest"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
-	shardhistory "github.com/viewline/viewline/txn/history"
 )
 
 var clusterID = [16]byte{7}
@@ -45,7 +44,6 @@ type world struct {
 	t        *testing.T
 	shards   int
 	replicas uint32 // of each group; see setReplicas
-	format   uint32 // the log format of new shards; set before start
 	leases   time.Duration
 	skews    []time.Duration
 	layout   *pb.ShardMap
@@ -75,7 +73,7 @@ func address(group, id uint32) string { return fmt.Sprintf("g%d.r%d:1", group, i
 
 func newWorld(t *testing.T, seed uint64, shards int) *world {
 	w := &world{
-		t: t, shards: shards, replicas: 3, format: shardhistory.FormatNewest,
+		t: t, shards: shards, replicas: 3,
 		random: rand.New(rand.NewPCG(seed, 1)), hosts: map[string]*bufconn.Listener{}, frozen: map[string]time.Time{}, full: map[string]time.Time{}, mute: map[string]time.Time{},
 		stalled: map[string]time.Time{}, refused: map[string]bool{}, conns: map[string][]*slowConn{}, nets: map[uint32]network{}, nodes: map[string]*node{},
 	}
@@ -407,7 +405,6 @@ func (n *node) start() {
 		require.NoError(w.t, err)
 		options := shardserver.Options{
 			Shard: txn.ShardID(n.group), Replica: replication.ReplicaID(n.id), Router: shardserver.OverRoute(router),
-			Format:        w.format,
 			PeriodicMarks: true,
 			AddressOf:     func(id replication.ReplicaID) string { return address(n.group, uint32(id)) },
 		}
