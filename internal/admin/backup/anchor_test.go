@@ -21,10 +21,10 @@ import (
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/route"
-	"github.com/viewline/viewline/internal/testing/model"
 	"github.com/viewline/viewline/internal/testing/oldformat"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
+	"github.com/viewline/viewline/internal/verify/model"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

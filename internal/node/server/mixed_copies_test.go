@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/admin/backup"
 	"github.com/viewline/viewline/internal/base/env"
-	"github.com/viewline/viewline/internal/testing/model"
+	"github.com/viewline/viewline/internal/verify/model"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 

@@ -22,9 +22,9 @@ import (
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/node/config"
 	"github.com/viewline/viewline/internal/node/provision"
-	"github.com/viewline/viewline/internal/testing/model"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
+	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/manage"
 	"github.com/viewline/viewline/txn"
 )

@@ -26,8 +26,8 @@ import (
 	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/parts/health/counters"
-	"github.com/viewline/viewline/internal/testing/model"
 	"github.com/viewline/viewline/internal/testing/oldformat"
+	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/process"
 	"github.com/viewline/viewline/internal/verify/workload"
 )
