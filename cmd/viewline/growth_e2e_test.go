@@ -15,19 +15,20 @@ import (
 	"github.com/viewline/viewline/internal/admin/backup"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/bank"
-	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/workload"
 	"github.com/viewline/viewline/manage"
 )
 
 // load starts transfers, the mixed workload and two watchers. finish stops them, and checks all results.
 func (f *fleet) load() (finish func()) {
-	ctx, ledger, history := f.Context(), bank.NewLedger(500), mixed.New("mixed/a/", "mixed/b/")
+	ctx, ledger := f.Context(), bank.NewLedger(500)
+	history := model.NewLoad(model.LoadOptions{Prefixes: []string{"mixed/a/", "mixed/b/"}, NoFaults: true})
 	plain, recorded := f.dial(clerk.Hooks{}), f.dial(history.Hooks())
 	f.Cleanup(history.Close)
 	require.NoError(f, ledger.Setup(ctx, plain))
-	require.NoError(f, history.Watch(ctx, recorded, mixed.WatchOptions{Name: "the watcher"}))
-	require.NoError(f, history.Watch(ctx, recorded, mixed.WatchOptions{Name: "the restarting watcher", Restart: 50}))
+	require.NoError(f, history.Watch(ctx, recorded, model.WatchOptions{Name: "the watcher"}))
+	require.NoError(f, history.Watch(ctx, recorded, model.WatchOptions{Name: "the restarting watcher", Restart: 50}))
 	driver := workload.NewDriver(ctx)
 	f.Cleanup(func() { driver.Finish() })
 	options := workload.Options{Clerks: []*clerk.Clerk{plain}, Clients: 3, Timeout: testutil.Timeout, Pause: 20 * time.Millisecond}
@@ -38,7 +39,6 @@ func (f *fleet) load() (finish func()) {
 		require.NoError(f, driver.Finish())
 		require.Empty(f, ledger.Failures())
 		require.Zero(f, ledger.Counts().Unknown)
-		require.NoError(f, history.Failure())
 		require.NoError(f, ledger.Check(ctx, plain))
 		require.NoError(f, history.Check(ctx, recorded))
 		counts := history.Counts()

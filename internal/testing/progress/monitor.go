@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/parts/health/counters"
-	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/workload"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -28,13 +28,15 @@ const (
 	pollInterval = time.Second
 	// insertTimeout is long enough for a commit on a slow majority.
 	insertTimeout = 20 * time.Second
+	// checkedTimeout limits a transaction of the mixed workload.
+	checkedTimeout = 2 * time.Second
 )
 
 // Monitor inserts keys into every shard, whether or not earlier inserts have finished, and polls each node for its
 // primaries. It also runs the mixed workload, whose history it checks. That needs two minutes of history.
 type Monitor struct {
 	inserter, checked *clerk.Clerk
-	history           *mixed.History
+	history           *model.Load
 	driver            *workload.Driver
 	pool              operator.Pool
 	cancel            context.CancelFunc
@@ -51,8 +53,9 @@ type Monitor struct {
 
 // Dial connects to a cluster whose shards are numbered from 1. options.Coordinators must list all nodes.
 func Dial(ctx context.Context, options clerk.Options, shards int) (m *Monitor, err error) {
-	m = &Monitor{history: mixed.New(fmt.Sprintf("mixed/%x/", rand.Uint64())), views: map[uint32]uint64{}}
-	m.history.FullDisks = true
+	seed := rand.Uint64()
+	load := model.LoadOptions{Seed: seed, Prefixes: []string{fmt.Sprintf("mixed/%x/", seed)}, FullDisks: true}
+	m = &Monitor{history: model.NewLoad(load), views: map[uint32]uint64{}}
 	m.leaders = map[uint32]int{}
 	m.terms = map[[2]int]uint64{}
 	m.record = Record{Commits: map[uint32][]time.Time{}, Elections: map[uint32][]time.Time{}}
@@ -75,7 +78,7 @@ func (m *Monitor) Start(ctx context.Context, nodes []string, dial []grpc.DialOpt
 	m.record.From, m.driver = time.Now(), workload.NewDriver(ctx)
 	m.driver.Start(m.history.Step, workload.Options{
 		Clerks: []*clerk.Clerk{m.checked}, Clients: 3, Seed: rand.Uint64(),
-		Timeout: mixed.StepTimeout, Pause: pollInterval,
+		Timeout: checkedTimeout, Pause: pollInterval,
 	})
 	ctx, m.cancel = context.WithCancel(ctx)
 	shards := slices.Collect(maps.Keys(m.record.Commits))
@@ -207,5 +210,6 @@ func (m *Monitor) Close() (err error) {
 		m.tasks.Wait()
 		err = m.driver.Finish()
 	}
+	m.history.Close()
 	return errors.Join(err, m.inserter.Close(), m.checked.Close(), m.pool.Close())
 }

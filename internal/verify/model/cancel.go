@@ -15,6 +15,20 @@ import (
 // errors as the guide tells a program to. If one matched its cause, the model would see an absent key that exists, or
 // miss a commit.
 
+// limitCall returns a context with a random timeout, which may also be cancelled soon.
+func (w *Workload) limitCall(parent context.Context) (_ context.Context, stop func()) {
+	if w.load != nil && w.load.NoFaults {
+		return parent, func() {}
+	}
+	timeoutMax := pick(w, 300*time.Millisecond, 3*time.Second, 3*time.Second)
+	limited, release := context.WithTimeout(parent, w.between(time.Millisecond, timeoutMax))
+	ctx, cancel := w.cancelSometimes(limited)
+	return ctx, func() {
+		cancel()
+		release()
+	}
+}
+
 // cancelSometimes returns a context that may be cancelled soon.
 func (w *Workload) cancelSometimes(parent context.Context) (_ context.Context, stop func()) {
 	if w.below(5) > 0 {

@@ -62,12 +62,12 @@ func (c *Copy) compare(s *state) string {
 	return fmt.Sprintf("%d keys differ:\n\t\t%s", len(differences), strings.Join(page(differences, false, 5), "\n\t\t"))
 }
 
-// Read sets Objects to all keys of a cluster, and returns the timestamp of its snapshot.
+// Read sets Objects to the keys of a cluster within the range, and returns the timestamp of its snapshot.
 func (c *Copy) Read(ctx context.Context, from *clerk.Clerk) (at txn.Timestamp, err error) {
 	for {
 		err = from.View(ctx, func(s *clerk.Snapshot) (err error) {
 			at = s.Timestamp()
-			c.Objects, err = collect(s.Scan(ctx, clerk.Range{}, clerk.ScanOptions{}))
+			c.Objects, err = collect(s.Scan(ctx, c.Within, clerk.ScanOptions{}))
 			return err
 		})
 		if !errors.Is(err, clerk.ErrSnapshotTooOld) {
@@ -77,13 +77,15 @@ func (c *Copy) Read(ctx context.Context, from *clerk.Clerk) (at txn.Timestamp, e
 }
 
 // readFinalState adds a copy of all keys, so that the last writes are checked too.
-func (w *Workload) readFinalState(ctx context.Context, c *client) (err error) {
-	final := Copy{Kind: "final state", Start: time.Now()}
-	if final.Timestamp, err = final.Read(ctx, c.Clerk); err != nil {
-		return err
+func (w *Workload) readFinalState(ctx context.Context, c *clerk.Clerk) (err error) {
+	for _, within := range w.ranges {
+		final := Copy{Kind: "final state", Start: time.Now(), Within: within}
+		if final.Timestamp, err = final.Read(ctx, c); err != nil {
+			return err
+		}
+		final.End = time.Now()
+		w.AddCopy(final)
 	}
-	final.End = time.Now()
-	w.AddCopy(final)
 	return nil
 }
 

@@ -10,7 +10,7 @@
 // Rows and tree nodes are modelled as the application sees them. The keys that store them come from the commit requests
 // of the clerks (ledger.go), so that copies and watches can be compared key by key.
 //
-// The caller supplies the cluster and its faults: see TestMixedWorkload in internal/node/server, and
-// TestModelOfAllFeatures in sim/servers. A seed does not fix the order of goroutines, so a failure may need several
-// runs to recur.
+// The caller supplies the cluster and its faults. A Workload needs a cluster of its own: see TestMixedWorkload in
+// internal/node/server, and TestModelOfAllFeatures in sim/servers. A Load runs beside other workloads, as in
+// `viewline chaos`. A seed does not fix the order of goroutines, so a failure may need several runs to recur.
 package model

@@ -22,16 +22,25 @@ const (
 	quotaWindowMax = 300 * time.Millisecond
 )
 
-// plainKeys returns the keys that transactions write directly. The second letter says whether a key holds a number or
-// text. Those that end with e may expire.
-func plainKeys() []string { return []string{"an", "bt", "cne", "dte", "hn", "it", "jne", "kte"} }
+// plainKeys returns the keys that transactions write directly. The second letter after the prefix says whether a key
+// holds a number or text. Those that end with e may expire.
+func plainKeys(prefix string) (keys []string) {
+	for _, name := range []string{"an", "bt", "cne", "dte", "hn", "it", "jne", "kte"} {
+		keys = append(keys, prefix+name)
+	}
+	return keys
+}
+
+func prefixOf(key string) string { return key[:len(strings.TrimSuffix(key, "e"))-2] }
+
+func holdsText(key string) bool { return key[len(prefixOf(key))+1] == 't' }
 
 func mayExpire(key string) bool { return strings.HasSuffix(key, "e") }
 
 func isQuotaKey(key string) bool { return strings.HasSuffix(key, "ne") }
 
-func expiringKeys() []string {
-	return slices.DeleteFunc(plainKeys(), func(key string) bool { return !mayExpire(key) })
+func (w *Workload) expiringKeys() []string {
+	return slices.DeleteFunc(slices.Clone(w.keys), func(key string) bool { return !mayExpire(key) })
 }
 
 // BallastKey returns the key of a large value. These keys follow the plain ones, and precede those of the tree.
@@ -42,8 +51,8 @@ func (r *run) key() string { return pick(r.w, r.mix.keys...) }
 // keyRange returns a random range without the keys of libraries, whose writes the model learns only after a commit.
 func (r *run) keyRange() clerk.Range {
 	key, all := r.key(), clerk.Range{}
-	if r.w.options.Libraries {
-		all = clerk.Range{From: "a", To: "l"}
+	if r.w.options.Libraries || r.w.load != nil {
+		all = clerk.Range{From: prefixOf(key) + "a", To: prefixOf(key) + "l"}
 	}
 	return pick(r.w, clerk.Range{From: key, To: all.To}, clerk.Range{From: all.From, To: key}, clerk.Key(key))
 }
@@ -164,12 +173,12 @@ func (r *run) change(ctx context.Context) error {
 		return r.write(ctx)
 	}
 	key, n := r.key(), int64(r.w.below(2000)-1000)
-	if key[1] == 't' && mayExpire(key) && r.startsIfAbsent[key] {
+	if holdsText(key) && mayExpire(key) && r.startsIfAbsent[key] {
 		return nil // the clerk would send a put, which keeps the expiry only to the millisecond
 	}
 	r.noteWrite(key)
 	switch choice := r.w.below(6); {
-	case key[1] == 't':
+	case holdsText(key):
 		text := strconv.FormatInt(n, 10)
 		r.addWrite("append", key+" "+text, func(s *state) { s.set(key, s.keys[key].value+text, s.keys[key].expires) })
 		return r.tx.Append(key, []byte(text))
@@ -263,7 +272,7 @@ func (r *run) addArithmetic(kind, key string, n int64, apply func(old int64) int
 
 // readAndWrite makes a write that depends on a read.
 func (r *run) readAndWrite(ctx context.Context) error {
-	if key := r.key(); key[1] == 'n' {
+	if key := r.key(); !holdsText(key) {
 		return r.addWithin(ctx, key)
 	}
 	if r.w.below(4) > 0 {

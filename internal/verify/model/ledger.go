@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/parts/wire"
+	"github.com/viewline/viewline/internal/verify/recorder"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -30,7 +31,7 @@ type ledgerEntry struct {
 }
 
 func isLibraryKey(key string) bool {
-	return !slices.Contains(plainKeys(), key) && !strings.HasPrefix(key, ballastPrefix) &&
+	return !slices.Contains(plainKeys(""), key) && !strings.HasPrefix(key, ballastPrefix) &&
 		!stampedLog.Range().Contains(key)
 }
 
@@ -76,39 +77,19 @@ func (l *ledger) commit(attempt txn.Attempt) {
 
 // resolve looks up the outcome of every transaction that is not known to have committed.
 func (l *ledger) resolve(ctx context.Context, c *clerk.Clerk) error {
-	var open []txn.Attempt
+	var open recorder.Unresolved[struct{}]
 	l.mu.Lock()
 	for _, entry := range l.transactions {
 		if !entry.committed {
-			open = append(open, entry.attempt)
+			open.Add(entry.attempt, struct{}{})
 		}
 	}
 	l.mu.Unlock()
-	committed, err := resolve(ctx, c, open)
-	for _, attempt := range committed {
-		l.commit(attempt)
-	}
-	return err
-}
-
-// resolve returns the attempts with which some of these transactions have committed.
-func resolve(ctx context.Context, c *clerk.Clerk, attempts []txn.Attempt) (map[txn.TxnID]txn.Attempt, error) {
-	outcomes, errs := make([]clerk.Outcome, len(attempts)), make([]error, len(attempts))
-	var lookups sync.WaitGroup
-	for i, attempt := range attempts {
-		lookups.Go(func() { outcomes[i], errs[i] = c.Outcome(ctx, attempt) })
-	}
-	lookups.Wait()
-	committed := map[txn.TxnID]txn.Attempt{}
-	for i, outcome := range outcomes {
-		if errs[i] != nil {
-			return nil, fmt.Errorf("the outcome of %v: %w", attempts[i], errs[i])
-		}
+	return open.Resolve(ctx, c, func(_ struct{}, outcome clerk.Outcome) {
 		if outcome.Committed {
-			committed[outcome.Attempt.ID] = outcome.Attempt
+			l.commit(outcome.Attempt)
 		}
-	}
-	return committed, nil
+	})
 }
 
 // records returns the committed writes.

@@ -31,6 +31,8 @@ type mix struct {
 type call struct {
 	do                        func(*run, context.Context) error
 	common, readOnly, library bool
+	// stamped calls write the log, which a Load has too.
+	stamped bool
 }
 
 func calls() []call {
@@ -38,6 +40,8 @@ func calls() []call {
 		{do: (*run).get, common: true, readOnly: true},
 		{do: (*run).scan, readOnly: true},
 		{do: (*run).readTogether, readOnly: true},
+		{do: (*run).readSnapshot, readOnly: true},
+		{do: (*run).readBesidePut},
 		{do: (*run).expect},
 		{do: (*run).write},
 		{do: (*run).change, common: true},
@@ -48,19 +52,22 @@ func calls() []call {
 		{do: (*run).readNodes, common: true, readOnly: true, library: true},
 		{do: (*run).writeNode, library: true},
 		{do: (*run).guard, library: true},
-		{do: (*run).appendEntry, library: true},
+		{do: (*run).appendEntry, library: true, stamped: true},
 	}
 }
 
 func (w *Workload) chooseMix(isBurst bool) *mix {
-	m := &mix{keys: plainKeys(), fullCallers: callers, pauseMax: w.options.Pause, thinkTimeMax: 30 * time.Millisecond}
+	m := &mix{keys: w.keys, fullCallers: callers, pauseMax: w.options.Pause, thinkTimeMax: 30 * time.Millisecond}
 	common, rare := []int{2, 4}, []int{1, 1, 4}
 	if isBurst {
 		common, rare = []int{0, 4, 4, 4, 8}, []int{0, 0, 0, 0, 0, 2}
-		m.keys = []string{pick(w, pick(w, m.keys...), pick(w, expiringKeys()...))}
+		m.keys = []string{pick(w, pick(w, m.keys...), pick(w, w.expiringKeys()...))}
 		m.fullCallers, m.blindCallers = pick(w, 1, 2, 4), pick(w, 2, 4, 6)
 		m.pauseMax, m.thinkTimeMax = burstPauseMax, pick(w, 60*time.Millisecond, 150*time.Millisecond)
 		m.quotas = isQuotaKey(m.keys[0]) && w.below(2) == 0
+	}
+	if w.load != nil { // it has fewer callers, and real time
+		m.thinkTimeMax /= 4
 	}
 	m.calls = calls()[:1] // a snapshot needs a call that only reads
 	for _, c := range calls() {
@@ -68,7 +75,7 @@ func (w *Workload) chooseMix(isBurst bool) *mix {
 		if c.common {
 			weight = pick(w, common...)
 		}
-		if w.options.Libraries || !c.library {
+		if w.options.Libraries || !c.library || c.stamped && w.load != nil {
 			m.calls = append(m.calls, slices.Repeat([]call{c}, weight)...)
 		}
 	}

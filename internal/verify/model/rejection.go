@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -40,13 +41,12 @@ func (s *state) addVersion(key string) {
 
 // versionsBetween returns the states that a key had from one timestamp until just before another.
 func (s *state) versionsBetween(key string, from, before txn.Timestamp) []version {
-	found := []version{{}}
-	for _, v := range s.versions[key] {
-		if v.from <= from {
-			found[0] = v
-		} else if v.from < before {
-			found = append(found, v)
-		}
+	all := s.versions[key]
+	first := sort.Search(len(all), func(i int) bool { return all[i].from > from })
+	end := sort.Search(len(all), func(i int) bool { return all[i].from >= before })
+	found := append([]version{{}}, all[first:max(first, end)]...)
+	if first > 0 {
+		found[0] = all[first-1]
 	}
 	return found
 }
@@ -64,9 +64,10 @@ func (w *Workload) noteRejection(last *run, start time.Time, err error) {
 
 // checkRejections compares the rejections with the versions of a state that has replayed all records.
 func (w *Workload) checkRejections(s *state, records []*record) error {
+	times := newTimeline(records)
 	for _, r := range w.rejections {
 		kind, key, explains := r.claim()
-		from, before := r.span(records)
+		from, before := times.span(r.start, r.end)
 		versions := s.versionsBetween(key, from, before)
 		if !slices.ContainsFunc(versions, explains) {
 			return fmt.Errorf("an error was never true during its call: %w\n%v\tfrom %d to %d, the key had: %v",
@@ -77,16 +78,37 @@ func (w *Workload) checkRejections(s *state, records []*record) error {
 	return nil
 }
 
-// span returns the timestamps of the last record that precedes the call in real time, and of the first that follows it.
-func (r *rejection) span(records []*record) (from, before txn.Timestamp) {
+// timeline relates real time to timestamps. Both lists ascend in both.
+type timeline struct {
+	// ended has the records that ended before all later ones, and started those that started after all earlier ones.
+	ended, started []*record
+}
+
+// newTimeline takes records in the order of their timestamps.
+func newTimeline(records []*record) (t timeline) {
+	for _, r := range records {
+		if !r.end.IsZero() {
+			t.ended = append(t.ended[:t.endedBefore(r.end)], r)
+		}
+		if len(t.started) == 0 || r.start.After(t.started[len(t.started)-1].start) {
+			t.started = append(t.started, r)
+		}
+	}
+	return t
+}
+
+func (t timeline) endedBefore(at time.Time) (count int) {
+	return sort.Search(len(t.ended), func(i int) bool { return !t.ended[i].end.Before(at) })
+}
+
+// span returns the timestamps of the last record that precedes a call in real time, and of the first that follows it.
+func (t timeline) span(start, end time.Time) (from, before txn.Timestamp) {
 	before = math.MaxUint64
-	for _, other := range records {
-		if !other.end.IsZero() && other.end.Before(r.start) {
-			from = max(from, other.ts)
-		}
-		if other.start.After(r.end) {
-			before = min(before, other.ts)
-		}
+	if count := t.endedBefore(start); count > 0 {
+		from = t.ended[count-1].ts
+	}
+	if i := sort.Search(len(t.started), func(i int) bool { return t.started[i].start.After(end) }); i < len(t.started) {
+		before = t.started[i].ts
 	}
 	return from, before
 }
@@ -105,7 +127,7 @@ func (r *rejection) claim() (kind, key string, explains func(version) bool) {
 func (r *rejection) exceedsBounds(failed *clerk.BoundsError, stored version) bool {
 	s := newState()
 	if stored.present {
-		s.keys[failed.OID] = stored.cell
+		s.set(failed.OID, stored.value, stored.expires)
 	}
 	for _, step := range r.steps {
 		step.replay(s)

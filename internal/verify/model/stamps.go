@@ -17,10 +17,11 @@ const pollPauseMax = 300 * time.Millisecond
 
 // appendEntry appends to the log. The model stamps the entry itself, so copies and watches check the stamp too.
 func (r *run) appendEntry(context.Context) error {
+	log := r.w.follower.Log
 	n, value := len(r.entries), strconv.Itoa(r.w.below(1<<30))
 	r.entries = append(r.entries, value)
-	r.addWrite("append a stamped entry", value, func(s *state) { s.set(stampedLog.Key(s.ts, n), value, 0) })
-	return stampedLog.Append(r.tx, n, value)
+	r.addWrite("append a stamped entry", value, func(s *state) { s.set(log.Key(s.ts, n), value, 0) })
+	return log.Append(r.tx, n, value)
 }
 
 // pollLog lets the follower scan once.

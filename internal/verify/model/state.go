@@ -3,10 +3,10 @@ package model
 import (
 	"fmt"
 	"hash/crc32"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/tidwall/btree"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/tree"
@@ -44,10 +44,13 @@ func describeValue(present bool, value string) string {
 
 // state is the model: the content of the store at a timestamp, and the events that led to it.
 type state struct {
-	ts    txn.Timestamp
-	keys  map[string]cell
-	rows  map[int]row
-	nodes map[string]node // by path
+	ts   txn.Timestamp
+	keys map[string]cell
+	// ordered and expiring are indexes of keys, without which a long history would take quadratic time.
+	ordered  btree.Set[string]
+	expiring map[string]txn.Timestamp
+	rows     map[int]row
+	nodes    map[string]node // by path
 	// replaced has the earlier cells of the keys that were written at ts, or nil for those that were absent.
 	replaced map[string]*cell
 	// sessionEnds has the latest expiry of every session.
@@ -71,13 +74,17 @@ func newState() *state {
 	return &state{
 		keys: map[string]cell{}, rows: map[int]row{}, nodes: map[string]node{"/": {version: tree.Version{ID: "root"}}},
 		replaced: map[string]*cell{}, sessionEnds: map[string]txn.Timestamp{}, events: map[eventID]event{},
-		versions: map[string][]version{},
+		versions: map[string][]version{}, expiring: map[string]txn.Timestamp{},
 	}
 }
 
-func (s *state) keysIn(within clerk.Range) []string {
-	keys := slices.DeleteFunc(slices.Collect(maps.Keys(s.keys)), func(key string) bool { return !within.Contains(key) })
-	slices.Sort(keys)
+func (s *state) keysIn(within clerk.Range) (keys []string) {
+	s.ordered.Ascend(within.From, func(key string) bool {
+		if within.Contains(key) {
+			keys = append(keys, key)
+		}
+		return within.Contains(key)
+	})
 	return keys
 }
 
@@ -98,6 +105,11 @@ func (s *state) beforeWrites(key string) (c cell, present bool) {
 func (s *state) set(key, value string, expires txn.Timestamp) {
 	s.remember(key)
 	s.keys[key] = cell{value, expires}
+	s.ordered.Insert(key)
+	delete(s.expiring, key)
+	if expires != 0 {
+		s.expiring[key] = expires
+	}
 	s.addVersion(key)
 	s.emit(keyFeed, key, describeValue(true, value))
 	if id, ok := strings.CutPrefix(key, sessionKey("")); ok {
@@ -121,6 +133,8 @@ func (s *state) remember(key string) {
 
 func (s *state) drop(key string) {
 	delete(s.keys, key)
+	delete(s.expiring, key)
+	s.ordered.Delete(key)
 	s.addVersion(key)
 	s.dropEphemeralNodes(key)
 }
@@ -135,13 +149,11 @@ func (s *state) advance(to txn.Timestamp) {
 		s.emitTreeEvents()
 		clear(s.replaced)
 		s.ts = to
-		for _, c := range s.keys {
-			if c.expires != 0 {
-				s.ts = min(s.ts, c.expires)
-			}
+		for _, expires := range s.expiring {
+			s.ts = min(s.ts, expires)
 		}
-		for key, c := range s.keys {
-			if c.expires == s.ts {
+		for key, expires := range s.expiring {
+			if expires == s.ts {
 				s.drop(key)
 				expiry := event{ts: s.ts, expired: true, subject: key, change: describeValue(false, "")}
 				s.events[eventID{keyFeed, s.ts, key}] = expiry

@@ -81,7 +81,10 @@ func (r *record) addResult(kind string, arguments, got any, err error, replay fu
 func (w *Workload) finish(r *record, err error) {
 	if unknown, ok := unknownOutcome(err); ok {
 		r.ts, r.unknown = 0, unknown.Attempt
+		w.Count("unknown outcomes")
+		w.unresolved.Add(unknown.Attempt, r)
 	} else if err != nil {
+		w.Count("failed calls")
 		return
 	} else {
 		r.end = time.Now()
@@ -168,19 +171,31 @@ func (r *run) update(ctx context.Context, tx *clerk.Txn) error {
 	return r.perform(ctx, 1+r.w.below(pick(r.w, 3, 6)))
 }
 
-// view reads a snapshot of the given age.
+// view reads a snapshot of the given age. In a Load, it sometimes reads an earlier snapshot again instead.
 func (r *run) view(ctx context.Context, age time.Duration) error {
 	r.kind = view
-	if age == 0 {
-		r.start = time.Now()
-	}
-	return r.client.ViewAgo(ctx, age, func(s *clerk.Snapshot) error {
+	read := func(s *clerk.Snapshot) error {
 		r.ts, r.reader, r.steps = s.Timestamp(), s, nil
 		if r.w.options.Libraries {
 			r.nodes = r.client.tree.At(s)
 		}
 		return r.perform(ctx, 2)
-	})
+	}
+	switch last := r.w.lastView.Load(); {
+	case age == 0:
+		r.start = time.Now()
+	case r.w.load == nil: // its clocks may be wrong, and its history short
+	case last != nil && time.Since(last.start) < rereadAgeMax && r.w.below(2) == 0:
+		r.w.Count("snapshots read again")
+		return r.client.ViewAt(ctx, last.ts, read)
+	default:
+		r.start = time.Now().Add(-age - agoSlack)
+	}
+	err := r.client.ViewAgo(ctx, age, read)
+	if err == nil && age == 0 && (r.w.lastView.Load() == nil || r.w.below(20) == 0) {
+		r.w.lastView.Store(&record{ts: r.ts, start: r.start})
+	}
+	return err
 }
 
 // transact runs one random transaction. Short timeouts cause unknown outcomes.
@@ -190,10 +205,7 @@ func (w *Workload) transact(ctx context.Context, c *client, caller int) {
 		return
 	}
 	r.blind = caller >= r.mix.fullCallers
-	timeoutMax := pick(w, 300*time.Millisecond, 3*time.Second, 3*time.Second)
-	ctx, cancel := context.WithTimeout(ctx, w.between(time.Millisecond, timeoutMax))
-	defer cancel()
-	ctx, stop := w.cancelSometimes(ctx)
+	ctx, stop := w.limitCall(ctx)
 	defer stop()
 	start := time.Now()
 	var err error
@@ -211,13 +223,21 @@ func (w *Workload) transact(ctx context.Context, c *client, caller int) {
 		r.ts, err = tx.Commit(ctx)
 	default:
 		err = c.Update(ctx, func(tx *clerk.Txn) error { return r.update(ctx, tx) })
-		r.ts = r.tx.Timestamp()
+		if err == nil {
+			r.ts = r.tx.Timestamp()
+		}
 	}
+	r.tx, r.reader = nil, nil // the history keeps the run
 	if r.kind == view && r.ts < w.began {
 		return // the table did not exist yet
 	}
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		w.lastError.Store(&err)
+	}
+	if err == nil && r.kind == view {
+		w.Count("views")
+	} else if err == nil {
+		w.Count("updates")
 	}
 	w.Tolerate("a transaction", err)
 	w.noteRejection(r, start, err)
@@ -231,7 +251,9 @@ func (w *Workload) update(ctx context.Context, c *client, do func(*run) error) e
 		r.record, r.tx = record{kind: update, start: time.Now()}, tx
 		return do(r)
 	})
-	r.ts = r.tx.Timestamp()
+	if err == nil {
+		r.ts = r.tx.Timestamp()
+	}
 	w.finish(&r.record, err)
 	return err
 }

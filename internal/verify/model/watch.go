@@ -40,6 +40,7 @@ func (e event) String() string {
 // segment holds the events of a watch between two timestamps. The watch was resumed from its marks.
 type segment struct {
 	feed     feed
+	keysOnly bool
 	from, to txn.Timestamp
 	events   []event
 }
@@ -79,15 +80,21 @@ func (w *Workload) take(s *segment, e event) {
 	s.to = e.mark
 	if e.subject != "" {
 		s.events = append(s.events, e)
+		w.counts["changes"]++
+	}
+	if e.expired {
+		w.counts["expiries"]++
 	}
 }
 
 func (w *Workload) watchKeys(ctx context.Context, c *client) {
 	follow(ctx, w, keyFeed, func(after txn.Timestamp) iter.Seq2[clerk.Event, error] {
 		return c.Watch(ctx, after, clerk.WatchOptions{Marks: true}, clerk.Range{To: "j"}, clerk.Range{From: "c"})
-	}, func(e clerk.Event) event {
-		return event{e.Timestamp, e.Mark, e.Expired, e.OID, describeValue(e.Present, string(e.Bytes))}
-	})
+	}, keyEvent)
+}
+
+func keyEvent(e clerk.Event) event {
+	return event{e.Timestamp, e.Mark, e.Expired, e.OID, describeValue(e.Present, string(e.Bytes))}
 }
 
 func (w *Workload) watchTable(ctx context.Context, c *client) {
@@ -146,6 +153,9 @@ func (s *segment) check(all map[eventID]event) (compared int, err error) {
 		}
 	}
 	for id, e := range all {
+		if s.keysOnly && e.change != describeValue(false, "") {
+			e.change = describeValue(true, "")
+		}
 		if id.feed == s.feed && e.ts > s.from && e.ts <= s.to {
 			want = append(want, e)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/verify/recorder"
 	"github.com/viewline/viewline/internal/verify/stamplog"
 	"github.com/viewline/viewline/recipes/lease"
 	"github.com/viewline/viewline/table"
@@ -43,11 +44,17 @@ type Options struct {
 // Workload is one run. Call Start, Stop, Resolve and Check in this order.
 type Workload struct {
 	options Options
+	load    *LoadOptions // nil unless the workload is part of a Load
+	// keys are the plain keys with their prefixes. ranges have all keys of the workload.
+	keys    []string
+	ranges  []clerk.Range
 	clients []*client
 	ledger  ledger
 	mix     atomic.Pointer[mix] // of the current phase
 	// lastError is that of the latest transaction that has failed without being cancelled.
-	lastError atomic.Pointer[error]
+	lastError  atomic.Pointer[error]
+	lastView   atomic.Pointer[record] // a snapshot to read again
+	unresolved recorder.Unresolved[*record]
 
 	began  txn.Timestamp // the table exists from then on
 	stop   context.CancelFunc
@@ -77,11 +84,22 @@ type client struct {
 }
 
 // New returns a workload that has not started.
-func New(options Options) *Workload {
+func New(options Options) *Workload { return newWorkload(options, nil) }
+
+func newWorkload(options Options, load *LoadOptions) *Workload {
 	w := &Workload{options: options, random: rand.New(rand.NewPCG(options.Seed, 2)), counts: map[string]int{}}
 	w.ledger.transactions, w.renewals = map[txn.TxnID]*ledgerEntry{}, map[string][]renewal{}
 	w.newest = map[string]txn.Timestamp{}
 	w.follower.Log = stampedLog
+	w.load = load
+	if load == nil {
+		w.keys, w.ranges = plainKeys(""), []clerk.Range{{}}
+	} else {
+		for _, prefix := range load.Prefixes {
+			w.keys = append(w.keys, plainKeys(prefix)...)
+			w.ranges = append(w.ranges, clerk.Prefix(prefix))
+		}
+	}
 	w.mix.Store(w.chooseMix(false))
 	return w
 }
@@ -220,22 +238,8 @@ func (w *Workload) Resolve(ctx context.Context) error {
 			return err
 		}
 	}
-	var unknown []txn.Attempt
-	for _, r := range w.records {
-		if r.unknown.Number > 0 {
-			unknown = append(unknown, r.unknown)
-			w.Count("unknown outcomes")
-		}
-	}
-	committed, err := resolve(ctx, c.Clerk, unknown)
-	if err != nil {
+	if err := w.resolveRecords(ctx, c.Clerk); err != nil {
 		return err
-	}
-	for _, r := range w.records {
-		if attempt, ok := committed[r.unknown.ID]; ok {
-			r.ts = attempt.TS
-			w.Count("unknown outcomes that committed")
-		}
 	}
 	if err := w.ledger.resolve(ctx, c.Clerk); err != nil {
 		return err
@@ -245,7 +249,16 @@ func (w *Workload) Resolve(ctx context.Context) error {
 			return err
 		}
 	}
-	return w.readFinalState(ctx, c)
+	return w.readFinalState(ctx, c.Clerk)
+}
+
+func (w *Workload) resolveRecords(ctx context.Context, c *clerk.Clerk) error {
+	return w.unresolved.Resolve(ctx, c, func(r *record, outcome clerk.Outcome) {
+		if outcome.Committed {
+			r.ts = outcome.Attempt.TS
+			w.Count("unknown outcomes that committed")
+		}
+	})
 }
 
 // Count counts an event, for Counts.
@@ -264,6 +277,12 @@ func (w *Workload) Counts() map[string]int {
 
 // Tolerate makes Check fail unless err is nil, or one that faults, conflicts and timeouts may cause.
 func (w *Workload) Tolerate(what string, err error) {
+	if w.load != nil {
+		if err != nil && !w.load.isExpected(err) {
+			w.Fail(what, err)
+		}
+		return
+	}
 	if err == nil || matching(err, context.Canceled, context.DeadlineExceeded, clerk.ErrAborted, clerk.ErrCondition,
 		clerk.ErrOutcomeUnknown, clerk.ErrUnavailable, clerk.ErrOverloaded, clerk.ErrSnapshotTooOld,
 		lease.ErrLost) != nil {

@@ -1,7 +1,7 @@
 // Package workload defines the interface of a test workload and the driver that runs its clients.
 //
 // The chaos test, the demo, the benchmark and the cluster tests all use the same sequence: call Setup, start clients with a
-// Driver, inject faults, stop the clients, and call Check. The workloads are in the packages bank, mixed, registers, tree and bench.
+// Driver, inject faults, stop the clients, and call Check. The workloads are in the packages bank, model, registers, tree and bench.
 package workload
 
 import (

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/verify/bank"
-	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/process"
 	"github.com/viewline/viewline/internal/verify/registers"
 	"github.com/viewline/viewline/internal/verify/workload"
@@ -58,7 +58,7 @@ type run struct {
 	ledger      *bank.Ledger
 	checker     *stalenessChecker
 	registers   *registers.History
-	mixed       *mixed.History
+	mixed       *model.Load
 	mixedClerks []*clerk.Clerk // with the hooks of the mixed workload
 	probe       *probe         // of the primary that is being deposed, if any
 	jobs        []job
@@ -79,7 +79,7 @@ type run struct {
 // Run runs the test in a temporary directory. At the end it removes the directory and all processes. If something
 // failed, and not because ctx ended, the directory is kept and the error names it. Errors are ErrOptions, ErrVoid,
 // ErrStale, ErrDiverged, ErrStuck, ErrMoves, ErrRule, bank.ErrAudit, registers.ErrNotLinearizable,
-// registers.ErrUndecided, mixed.ErrViolation, and those of starting the cluster.
+// registers.ErrUndecided, model.ErrViolation, and those of starting the cluster.
 func Run(ctx context.Context, options Options) (Result, error) {
 	if err := options.Validate(); err != nil {
 		return Result{}, err

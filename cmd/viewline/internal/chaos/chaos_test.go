@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/registers"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -17,7 +17,7 @@ import (
 
 func TestTooLittleActivityVoidsTheRun(t *testing.T) {
 	good := func() Result {
-		all := mixed.Counts{Updates: mixedMin, Views: mixedMin, Changes: mixedMin}
+		all := model.Counts{Updates: mixedMin, Views: mixedMin, Changes: mixedMin}
 		single := registers.Counts{Puts: registersMin, Gets: registersMin}
 		return Result{Commits: commitsMin, Conflicts: conflictsMin, Gets: probesMin, Registers: single, Mixed: all, Faults: []Fault{
 			{Name: "f", Commits: commitsAfterFaultMin},

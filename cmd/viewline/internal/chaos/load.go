@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/verify/bank"
-	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/registers"
 	"github.com/viewline/viewline/internal/verify/workload"
 )
@@ -33,9 +33,10 @@ const (
 	registerCheckTimeout = 4 * time.Minute
 )
 
-// The mixed workload. It runs about 500,000 transactions an hour.
+// The mixed workload. It runs about 400,000 transactions an hour.
 const (
 	mixedClients = 8
+	mixedTimeout = 2 * time.Second
 	mixedPause   = 50 * time.Millisecond
 	// watchRestart is the number of events after which one of the watchers starts a new watch.
 	watchRestart = 1000
@@ -65,7 +66,8 @@ func (r *run) setUpLoad(ctx context.Context) error {
 		loaded = []job{{data, workload.Options{Clerks: r.clerks[:1], Timeout: transferTimeout, Pause: ballastPause}}}
 	}
 	began := time.Now()
-	r.ledger, r.mixed = bank.NewLedger(r.options.Accounts), mixed.New(r.options.boundaryPrefixes()...)
+	r.ledger = bank.NewLedger(r.options.Accounts)
+	r.mixed = model.NewLoad(model.LoadOptions{Seed: r.options.Seed, Prefixes: r.options.boundaryPrefixes()})
 	r.registers = registers.New(func(random *rand.Rand) string {
 		n := random.IntN(registerKeys)
 		return r.options.spreadKey(n*r.options.Accounts/registerKeys, fmt.Sprintf("register/%d/%d", n, time.Since(began)/registerPeriod))
@@ -83,7 +85,7 @@ func (r *run) setUpLoad(ctx context.Context) error {
 		}
 		r.mixedClerks = append(r.mixedClerks, c)
 	}
-	for i, options := range []mixed.WatchOptions{
+	for i, options := range []model.WatchOptions{
 		{Name: "the local watcher"}, {Name: "the remote watcher"}, {Name: "the restarting watcher", Restart: watchRestart, KeysOnly: true},
 	} {
 		if err := r.mixed.Watch(ctx, r.mixedClerks[i%len(r.mixedClerks)], options); err != nil {
@@ -93,7 +95,7 @@ func (r *run) setUpLoad(ctx context.Context) error {
 	r.jobs = []job{
 		{conflictingLedger{r.ledger}, workload.Options{Clerks: r.clerks, Timeout: transferTimeout, Pause: 4 * r.pause}},
 		{r.registers, workload.Options{Clerks: r.clerks, Clients: registerClients, Timeout: registerTimeout, Pause: registerPause}},
-		{r.mixed, workload.Options{Clerks: r.mixedClerks, Clients: mixedClients, Timeout: mixed.StepTimeout, Pause: mixedPause}},
+		{r.mixed, workload.Options{Clerks: r.mixedClerks, Clients: mixedClients, Timeout: mixedTimeout, Pause: mixedPause}},
 	}
 	for _, j := range r.jobs {
 		if err := j.workload.Setup(ctx, j.options.Clerks[0]); err != nil {

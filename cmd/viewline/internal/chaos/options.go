@@ -9,7 +9,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/verify/bank"
-	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/registers"
 )
 
@@ -281,7 +281,7 @@ type Result struct {
 	Registers registers.Counts `json:"registers"`
 	// Mixed counts the transactions of the mixed workload, which were checked for strict serializability, and the watch
 	// events.
-	Mixed mixed.Counts   `json:"variety"`
+	Mixed model.Counts   `json:"variety"`
 	Audit bank.Audit     `json:"audit"`
 	Took  time.Duration  `json:"took_ns"`
 	Fails map[string]int `json:"failures,omitempty"` // transfers that did not happen, by error

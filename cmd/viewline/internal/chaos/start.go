@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/verify/bank"
-	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/process"
 	"github.com/viewline/viewline/txn"
 )
@@ -140,7 +140,7 @@ func (o *Options) configurePlacement(layout *cluster.Layout) {
 	layout.Placement = o.Placement
 	if o.Placement == cluster.PlacementRange {
 		for _, prefix := range o.boundaryPrefixes() {
-			layout.Splits = append(layout.Splits, mixed.Middle(prefix))
+			layout.Splits = append(layout.Splits, model.Middle(prefix))
 		}
 	}
 }

@@ -30,8 +30,8 @@ func TestPlaceByRange(t *testing.T) {
 			require.True(t, some, "shard %d", i+1)
 			last = split
 			prefix := options.boundaryPrefixes()[i]
-			require.Greater(t, split, prefix+"00")
-			require.Less(t, split, prefix+"23")
+			require.Greater(t, split, prefix+"dte")
+			require.Less(t, split, prefix+"hn")
 		}
 		require.Greater(t, bank.KeyNextTo(options.Accounts-1, ""), last)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/demo"
 	"github.com/viewline/viewline/internal/verify/bank"
-	"github.com/viewline/viewline/internal/verify/mixed"
+	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/registers"
 )
 
@@ -36,7 +36,7 @@ func toolErrors() cli.ToolErrors {
 		Verification: []error{
 			chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, chaos.ErrMoves,
 			chaos.ErrBallast,
-			chaos.ErrRule, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation, bank.ErrAudit,
+			chaos.ErrRule, registers.ErrNotLinearizable, registers.ErrUndecided, model.ErrViolation, bank.ErrAudit,
 		},
 		Usage: []error{chaos.ErrOptions, demo.ErrOptions},
 	}
