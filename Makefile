@@ -265,9 +265,6 @@ bench-nodes: ## measure real nodes without publishing; BENCH is ManyShards, Move
 	$(if $(filter Aged Disk ManyShards Moves ScaleOut,$(BENCH)),,$(error BENCH must be Aged, Disk, ManyShards, Moves or ScaleOut))
 	go test -vet=off -tags e2e ./cmd/viewline -run '^$$' -bench '^Benchmark$(BENCH)$$/$(CASES)' -benchtime 1x -timeout 0 $(FLAGS)
 
-bench-random: ## compare the default mode with plain OCC on 200 random workloads in virtual time: five minutes; takes WORKLOADS and SEED
-	VIEWLINE_WORKLOADS=$(or $(WORKLOADS),200) VIEWLINE_FIRST_WORKLOAD=$(SEED) go test -tags e2e ./bench/internal/scale -run '^TestRandomWorkloads$$' -v -timeout 1h
-
 bench-peers: SYSTEM ?= etcd
 bench-peers: build ## compare with etcd, or with SYSTEM=postgres, in interleaved runs: half an hour; PEERS="--help" lists flags, PEERS="--rows put1" sets one
 	$(if $(filter etcd postgres,$(SYSTEM)),,$(error SYSTEM must be etcd or postgres))

@@ -48,8 +48,8 @@ func Declared(ctx context.Context) Keys {
 // BackoffGrowth is the factor by which the limit of a backoff grows by default, as with the clerk's defaults.
 const BackoffGrowth = 100
 
-// The default backoffs of the modes with locks. TestLockingBackoff in bench/internal/scale compares them with others.
-// A shorter one gives no-wait 3 % more there, but with up to four times the runs, whose CPU time that model ignores.
+// The default backoffs of the modes with locks. TestLockingBackoff in cmd/viewline/internal/programs compares them with
+// others. A shorter one can give no-wait slightly more commits, but with many more runs, which cost CPU time.
 const (
 	noWaitBackoff  = 300 * time.Microsecond
 	waitDieBackoff = time.Millisecond

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	mathrand "math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -35,6 +36,9 @@ type call struct {
 func (c *call) think() {
 	c.runs++
 	time.Sleep(c.Think)
+	if c.StallEvery > 0 && mathrand.IntN(c.StallEvery) == 0 {
+		time.Sleep(c.Stall)
+	}
 	c.thoughtUntil = time.Now()
 }
 

@@ -38,6 +38,9 @@ type function struct {
 	// Scan is the number of adjacent keys that it scans after its reads.
 	Scan  int
 	Think time.Duration
+	// One of StallEvery runs, if that is not 0, also stalls.
+	Stall      time.Duration
+	StallEvery int
 	// StaleAfter, if not 0, makes it write a key only if the value is at least this old.
 	StaleAfter time.Duration
 	// Skips is the number of calls that write nothing, for each call that writes.

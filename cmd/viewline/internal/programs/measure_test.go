@@ -45,6 +45,9 @@ type testbed struct {
 	cluster *cluster.Cluster
 	network *memnet.Network
 	runs    int
+	// prepare returns the context of a call in a closed loop. slowest is the longest of those calls.
+	prepare func(context.Context, *call) context.Context
+	slowest time.Duration
 }
 
 func newTestbed(t *testing.T, p program) *testbed {
@@ -54,7 +57,10 @@ func newTestbed(t *testing.T, p program) *testbed {
 	options := cluster.Options{
 		Coordinators: 1, Shards: p.Shards, Replicas: p.Replicas, Backend: p.Backend, Network: network,
 	}
-	return &testbed{program: p, t: t, network: network, cluster: clustertest.Start(t, options)}
+	return &testbed{
+		program: p, t: t, network: network, cluster: clustertest.Start(t, options),
+		prepare: func(ctx context.Context, _ *call) context.Context { return ctx },
+	}
 }
 
 // run is one measurement in progress.
@@ -149,7 +155,12 @@ func (b *testbed) closedLoop(callers, windows int) float64 {
 				c := r.clients[started%b.Clerks]
 				started++
 				r.mu.Unlock()
-				if c.run(ctx, r.newCall()) == nil {
+				next, began := r.newCall(), time.Now()
+				err := c.run(b.prepare(ctx, next), next)
+				r.mu.Lock()
+				b.slowest = max(b.slowest, time.Since(began))
+				r.mu.Unlock()
+				if err == nil {
 					select {
 					case commits <- struct{}{}:
 					case <-ctx.Done():
