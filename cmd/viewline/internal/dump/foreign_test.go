@@ -92,15 +92,15 @@ func TestCellsOverridesTheDetection(t *testing.T) {
 	}
 }
 
-func TestErrorsNameTheKindOfFile(t *testing.T) {
+func TestOtherFilesAreRefused(t *testing.T) {
 	const header, object = "key,value,expires\n", `{"key":"a","value":"1"}`
 	whole := compress(header + "a,1,\n")
 	for _, c := range []struct{ file, want string }{
-		{"PK\x03\x04\x14\x00", "zip archive"},
-		{"\x28\xb5\x2f\xfd\x04", "zstd -dc"},
-		{"PAR1\x15\x04", "Parquet"},
-		{compress(whole), "compressed twice"},
-		{compress("a.csv" + strings.Repeat("\x00", 252) + "ustar"), "tar archive"},
+		{"PK\x03\x04\x14\x00", "extract an archive"},
+		{"\x28\xb5\x2f\xfd\x04", "extract an archive"},
+		{"PAR1\x15\x04\x00", "extract an archive"},
+		{compress(whole), "extract an archive"},
+		{compress("a.csv" + strings.Repeat("\x00", 252) + "ustar"), "extract an archive"},
 		{whole[:len(whole)-4], "gzip data is truncated or damaged"},
 		{header + "a,1,1798323404123456789\n", "Unix time in nanoseconds"},
 		{header + "a,1,2031-01-01 00:00:00\n", "has no zone"},
@@ -113,7 +113,7 @@ func TestErrorsNameTheKindOfFile(t *testing.T) {
 		{"[" + object + ",\n", "array is not closed"},
 		{"[" + object + object + "]", `unexpected "{"`},
 		{`ey":"a"}` + "\n" + object, "line 1: .*expected"},
-		{`{"key":{"0":"a"},"value":{"0":"1"}}`, `orient="records"`},
+		{`{"key":{"0":"a"},"value":{"0":"1"}}`, "each record must be like"},
 	} {
 		t.Run(c.want, func(t *testing.T) {
 			_, err := readAll(strings.NewReader(c.file))

@@ -150,9 +150,6 @@ func decodeFields(object string) (jsonRecord, error) {
 	if err == nil && strings.Count(object, ":") > 2 { // the key and the value account for two
 		err = checkUniqueFields(json.NewDecoder(strings.NewReader(object)))
 	}
-	if err != nil && strings.Contains(object, `{"0":`) {
-		return record, fmt.Errorf(`%w; in pandas, use to_json(orient="records")`, err)
-	}
 	if err != nil {
 		return record, fmt.Errorf("%w; %s", err, jsonAdvice)
 	}

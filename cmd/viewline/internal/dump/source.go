@@ -3,7 +3,6 @@ package dump
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"compress/flate"
 	"compress/gzip"
 	"errors"
@@ -25,7 +24,6 @@ const (
 
 	byteOrderMark = "\ufeff"
 	gzipSignature = "\x1f\x8b"
-	tarOffset     = 257 // of the signature
 )
 
 var (
@@ -52,9 +50,6 @@ func openSource(input io.Reader, canceled func() error) (*source, error) {
 		}
 		raw = bufio.NewReader(gzipReader{decompressed, canceled})
 	}
-	if kind := binaryKind(raw); kind != "" {
-		return nil, fmt.Errorf("the file is %s", kind)
-	}
 	text, wasUTF16 := textfile.NewReader(raw)
 	return &source{Reader: bufio.NewReaderSize(text, 64<<10), wasUTF16: wasUTF16, line: 1}, nil
 }
@@ -67,30 +62,6 @@ func hasPrefix(r *bufio.Reader, prefix string) bool {
 		}
 	}
 	return true
-}
-
-// binaryKind names a well-known binary format and the remedy, or returns "".
-func binaryKind(r *bufio.Reader) string {
-	for _, kind := range []struct{ signature, text string }{
-		{gzipSignature, "compressed twice; use: gzip -dc FILE | viewline import -"},
-		{"\x28\xb5\x2f\xfd", "compressed with zstd; use: zstd -dc FILE | viewline import -"},
-		{"\xfd7zXZ\x00", "compressed with xz; use: xz -dc FILE | viewline import -"},
-		{"BZh91AY&SY", "compressed with bzip2; use: bzip2 -dc FILE | viewline import -"},
-		{"PK\x03\x04", "a zip archive, or a workbook (.xlsx, .ods); extract it, or save the sheet as CSV"},
-		{"\xd0\xcf\x11\xe0", "an Excel workbook (.xls); save the sheet as CSV"},
-		{"PAR1\x15", "a Parquet file; convert it to CSV"},
-		{"SQLite format 3\x00", "an SQLite database; export the table as CSV"},
-		{"PGDMP\x01", "an archive of pg_dump; export the table with COPY ... (FORMAT csv, HEADER)"},
-	} {
-		if hasPrefix(r, kind.signature) {
-			return kind.text
-		}
-	}
-	start, _ := r.Peek(r.Buffered())
-	if len(start) > tarOffset && bytes.HasPrefix(start[tarOffset-1:], []byte("\x00ustar")) {
-		return "a tar archive; extract it"
-	}
-	return ""
 }
 
 // gzipReader explains the errors of package gzip. It also checks for cancellation, because one read of the input can
@@ -164,7 +135,7 @@ func (s *source) readLine() (line, end string, err error) {
 		case c == '\r' || c == '\n':
 			end = string(c)
 		case len(text) == recordBytesMax-1:
-			return "", "", cmp.Or(checkZeroBytes(string(text)), errTooLong)
+			return "", "", errTooLong
 		default:
 			text = append(text, c)
 		}
@@ -174,16 +145,9 @@ func (s *source) readLine() (line, end string, err error) {
 }
 
 func checkText(text string) error {
-	if err := checkZeroBytes(text); err != nil || utf8.ValidString(text) {
-		return err
+	if utf8.ValidString(text) && !strings.ContainsRune(text, 0) {
+		return nil
 	}
-	return fmt.Errorf("the text is not in UTF-8, or in UTF-16 with a byte-order mark: %w", textfile.ErrEncoding)
-}
-
-func checkZeroBytes(text string) error {
-	if strings.ContainsRune(text, 0) {
-		return fmt.Errorf("the text has a zero byte; remove it or, if the file is in UTF-16 or UTF-32, %w",
-			textfile.ErrEncoding)
-	}
-	return nil
+	return fmt.Errorf("the text has a zero byte or is not in UTF-8; extract an archive, save a workbook as CSV, or %w",
+		textfile.ErrEncoding)
 }
