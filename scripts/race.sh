@@ -21,7 +21,7 @@ sequential='^Test(SweepFlips|SweepTruncations|EveryCrashOfTheWAL|FailureAtEveryF
 
 # The end-to-end tests of these packages run their subject in the test's own process.
 with_e2e='/(examples/kvhttp|bench/report|cmd/viewline/internal/(benchcmd|chaos|demo)'
-with_e2e+='|internal/(base/sys/fastio|measure/tpcc|verify/(bank|mixed|namespaces)))$'
+with_e2e+='|internal/(base/sys/fastio|measure/tpcc|verify/(bank|model|namespaces)))$'
 
 # When two processors look at the expired timers of one synctest bubble at the same moment, the detector itself can crash
 # (go.dev/issue/78156), so the tests get one. It still finds races, whose two sides need not run at the same moment.
