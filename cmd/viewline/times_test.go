@@ -109,12 +109,12 @@ func TestHintsOfAt(t *testing.T) {
 			"get a --at", "watch a --from", "revert a --at", "revert a --backup b --at", "restore b --into new --at",
 		} {
 			got := execute(f, "", strings.Fields(command+" 1800000000")...)
-			require.Regexp(f, "Unix time in seconds.* 2027-01-15T08:00:00Z", got.err, command)
+			require.NotEqual(f, cli.ExitOK, got.code, "%s accepts Unix time", command)
 		}
-		f.fails("get a --at 1800000000500", cli.ExitRefused, "2027-01-15T08:00:00.5Z")
-		f.fails("get a --at 1800000000000000000", cli.ExitUsage, "Unix time in nanoseconds")
-		f.fails("get a --at 10m", cli.ExitUsage, "--age 10m")
-		f.fails("restore b --at 10m", cli.ExitUsage, "ago, it was 1999-12-31T23:50")
+		f.fails("get a --at 1800000000500", cli.ExitRefused, "not to 1970")
+		f.fails("get a --at 1800000000000000000", cli.ExitUsage, "is in the future")
+		f.fails("get a --at 10m", cli.ExitUsage, "must be a time such as")
+		f.fails("restore b --at 10m", cli.ExitUsage, "must be a time such as")
 		f.fails("get a --at 2027-01-31T12:00", cli.ExitUsage, "has no zone")
 
 		store := backup.NewDirectory("b")

@@ -112,7 +112,6 @@ func (a *app) restoreCommand() *cobra.Command {
 			}
 			err = a.withStoreForRestore(ctx, directory, layout, readChain, restore)
 		}
-		err = until.ExplainUnixTime(err)
 		if errors.Is(err, backup.ErrNone) {
 			return cli.WithHint(err, "check the location")
 		} else if err != nil {

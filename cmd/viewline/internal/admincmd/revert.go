@@ -232,7 +232,7 @@ func (j *revertJob) parseSource() (err error) {
 	}
 	j.moment.Timestamp = math.MaxUint64
 	if j.isSet("at") {
-		j.moment, err = cli.ParseAt(j.at)
+		j.moment, err = cli.ParseMoment("at", j.at)
 	}
 	return err
 }

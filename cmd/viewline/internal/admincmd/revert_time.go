@@ -35,5 +35,5 @@ func (j *revertJob) explainTime(ctx context.Context, err error) error {
 	if j.store != nil {
 		err = suggestEarlierBackup(ctx, j.store, j.until, err)
 	}
-	return j.moment.ExplainUnixTime(err)
+	return err
 }

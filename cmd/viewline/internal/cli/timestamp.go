@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
@@ -22,15 +21,6 @@ type Moment struct {
 	Timestamp txn.Timestamp
 	// IsTime is set for a time, which stands for the last timestamp of its millisecond.
 	IsTime bool
-}
-
-// ParseAt parses the --at of a command that also has --age.
-func ParseAt(text string) (Moment, error) {
-	at, err := ParseMoment("at", text)
-	if age, isAge := parseAge(text); err != nil && isAge {
-		return at, WithHint(err, fmt.Sprintf("for the state of that long ago, pass --age %v instead", age))
-	}
-	return at, err
 }
 
 // ParseMoment parses the value of a flag.
@@ -48,38 +38,8 @@ func ParseMoment(flag, text string) (Moment, error) {
 	if errors.Is(err, dump.ErrNoZone) {
 		return Moment{}, Usagef("invalid --%s %q: the time has %w", flag, text, err)
 	}
-	err = Usagef("invalid --%s %q: must be a time such as 2027-01-31T12:00:00Z, or a timestamp", flag, text)
-	if age, isAge := parseAge(text); isAge {
-		err = WithHint(err, fmt.Sprintf("%v ago, it was %s", age, time.Now().Add(-age).UTC().Format(time.RFC3339)))
-	}
-	return Moment{}, err
-}
-
-// parseAge recognizes 10m, -10m and "10m ago".
-func parseAge(text string) (time.Duration, bool) {
-	age, err := time.ParseDuration(strings.TrimSuffix(text, " ago"))
-	return age.Abs(), err == nil
-}
-
-// ExplainUnixTime replaces the hint of a timestamp that was out of range, if it looks like Unix time. Parsing cannot
-// reject such a number, because a cluster with a wrong clock issues it.
-func (m Moment) ExplainUnixTime(err error) error {
-	const year2000, year2100 = 946_684_800, 4_102_444_800
-	isOutOfRange := errors.Is(err, clerk.ErrSnapshotTooOld) || errors.Is(err, clerk.ErrFutureTimestamp) ||
-		errors.Is(err, backup.ErrEarlier)
-	if m.IsTime || !isOutOfRange {
-		return err
-	}
-	perSecond := txn.Timestamp(1)
-	for _, unit := range []string{"seconds", "milliseconds", "microseconds", "nanoseconds"} {
-		if seconds := m.Timestamp / perSecond; seconds >= year2000 && seconds < year2100 {
-			at := time.Unix(0, int64(m.Timestamp*(1e9/perSecond))).UTC()
-			return WithHint(err, fmt.Sprintf("%d looks like Unix time in %s, which is not a timestamp; pass %s instead",
-				m.Timestamp, unit, at.Format(time.RFC3339Nano)))
-		}
-		perSecond *= 1000
-	}
-	return err
+	return Moment{}, Usagef("invalid --%s %q: must be a time such as 2027-01-31T12:00:00Z, or a viewline timestamp",
+		flag, text)
 }
 
 // CheckTime says how long ago the time of a read is, so that a wrong zone shows. It fails if the cluster cannot tell

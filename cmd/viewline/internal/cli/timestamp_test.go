@@ -13,7 +13,7 @@ func TestParseAtAcceptsTheTimesOfImport(t *testing.T) {
 	for _, text := range []string{
 		"2027-01-31T12:00:00Z", "2027-01-31T13:00:00+0100", "2027-01-31 13:00 +01", " 2027-01-31 12:00:00 utc\r",
 	} {
-		at, err := ParseAt(text)
+		at, err := ParseMoment("at", text)
 		require.NoError(t, err, text)
 		require.True(t, at.IsTime)
 		require.Equal(t, "2027-01-31T12:00:00.000Z", FormatTimestamp(at.Timestamp))

@@ -185,7 +185,7 @@ func (f *snapshotFlags) validate() (err error) {
 		return cli.Usagef("--at and --age cannot be used together")
 	}
 	if f.changed("at") {
-		f.at, err = cli.ParseAt(f.atText)
+		f.at, err = cli.ParseMoment("at", f.atText)
 	}
 	return err
 }
@@ -198,7 +198,7 @@ func (f *snapshotFlags) view(ctx context.Context, c *clerk.Clerk, read func(*cle
 			return err
 		}
 		err := c.ViewAt(ctx, f.at.Timestamp, read)
-		return f.at.ExplainUnixTime(cli.ExplainSnapshot(err, f.at.Timestamp))
+		return cli.ExplainSnapshot(err, f.at.Timestamp)
 	case f.changed("age"):
 		return cli.ExplainSnapshot(f.viewAgo(ctx, c, read), 0)
 	default:

@@ -69,7 +69,7 @@ the commit timestamp, and mark, the resolved timestamp to pass to --from.`,
 			if err != nil {
 				return err
 			}
-			return from.ExplainUnixTime(a.watch(cmd.Context(), from, ranges))
+			return a.watch(cmd.Context(), from, ranges)
 		},
 	}
 	command.Flags().StringArrayVar(&keys, "key", nil, "watch this key (repeatable)")
