@@ -5,15 +5,15 @@ import (
 	"fmt"
 )
 
-// The limits of a transaction on shards with log format 10 or later. TxnBytesMax applies too.
+// The limits of a transaction. TxnBytesMax applies too.
 const (
 	TxnKeysMax        = 50_000  // distinct keys that it gets, writes or has conditions on
 	TxnScansMax       = 10_000  // scans, including those of DeleteRange
 	TxnScannedKeysMax = 250_000 // distinct stored keys that its scans find
 )
 
-// The other limits. Sizes are in bytes. KeysMax limits one read request. Before log format 10, it also limits the keys
-// of a transaction, including scanned ones, and RangesMax limits its scans.
+// The other limits. Sizes are in bytes. KeysMax limits one read request. KeysMax and RangesMax were also the limits of a
+// transaction before log format 10.
 const (
 	OIDBytesMin      = 1
 	OIDBytesMax      = 4096

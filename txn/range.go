@@ -45,6 +45,6 @@ type RangeEntry struct {
 	Range
 	Print     uint64
 	NamesOnly bool
-	// Share is the fingerprint of the slots that the shard must serve, according to the clerk's map. Older clerks send 0.
+	// Share is the fingerprint of the slots that the shard must serve, according to the clerk's map.
 	Share uint64
 }

@@ -131,7 +131,7 @@ type ReadEntry struct {
 	At      OpNumber
 	Shard   ShardID
 	// Print is the fingerprint of the value (see WriteFingerprint), or 0 for an absent key. If Printed is set,
-	// validation uses it instead of the other fields. Old clerks send none.
+	// validation uses it instead of the other fields.
 	Print   uint64
 	Printed bool
 }

@@ -58,10 +58,10 @@ func TestRules(t *testing.T) {
 	covered := map[omit.Rule]bool{}
 	tests := slices.Concat(
 		sinceFormat1(slices.Concat(
-			readRules(), writeRules(), primaryRules(), attemptRules(), recordRules(), sealRules(),
+			readRules(), writeRules(), attemptRules(), recordRules(), sealRules(),
 			horizonRules(), spanRules(),
 		)),
-		keyWalkRules(), prefetchedRangeRules(),
+		primaryRules(), keyWalkRules(), prefetchedRangeRules(),
 		largeTxnRules(),
 		formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(),
 		shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(),

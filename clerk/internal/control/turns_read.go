@@ -138,7 +138,7 @@ func (t *Turns) readOnce(ctx context.Context, run *Run, next nextRead, intent In
 	longestWait = min(longestWait, took) // the shard measures it with another clock
 	result.roundTrip = took - longestWait
 	if run.Piggybacked != piggybacked || result.Found() {
-		// It has read nothing, or an older node has not reported the wait.
+		// It has read nothing, or the shard has not reported a wait.
 		if result.Queued || (longestWait == 0 && !run.Offer.IsMade()) {
 			longestWait = took
 		}
