@@ -187,4 +187,3 @@ func TestConditionsOverShards(t *testing.T) {
 		require.Equal(t, len(all.Conditions), seen)
 	})
 }
-

@@ -49,4 +49,3 @@ func TestDefaultLimitOfBackgroundCommits(t *testing.T) {
 		require.Equal(t, 4096, dialFake(t, &fake{}).limiter.limit)
 	})
 }
-

@@ -26,10 +26,10 @@ func TestGetLetsTheShardFetchItsTimestamp(t *testing.T) {
 		current         func(*pb.Request) *pb.Response
 		asked, ordinary int // of three calls, the last of which follows declinedRetryDelay
 	}{
-		"served":        {snapshotResponse(ofShard, value), 3, 0},
-		"declined":      {snapshotResponse(0), 2, 3},
-		"blocked":       {snapshotResponse(ofShard), 3, 3},
-		"moved":         {refuse(pb.Code_CODE_WRONG_SHARD), 3, 3},
+		"served":   {snapshotResponse(ofShard, value), 3, 0},
+		"declined": {snapshotResponse(0), 2, 3},
+		"blocked":  {snapshotResponse(ofShard), 3, 3},
+		"moved":    {refuse(pb.Code_CODE_WRONG_SHARD), 3, 3},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var asked, ordinary int

@@ -45,4 +45,3 @@ func TestLockRequestsOfRetries(t *testing.T) {
 		require.Equal(t, [][]byte{[]byte("b")}, last.GetExclusive())
 	})
 }
-

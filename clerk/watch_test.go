@@ -125,15 +125,15 @@ func TestWatchErrors(t *testing.T) {
 		want   error
 		text   string
 	}{
-		"inverted":    {ranges: []Range{{}, {From: "b", To: "a"}}, want: ErrWatch, text: `begins at "b" and ends before "a"`},
-		"empty key":   {ranges: []Range{{}, Key("")}, want: ErrWatch, text: "a key has at least one byte"},
-		"too long":    {ranges: []Range{long}, want: txn.ErrLimit, text: "4098, the limit is 4097"},
-		"none":        {want: txn.ErrLimit, text: "ranges of a watch is 0, the minimum is 1"},
-		"too many":    {ranges: make([]Range, 65), want: txn.ErrLimit, text: "ranges of a watch is 65, the limit is 64"},
-		"future":      {ranges: []Range{{}}, after: 1 << 62, want: ErrFutureTimestamp, text: "the newest one is"},
-		"too old":     {ranges: []Range{{}}, code: pb.Code_CODE_SNAPSHOT_TOO_OLD, want: ErrSnapshotTooOld, text: "scan again"},
-		"old format":  {ranges: []Range{{}}, code: pb.Code_CODE_VERSION, want: ErrUpgrade},
-		"no primary":  {ranges: []Range{{}}, code: pb.Code_CODE_UNAVAILABLE, want: context.DeadlineExceeded},
+		"inverted":   {ranges: []Range{{}, {From: "b", To: "a"}}, want: ErrWatch, text: `begins at "b" and ends before "a"`},
+		"empty key":  {ranges: []Range{{}, Key("")}, want: ErrWatch, text: "a key has at least one byte"},
+		"too long":   {ranges: []Range{long}, want: txn.ErrLimit, text: "4098, the limit is 4097"},
+		"none":       {want: txn.ErrLimit, text: "ranges of a watch is 0, the minimum is 1"},
+		"too many":   {ranges: make([]Range, 65), want: txn.ErrLimit, text: "ranges of a watch is 65, the limit is 64"},
+		"future":     {ranges: []Range{{}}, after: 1 << 62, want: ErrFutureTimestamp, text: "the newest one is"},
+		"too old":    {ranges: []Range{{}}, code: pb.Code_CODE_SNAPSHOT_TOO_OLD, want: ErrSnapshotTooOld, text: "scan again"},
+		"old format": {ranges: []Range{{}}, code: pb.Code_CODE_VERSION, want: ErrUpgrade},
+		"no primary": {ranges: []Range{{}}, code: pb.Code_CODE_UNAVAILABLE, want: context.DeadlineExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -478,7 +478,8 @@ func (s *State) wellFormedVersion(v *Version) bool {
 	if v.Expires|txn.Timestamp(v.Print) == 0 && !isAtomicOp(v.Kind) {
 		return v.Kind == txn.Put || len(v.Value) == 0
 	}
-	return s.format >= formatAtomicOps && write.Check() == nil && (v.Expires == 0 || v.Expires > v.TS && (v.Kind == txn.Put || v.Kind == txn.SetIfAbsent)) &&
+	return s.format >= formatAtomicOps && write.Check() == nil &&
+		(v.Expires == 0 || v.Expires > v.TS && (v.Kind == txn.Put || v.Kind == txn.SetIfAbsent)) &&
 		(v.Print == 0 || v.Kind == txn.Put)
 }
 
@@ -494,7 +495,8 @@ func (r *restorer) violatesHorizon(oid string, v Version) bool {
 
 func (r *restorer) prepared(p Prepared) error {
 	s := r.state
-	if !s.wellFormedTxn(p.Txn) || s.exceedsOldFormat(p.Txn) || p.Op > s.applied || s.primaryValidates() && len(p.Txn.Reads) > 0 {
+	if !s.wellFormedTxn(p.Txn) || s.exceedsOldFormat(p.Txn) || p.Op > s.applied ||
+		s.primaryValidates() && len(p.Txn.Reads) > 0 {
 		return checkpointError("an invalid prepared transaction")
 	}
 	if p.Txn.TS <= s.versions.horizon {

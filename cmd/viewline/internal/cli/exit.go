@@ -238,6 +238,7 @@ func unavailableErrors() []errorClass {
 			ExitUnavailable,
 			"check which nodes are reachable with: viewline status",
 		},
+		{[]error{clerk.ErrUpgrade}, ExitRefused, "once all nodes run this release, run: viewline upgrade"},
 		{
 			[]error{clerk.ErrAborted},
 			ExitAborted,
@@ -254,7 +255,6 @@ func refusedErrors() []errorClass {
 			ExitRefused,
 			"create a new cluster with: viewline init CLUSTER.toml; a replica that has lost its data must rejoin with: viewline init --join GROUP --replica N, never from an old copy",
 		},
-		{[]error{clerk.ErrUpgrade}, ExitRefused, "once all nodes run this release, run: viewline upgrade"},
 		{[]error{operator.ErrNotForRestore}, ExitRefused, "nothing was changed; restore into a new store: viewline start --for-restore --dir NEW, or viewline init --for-restore CLUSTER.toml"},
 		{[]error{backup.ErrClock}, ExitRefused, "upgrade all nodes to this release, or correct their clocks, and retry"},
 		{[]error{backup.ErrTooSlow}, ExitRefused, "use a faster destination, or retry when there are fewer writes"},
