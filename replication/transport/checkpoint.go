@@ -35,7 +35,8 @@ func (g *Group) FetchCheckpoint(ctx context.Context, from uint32, request replic
 	ctx, cancel := context.WithCancel(ctx)
 	r := &chunkReader{group: g, from: from, cancel: cancel, first: request.First, next: request.First}
 	r.stream, err = p.client.FetchCheckpoint(ctx, &pb.FetchCheckpointRequest{
-		Version: Version, Cluster: t.options.Cluster[:], Group: g.local.Group, From: g.local.Replica, To: from,
+		Version: t.registry.Load().hello.GetVersion(), NewestVersion: versionFenced,
+		Cluster: t.options.Cluster[:], Group: g.local.Group, From: g.local.Replica, To: from,
 		Op: uint64(request.AtLeast), Resume: request.Resume, First: request.First,
 	})
 	if err == nil {
@@ -205,8 +206,8 @@ func (t *Transport) serveCheckpoint(g *Group, request *pb.FetchCheckpointRequest
 
 // checkpointSource checks a request, and returns the local replica that it is for.
 func (t *Transport) checkpointSource(request *pb.FetchCheckpointRequest) (*Group, error) {
-	if request.GetVersion() != Version {
-		return nil, status.Errorf(codes.FailedPrecondition, "unsupported wire version %d, expected %d", request.GetVersion(), Version)
+	if err := t.checkVersion(request); err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if string(request.GetCluster()) != string(t.options.Cluster[:]) {
 		return nil, status.Errorf(codes.FailedPrecondition, "this is cluster %x", t.options.Cluster)

@@ -38,6 +38,7 @@ type remoteReplica struct {
 // inboundStream is the state of an incoming stream of frames.
 type inboundStream struct {
 	host         string
+	hello        *pb.PeerHello                // nil before the handshake
 	replicas     map[replicaKey]remoteReplica // the replicas that may send on it; nil before the handshake
 	address      string                       // advertised in the handshake; may be empty
 	unknownPeers map[groupReplica]bool
@@ -165,7 +166,8 @@ func (t *Transport) receive(stream pb.PeerService_ExchangeServer, from *inboundS
 			if err := t.authorizeHandshake(from, request.GetHello()); err != nil {
 				return err
 			}
-			from.address = request.GetHello().GetAddress()
+			from.hello = request.GetHello()
+			from.address = from.hello.GetAddress()
 			t.clones.register(from, request.GetHello().GetProcess())
 			handshakeTimer.Stop()
 			// The header tells the peer's gRPC that the stream is served, so that it no longer keeps messages for a
@@ -175,6 +177,8 @@ func (t *Transport) receive(stream pb.PeerService_ExchangeServer, from *inboundS
 			}
 		} else if request.GetHello() != nil {
 			return refuse(refusedSecondHandshake, "a second handshake on one stream")
+		} else if err := t.checkVersion(from.hello); err != nil { // a fenced replica may have been added since
+			return err
 		}
 		t.counters.messagesReceived.Add(1)
 		t.checkForClone(from)
@@ -190,11 +194,13 @@ func (t *Transport) receive(stream pb.PeerService_ExchangeServer, from *inboundS
 
 // checkHandshake checks a handshake and returns the replicas that may send, or a refusal.
 func (t *Transport) checkHandshake(hello *pb.PeerHello) (map[replicaKey]remoteReplica, error) {
-	switch {
-	case hello == nil:
+	if hello == nil {
 		return nil, refuse(refusedNoHandshake, "the first message carries no handshake")
-	case hello.GetVersion() != Version:
-		return nil, refuse(refusedVersion, "unsupported wire version %d, expected %d", hello.GetVersion(), Version)
+	}
+	if err := t.checkVersion(hello); err != nil {
+		return nil, err
+	}
+	switch {
 	case string(hello.GetCluster()) != string(t.options.Cluster[:]):
 		return nil, refuse(refusedCluster, "this is cluster %x, not %.32x", t.options.Cluster, hello.GetCluster())
 	case len(hello.GetReplicas()) > helloReplicasMax:

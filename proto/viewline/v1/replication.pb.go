@@ -278,15 +278,15 @@ func (x *ExchangeResponse) GetRefused() string {
 // PeerHello lists the replicas that use a stream. Frames from any other replica are refused.
 type PeerHello struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format; 1
+	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format: 2, or 3 from a fenced node
 	Cluster  []byte                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Replicas []*PeerReplica         `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// The sender's advertised HOST:PORT, for nodes that have no configured address for it. If empty, only configured
 	// addresses are used.
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
-	// A random id of the sending process. Two concurrent ids for one replica mean that its directory was copied. 0: an
-	// older release.
+	// A random id of the sending process. Two concurrent ids for one replica mean that its directory was copied.
 	Process       uint64 `protobuf:"fixed64,5,opt,name=process,proto3" json:"process,omitempty"`
+	NewestVersion uint32 `protobuf:"varint,6,opt,name=newest_version,json=newestVersion,proto3" json:"newest_version,omitempty"` // the newest version that the sender accepts; 0 from 1.4.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -352,6 +352,13 @@ func (x *PeerHello) GetAddress() string {
 func (x *PeerHello) GetProcess() uint64 {
 	if x != nil {
 		return x.Process
+	}
+	return 0
+}
+
+func (x *PeerHello) GetNewestVersion() uint32 {
+	if x != nil {
+		return x.NewestVersion
 	}
 	return 0
 }
@@ -515,9 +522,10 @@ type FetchCheckpointRequest struct {
 	Group         uint32                 `protobuf:"varint,3,opt,name=group,proto3" json:"group,omitempty"`
 	From          uint32                 `protobuf:"varint,4,opt,name=from,proto3" json:"from,omitempty"` // the requesting replica
 	To            uint32                 `protobuf:"varint,5,opt,name=to,proto3" json:"to,omitempty"`
-	Op            uint64                 `protobuf:"varint,6,opt,name=op,proto3" json:"op,omitempty"`        // the newest checkpoint must have at least this op-number
-	Resume        []byte                 `protobuf:"bytes,7,opt,name=resume,proto3" json:"resume,omitempty"` // the header of the requested checkpoint; empty: the newest
-	First         uint64                 `protobuf:"varint,8,opt,name=first,proto3" json:"first,omitempty"`  // the index of the first requested chunk
+	Op            uint64                 `protobuf:"varint,6,opt,name=op,proto3" json:"op,omitempty"`                                            // the newest checkpoint must have at least this op-number
+	Resume        []byte                 `protobuf:"bytes,7,opt,name=resume,proto3" json:"resume,omitempty"`                                     // the header of the requested checkpoint; empty: the newest
+	First         uint64                 `protobuf:"varint,8,opt,name=first,proto3" json:"first,omitempty"`                                      // the index of the first requested chunk
+	NewestVersion uint32                 `protobuf:"varint,9,opt,name=newest_version,json=newestVersion,proto3" json:"newest_version,omitempty"` // as in PeerHello
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -604,6 +612,13 @@ func (x *FetchCheckpointRequest) GetResume() []byte {
 func (x *FetchCheckpointRequest) GetFirst() uint64 {
 	if x != nil {
 		return x.First
+	}
+	return 0
+}
+
+func (x *FetchCheckpointRequest) GetNewestVersion() uint32 {
+	if x != nil {
+		return x.NewestVersion
 	}
 	return 0
 }
@@ -1588,13 +1603,14 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x16.viewline.v1.PeerHelloR\x05hello\x12.\n" +
 	"\x06frames\x18\x02 \x03(\v2\x16.viewline.v1.PeerFrameR\x06frames\",\n" +
 	"\x10ExchangeResponse\x12\x18\n" +
-	"\arefused\x18\x01 \x01(\tR\arefused\"\xa9\x01\n" +
+	"\arefused\x18\x01 \x01(\tR\arefused\"\xd0\x01\n" +
 	"\tPeerHello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x124\n" +
 	"\breplicas\x18\x03 \x03(\v2\x18.viewline.v1.PeerReplicaR\breplicas\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x18\n" +
-	"\aprocess\x18\x05 \x01(\x06R\aprocess\"y\n" +
+	"\aprocess\x18\x05 \x01(\x06R\aprocess\x12%\n" +
+	"\x0enewest_version\x18\x06 \x01(\rR\rnewestVersion\"y\n" +
 	"\vPeerReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +
@@ -1606,7 +1622,7 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"\x02to\x18\x03 \x01(\rR\x02to\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x1a\n" +
 	"\bchecksum\x18\x05 \x01(\rR\bchecksum\x12\x18\n" +
-	"\apayload\x18\x06 \x01(\fR\apayload\"\xc4\x01\n" +
+	"\apayload\x18\x06 \x01(\fR\apayload\"\xeb\x01\n" +
 	"\x16FetchCheckpointRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12\x14\n" +
@@ -1615,7 +1631,8 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"\x02to\x18\x05 \x01(\rR\x02to\x12\x0e\n" +
 	"\x02op\x18\x06 \x01(\x04R\x02op\x12\x16\n" +
 	"\x06resume\x18\a \x01(\fR\x06resume\x12\x14\n" +
-	"\x05first\x18\b \x01(\x04R\x05first\"\xc8\x01\n" +
+	"\x05first\x18\b \x01(\x04R\x05first\x12%\n" +
+	"\x0enewest_version\x18\t \x01(\rR\rnewestVersion\"\xc8\x01\n" +
 	"\x17FetchCheckpointResponse\x12\x16\n" +
 	"\x06header\x18\x01 \x01(\fR\x06header\x12\x14\n" +
 	"\x05chunk\x18\x02 \x01(\fR\x05chunk\x12\x1a\n" +
