@@ -16,11 +16,15 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/testing/blocker"
 	"github.com/viewline/viewline/internal/testing/memnet"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
-func TestMain(m *testing.M) { testutil.Main(m) }
+func TestMain(m *testing.M) {
+	blocker.Main()
+	testutil.Main(m)
+}
 
 // network connects the nodes and clients of all tests that run in virtual time. The variables below reach it.
 var (

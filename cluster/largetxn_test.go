@@ -17,7 +17,6 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/parts/health/counters"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
@@ -179,28 +178,6 @@ func TestUpdateOverAMillionDeletedKeys(t *testing.T) {
 			_, err := tx.Commit(within(t))
 			require.NoError(t, err)
 		}
-	})
-}
-
-func TestAnUpgradeRaisesTheLimits(t *testing.T) {
-	onBackendsInFull(t, func(t *testing.T, backend string) {
-		c := startOlder(t, backend, cluster.Options{Coordinators: 1, Shards: 1})
-		connected := clustertest.Clerk(t, c)
-		load := func(tx *clerk.Txn) (err error) {
-			for i := range txn.KeysMax + 1 {
-				err = errors.Join(err, tx.Put(fileKey(i), nil))
-			}
-			return err
-		}
-		err := connected.Update(within(t), load)
-		require.ErrorIs(t, err, txn.ErrLimit)
-		require.ErrorIs(t, err, clerk.ErrUpgrade)
-		_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
-		require.NoError(t, err)
-		require.NoError(t, connected.Update(within(t), load))
-		require.NoError(t, connected.Update(within(t), func(tx *clerk.Txn) error {
-			return countFiles(within(t), tx, "d", txn.KeysMax+1)
-		}))
 	})
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/admin/backup"
 	"github.com/viewline/viewline/internal/admin/operator"
-	"github.com/viewline/viewline/internal/testing/oldformat"
+	"github.com/viewline/viewline/internal/node/server"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/recipes/queue"
@@ -45,8 +45,8 @@ func TestFullShardRejectsWrites(t *testing.T) {
 }
 
 func testFullShardRejectsWrites(t *testing.T) {
-	directory := oldformat.Directory(t, oldformat.WithoutSpilling)
-	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 1})
+	tuning := server.WithoutSpilling(cluster.Tuning{})
+	c := startCluster(t, cluster.Options{Tuning: tuning, Coordinators: 1, Shards: 1, Replicas: 1})
 	setMemory(t, c, 1, 1, `"32MiB"`)
 	connected, runs := clustertest.Clerk(t, c), 0
 	fill := func(n int) error {
@@ -88,8 +88,8 @@ func TestClaimsWorkOnFullShards(t *testing.T) {
 }
 
 func testClaimsWorkOnFullShards(t *testing.T) {
-	directory := oldformat.Directory(t, oldformat.WithoutSpilling)
-	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 2, Replicas: 1})
+	tuning := server.WithoutSpilling(cluster.Tuning{})
+	c := startCluster(t, cluster.Options{Tuning: tuning, Coordinators: 1, Shards: 2, Replicas: 1})
 	setMemory(t, c, 1, 1, `"32MiB"`)
 	setMemory(t, c, 2, 1, `"32MiB"`)
 	connected := clustertest.Clerk(t, c)

@@ -18,13 +18,13 @@ import (
 // movesResponse reads the primary's state without a read barrier, because a change names the version that it has seen. It
 // returns nil if this replica is not the primary.
 func (s *Server) movesResponse() *pb.Response {
-	if s.term == nil || s.state.Map() == nil {
+	if s.term == nil || !s.isMigrated() {
 		return nil
 	}
 	response := &pb.MovesResponse{Enabled: s.state.Format() >= state.FormatMoves, Map: mapMessage(s.state.Map()), State: movesMessage(s.state.Moves())}
 	if s.state.Roster().Version > 0 {
 		response.Planned, response.NextShard = s.state.PlannedShards(), s.state.NextShard()
-		response.EnableOnDemand = s.state.Roster().Policy.MovesOnDemand
+		response.EnableOnDemand = true
 		totals := s.planning().planner.Totals(s.cluster())
 		for _, id := range slices.Sorted(maps.Keys(totals)) {
 			bytes, load := uint64(totals[id][balance.Bytes]), uint64(totals[id][balance.Load])

@@ -37,10 +37,10 @@ func (s *Server) cluster() plan.Cluster {
 	return plan.Cluster{Roster: s.state.Roster(), Map: s.state.Map()}
 }
 
-// planning returns the planner's state, or nil unless this replica is the primary and has a map.
+// planning returns the planner's state, or nil unless this replica is the primary of a migrated state.
 func (s *Server) planning() *planning {
 	t := s.term
-	if t == nil || s.state.Map() == nil {
+	if t == nil || !s.isMigrated() {
 		return nil
 	}
 	if t.planning == nil {
@@ -54,7 +54,7 @@ func (s *Server) planning() *planning {
 // replan advances the failure detector, and proposes the next plan's change of the roster.
 func (s *Server) replan() {
 	p := s.planning()
-	if p == nil || s.state.Format() < state.FormatRoster || s.state.Roster().Version == 0 {
+	if p == nil || s.state.Roster().Version == 0 {
 		return
 	}
 	elapsed := s.run.Now().Sub(p.plannedAt) * time.Duration(s.options.PlannerClockRate)
@@ -117,9 +117,6 @@ func (s *Server) heartbeat(request *pb.HeartbeatRequest) *pb.Response {
 	p := s.planning()
 	if p == nil {
 		return nil
-	}
-	if s.state.Format() < state.FormatRoster {
-		return errorResponse(&pb.Error{Code: pb.Code_CODE_VERSION, Message: "the coordinator's log format does not support joins: run viewline upgrade"})
 	}
 	report, err := planwire.ParseReport(request)
 	if err != nil {

@@ -36,8 +36,8 @@ type Options struct {
 	// addresses of the coordinator's members until there is a replicated map. It is nil for a replica that joins an
 	// existing cluster.
 	Layout *pb.ShardMap
-	// Format is the format of the replica's data directory, which is the same on all members. The first primary of an
-	// empty cluster starts the log in that format.
+	// Format is the format in which the first primary of an empty cluster starts the log. The default, and the
+	// minimum, is state.FormatRoster.
 	Format uint32
 	// Administered reports that the cluster has an administrator outside the table of users, such as one named in the
 	// node's configuration file. The last administrator in the table may then be removed.
@@ -134,10 +134,7 @@ func (o Options) withDefaults() Options {
 	if o.Leads == nil {
 		o.Leads = func(replication.ViewNumber) {}
 	}
-	if o.Format < state.FormatUsers {
-		o.Format = 0
-	}
-	o.Format = min(o.Format, state.FormatNewest)
+	o.Format = min(max(o.Format, state.FormatRoster), state.FormatNewest)
 	o.Env = env.Or(o.Env)
 	if o.Now == nil {
 		o.Now = o.Env.Now

@@ -8,11 +8,11 @@ import (
 // settingsResponse reads the primary's state without a read barrier, because its callers tolerate briefly stale
 // settings. It returns nil if this replica is not the primary.
 func (s *Server) settingsResponse(group uint32) *pb.Response {
-	if s.term == nil || s.state.Map() == nil {
+	if s.term == nil || !s.isMigrated() {
 		return nil
 	}
 	return &pb.Response{Body: &pb.Response_Settings{Settings: &pb.SettingsResponse{
-		Supported: s.state.Format() >= state.FormatSettings,
+		Supported: true,
 		Recorded:  settingsMessage(state.GroupSettings{Group: group, Settings: s.state.SettingsOf(group)}),
 	}}}
 }
@@ -21,8 +21,8 @@ func (s *Server) settingsResponse(group uint32) *pb.Response {
 func (s *Server) recordSettings(w *waiter, request *pb.GroupSettings) {
 	t, next := s.term, parseSettings(request)
 	switch err := s.state.CheckSettings(next); {
-	case t == nil || s.state.Map() == nil:
-	case err != nil: // in particular, a log in an older format must not get the operation
+	case t == nil || !s.isMigrated():
+	case err != nil:
 		w.response = invalid("%v", err)
 	case t.recordingSettings:
 		w.response = s.refusal(pb.Code_CODE_OVERLOADED, "other settings are being recorded")

@@ -24,7 +24,7 @@ func (s *Server) usersResponse(request *pb.UsersRequest) *pb.Response {
 func (s *Server) changeUser(w *waiter, request *pb.ChangeUserRequest) {
 	t := s.term
 	switch {
-	case t == nil || s.state.Map() == nil:
+	case t == nil || !s.isMigrated():
 	case t.changingUser:
 		w.response = s.refusal(pb.Code_CODE_OVERLOADED, "another user change is in flight; retry")
 	default:
@@ -45,11 +45,6 @@ func (s *Server) changeUser(w *waiter, request *pb.ChangeUserRequest) {
 
 // checkUser returns the change that a request asks for, or why it is refused.
 func (s *Server) checkUser(request *pb.ChangeUserRequest) (grants.Change, *pb.Error) {
-	if s.state.Format() < state.FormatUsers {
-		return grants.Change{}, &pb.Error{
-			Code: pb.Code_CODE_VERSION, Message: "the coordinator's log format does not support users",
-		}
-	}
 	change, err := wire.ParseChangeUser(request)
 	var changed *grants.Table
 	if err == nil {

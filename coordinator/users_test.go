@@ -14,7 +14,6 @@ import (
 	"github.com/viewline/viewline/internal/parts/access/grants"
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/replication"
 )
 
 func alice() grants.User {
@@ -66,28 +65,16 @@ func usersSince(have ...uint64) *pb.Request {
 	return &pb.Request{Body: &pb.Request_Users{Users: request}}
 }
 
-// TestUsers: users exist from format 5 on, a change must be based on their current version, and the last administrator
+// TestUsers: a change must be based on the current version of the users, and the last administrator
 // cannot be removed.
 func TestUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, func(o *Options) { o.Format = formatBeforeUsers })
+		g := newGroup(t, 1, nil)
 		m := g.members[0]
 		g.elect(m, false)
 		ask := func(request *pb.Request) *pb.Response { return <-m.ask(request, time.Time{}) }
 		code := func(request *pb.Request) pb.Code { return ask(request).GetError().GetCode() }
-		require.Equal(t, pb.Code_CODE_VERSION, code(changeUser(0, root(), false)), "the log has no users yet")
 		require.Empty(t, ask(usersSince()).GetUsers().GetUsers())
-
-		view := m.server.term.view
-		upgrade := func(view replication.ViewNumber, format uint32) error {
-			done := make(chan error, 1)
-			m.server.Upgrade(view, format, func(err error) { done <- err })
-			return <-done
-		}
-		require.ErrorIs(t, upgrade(view+1, state.FormatUsers), ErrNotServing)
-		require.ErrorIs(t, upgrade(view, state.FormatNewest+1), ErrFormat)
-		require.NoError(t, upgrade(view, state.FormatUsers))
-		require.NoError(t, upgrade(view, state.FormatUsers))
 
 		require.EqualValues(t, 1, ask(changeUser(0, root(), false)).GetChangeUser().GetVersion())
 		require.EqualValues(t, 2, ask(changeUser(1, alice(), false)).GetChangeUser().GetVersion())

@@ -17,9 +17,7 @@ import (
 )
 
 // EnableMoves allows slots to move, which all changes of shards require. It cannot be undone, needs every replica to be
-// running, and is safe to repeat. From then on, clients of releases that lack this package
-// cannot scan or watch. So it is refused if one has done so in the last day, unless Force is set. Nodes know
-// only of those since their start.
+// running, and is safe to repeat. It is refused with durability async.
 func (c *Client) EnableMoves(ctx context.Context, options ChangeOptions) error {
 	current := c.router.SettledMap(ctx)
 	var groups []operator.Group
@@ -31,7 +29,7 @@ func (c *Client) EnableMoves(ctx context.Context, options ChangeOptions) error {
 		groups = append(groups, group)
 	}
 	_, err := operator.Upgrade(ctx, groups, operator.UpgradeOptions{
-		Moves: true, OnlyMoves: true, Force: options.Force, DryRun: options.DryRun, Dial: c.dial,
+		Moves: true, OnlyMoves: true, DryRun: options.DryRun, Dial: c.dial,
 	})
 	switch {
 	case errors.Is(err, operator.ErrNotUpgraded):
@@ -83,8 +81,7 @@ func (c *Client) WaitForMoves(ctx context.Context, progress func(*Layout)) (*Lay
 }
 
 // AddShards adds shards, which the planner places on the nodes, and rebalances the slots. Unlike the other changes it is not
-// safe to repeat: after ErrOutcomeUnknown, look at the Layout. In a cluster with durability sync that this release or a
-// later one has created, it first calls EnableMoves if necessary.
+// safe to repeat: after ErrOutcomeUnknown, look at the Layout. It first calls EnableMoves if necessary.
 func (c *Client) AddShards(ctx context.Context, count int, options ChangeOptions) (*Layout, error) {
 	add := func(d *draft) error { return d.add(count) }
 	if err := c.enableOnDemand(ctx, options, add); err != nil {
@@ -93,10 +90,10 @@ func (c *Client) AddShards(ctx context.Context, count int, options ChangeOptions
 	return c.changeSlots(ctx, options, add)
 }
 
-// enableOnDemand enables moves, if the cluster allows that and nothing else prevents an edit.
+// enableOnDemand enables moves, if nothing else prevents an edit.
 func (c *Client) enableOnDemand(ctx context.Context, options ChangeOptions, edit func(*draft) error) error {
 	d, err := c.fetchDraft(ctx)
-	if err == nil && !d.current.GetEnabled() && d.current.GetEnableOnDemand() && !options.DryRun && edit(d) == nil {
+	if err == nil && !d.current.GetEnabled() && !options.DryRun && edit(d) == nil {
 		return c.EnableMoves(ctx, ChangeOptions{})
 	}
 	return err

@@ -18,7 +18,6 @@ trap 'rm -rf "$work"' EXIT
 mkdir -p "$work/source" "$logs"
 git archive "$(sed -n 's/^latest=//p' scripts/promises.sh)" | tar x -C "$work/source"
 cp "$package"/{probe,versions_e2e_test}.go "$work/source/$package"
-format=$(sed -n 's/^const FormatNewest = //p' "$work/source/txn/history/format.go")
 
 build() { # build SOURCE VERSION
   go build -C "$1" -o "$work/$2" ./cmd/viewline
@@ -57,11 +56,11 @@ run_case() { # run_case CASE
   local log=$logs/$1.log
   export CLERKS=${1##*-}
   "$work/$CLERKS.test" -test.v -test.run "^TestMixedVersions\$/${1%-*}" -test.timeout "$((minutes + 30))m" \
-    -binary "$work/viewline" -shard-format "$format" -hold "${minutes}m" -pause "${PAUSE:-20ms}" -kinds "${KINDS:-}" \
+    -binary "$work/viewline" -mixed-versions -hold "${minutes}m" -pause "${PAUSE:-20ms}" -kinds "${KINDS:-}" \
     >"$log" 2>&1 && sed -n "s/.* result:/$1 passed:/p" "$log" | grep . && return
   echo "$1 FAILED; $log ends with:" && tail -n 40 "$log"
   return 1
 }
 export -f run_case
-export work logs minutes format
+export work logs minutes
 xargs -n 1 -P "${PARALLEL:-2}" bash -c 'run_case "$0"' <<<"$cases"

@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"hash/crc32"
 	"os"
 	"path/filepath"
 	"strings"
@@ -166,15 +165,6 @@ func TestRangePlacement(t *testing.T) {
 	made, err := os.ReadFile(identity)
 	require.NoError(t, err)
 	require.Contains(t, string(made), "\nformat 7\n")
-	older := strings.Replace(string(made[:strings.Index(string(made), "checksum")]), "format 7", "format 1", 1)
-	older += fmt.Sprintf("checksum %08x\n", crc32.Checksum([]byte(older), crc32.MakeTable(crc32.Castagnoli)))
-	require.NoError(t, os.WriteFile(identity, []byte(older), 0o600))
-	stop := startCommand(t, "coordinator", "--config", file("coordinator-2"))
-	got = execute(t, "", "member", "add", "--group", "0", address)
-	require.NotEqual(t, cli.ExitOK, got.code)
-	require.Contains(t, got.err, "has format 1, and the group requires 7")
-	stop()
-	require.NoError(t, os.WriteFile(identity, made, 0o600))
 	startCommand(t, "coordinator", "--config", file("coordinator-2"))
 	got = execute(t, "", "member", "add", "--group", "0", address)
 	require.Equal(t, cli.ExitOK, got.code, got.err)

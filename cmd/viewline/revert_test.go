@@ -21,7 +21,6 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
 	"github.com/viewline/viewline/internal/parts/callopt"
-	"github.com/viewline/viewline/internal/testing/oldformat"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/table"
@@ -332,21 +331,16 @@ func TestRevertWithAHungShard(t *testing.T) {
 func TestRevertIsAtomicUpToTheLimits(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	for _, c := range []struct {
-		keys, bytes       int
-		oldFormat, atomic bool
+		keys, bytes int
+		atomic      bool
 	}{
 		{keys: txn.TxnKeysMax, atomic: true},
 		{keys: txn.TxnKeysMax + 1},
 		{keys: 16, bytes: txn.ValueBytesMax - 2*len("k00000"), atomic: true},
 		{keys: 16, bytes: txn.ValueBytesMax},
-		{keys: txn.KeysMax + 1, oldFormat: true},
 	} {
 		testutil.RunVirtual(t, fmt.Sprintf("%+v", c), func(t *testing.T) {
-			var options cluster.Options
-			if c.oldFormat {
-				options.Directory = oldformat.Directory(t, oldformat.WithoutSpilling)
-			}
-			f := newRevertFixture(t, options)
+			f := newRevertFixture(t, cluster.Options{})
 			file := []byte("key,value\n")
 			for n := range c.keys {
 				file = fmt.Appendf(file, "k%05d,%s\n", n, strings.Repeat("v", c.bytes))

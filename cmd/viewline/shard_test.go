@@ -18,7 +18,6 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/node/provision"
 	"github.com/viewline/viewline/internal/node/server"
-	"github.com/viewline/viewline/internal/testing/oldformat"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/manage"
 )
@@ -129,8 +128,8 @@ func TestAnAbandonedMoveListsTheShards(t *testing.T) {
 }
 
 func testAnAbandonedMoveListsTheShards(t *testing.T) {
-	directory := oldformat.Directory(t, oldformat.WithoutSpilling)
-	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1, Directory: directory})
+	tuning := server.WithoutSpilling(cluster.Tuning{})
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1, Tuning: tuning})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	require.NoError(t, c.Kill(2, 1))
 	path := filepath.Join(c.NodeDirectory(2, 1), cluster.NodeFile)
@@ -141,12 +140,7 @@ func testAnAbandonedMoveListsTheShards(t *testing.T) {
 	for i := range 29 {
 		succeed(t, strings.Repeat("v", 1<<20), "put", strconv.Itoa(i), "-")
 	}
-	manager, err := manage.Dial(t.Context(), manage.Options{
-		Coordinators: c.Endpoints(), DialOptions: c.ClerkOptions().DialOptions,
-	})
-	require.NoError(t, err)
-	defer manager.Close()
-	require.NoError(t, manager.EnableMoves(t.Context(), manage.ChangeOptions{})) // unlike upgrade, it keeps the format
+	succeed(t, "", "upgrade", "--moves")
 	got := execute(t, "", strings.Fields("shard move --slots 0-1023 --to 2")...)
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "slots that have moved stay: shard 2 is full")

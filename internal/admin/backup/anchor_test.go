@@ -18,10 +18,8 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/admin/backup/order"
-	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/route"
-	"github.com/viewline/viewline/internal/testing/oldformat"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/model"
@@ -171,24 +169,6 @@ func TestWatchRecordsOnlyTheAnchoredHistory(t *testing.T) {
 	if omit.Enabled {
 		require.Contains(t, watched(omit.Of("backup.RuleWatchAgain")), "lost")
 	}
-}
-
-func TestIncrementsBeginAfterTheUpgrade(t *testing.T) {
-	testutil.SkipUnlessFullOrRace(t)
-	options := cluster.Options{Directory: oldformat.Directory(t, 8)} // that of 1.1.0
-	clustertest.Run(t, options, func(t *testing.T, source *cluster.Cluster) {
-		c, store := clustertest.Clerk(t, source), newMemoryStore()
-		l := newLedger(t, c, 10, 1)
-		_, err := Run(t.Context(), c, store, Options{})
-		require.NoError(t, err)
-		require.ErrorContains(t, increment(t, c, store), "run `viewline upgrade`")
-		_, err = operator.Upgrade(t.Context(), source.Groups(), operator.UpgradeOptions{Dial: source.DialOptions()})
-		require.NoError(t, err)
-		require.ErrorContains(t, increment(t, c, store), "has no record of its history")
-		require.NoError(t, l.change(t.Context(), 3))
-		require.NoError(t, increment(t, c, store))
-		require.Equal(t, l.stateAt(math.MaxUint64), stored(t, store))
-	})
 }
 
 // An older release ignores the terms when it checks the manifest, and drops them when it writes it.

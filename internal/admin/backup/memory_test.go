@@ -15,7 +15,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testing/oldformat"
+	"github.com/viewline/viewline/internal/node/server"
+	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -31,7 +32,8 @@ func limitMemory(t *testing.T, c *cluster.Cluster, directory, limit string) {
 
 func limitedTarget(t *testing.T, limit string) restoreTarget {
 	options := small()
-	options.Directory = oldformat.Directory(t, oldformat.WithoutSpilling)
+	options.Directory = tempdir.New(t)
+	options.Tuning = server.WithoutSpilling(options.Tuning)
 	into := target(t, options)
 	limitMemory(t, into.Cluster, options.Directory, limit)
 	return into
@@ -60,7 +62,8 @@ func TestRestoreNeedsRoomForTheFinalStateOnly(t *testing.T) {
 // TestRestoreOfAFullShard: a shard that has used its reserve beyond the limit fits into one with the same limit.
 func TestRestoreOfAFullShard(t *testing.T) {
 	options := small()
-	options.Directory = oldformat.Directory(t, oldformat.WithoutSpilling)
+	options.Directory = tempdir.New(t)
+	options.Tuning = server.WithoutSpilling(options.Tuning)
 	clustertest.Run(t, options, func(t *testing.T, source *cluster.Cluster) {
 		limitMemory(t, source, options.Directory, "32MiB")
 		c, store, keys := clustertest.Clerk(t, source), newMemoryStore(), 0

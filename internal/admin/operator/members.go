@@ -59,6 +59,8 @@ type Membership struct {
 	Format uint32 `json:"format"`
 	// MovesEnabled is set if that directory of a shard has enabled moves or, in Members, that of any member.
 	MovesEnabled bool `json:"-"`
+	// Fenced is set if that directory refuses older releases or, in Members, that of any member.
+	Fenced bool `json:"-"`
 }
 
 // Member finds a member by its id.
@@ -100,7 +102,7 @@ func FetchMembership(ctx context.Context, group uint32, address string, dial ...
 	m := Membership{
 		Group: group, Epoch: response.GetEpoch(), Largest: response.GetLargestReplica(), Self: readMember(response.GetSelf()),
 		Cluster: hex.EncodeToString(response.GetCluster()), Placement: response.GetPlacement(), Backend: response.GetBackend(),
-		Durability: response.GetDurability(), Log: response.GetLog(), Leases: response.GetLeases(),
+		Durability: response.GetDurability(), Log: response.GetLog(), Leases: response.GetLeases(), Fenced: response.GetFenced(),
 	}
 	m.Format, m.MovesEnabled = wire.ParseFormat(response.GetDirectoryFormat(), response.GetActualDirectoryFormat())
 	m.Format = max(m.Format, 1)
@@ -160,6 +162,7 @@ func findMembers(ctx context.Context, group Group, timeout time.Duration, dial [
 			result.Incarnations[r.Replica] = m.Self.Incarnation
 			result.NewestFormat = max(result.NewestFormat, m.Format)
 			result.MovesEnabled = result.MovesEnabled || m.MovesEnabled
+			result.Fenced = result.Fenced || m.Fenced
 		}
 	}
 	return result, nil

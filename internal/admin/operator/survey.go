@@ -102,8 +102,8 @@ type Replica struct {
 
 	clock         clockOffset
 	supportsMoves bool
-	// movesEnabled is set if a shard's log has enabled moves, and movesConfirmed if this replica's directory has.
-	movesEnabled, movesConfirmed bool
+	// movesEnabled is set if a shard's log has enabled moves.
+	movesEnabled bool
 	// managed is set if the planner places the replicas of its node.
 	managed bool
 	// ownProblem and cause are why the replica considers itself unhealthy. Older releases do not say.
@@ -202,11 +202,8 @@ func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err
 	r.supportsMoves, r.ownProblem = response.GetSupportsMoves(), status.GetProblem()
 	r.cause = health.ParseCause(status.GetCause(), r.ownProblem)
 	r.Format, r.movesEnabled = wire.ParseFormat(status.GetFormat(), status.GetActualFormat())
-	r.DirectoryFormat, r.movesConfirmed = wire.ParseFormat(status.GetDirectoryFormat(), status.GetActualDirectoryFormat())
+	r.DirectoryFormat, _ = wire.ParseFormat(status.GetDirectoryFormat(), status.GetActualDirectoryFormat())
 	r.NewestFormat = status.GetNewestFormat()
-	if r.Group != coordinatorGroup {
-		r.NewestFormat = max(r.NewestFormat, response.GetNewestFormat())
-	}
 	if expiry := response.GetCertificateEnds(); expiry != 0 {
 		at := time.Unix(expiry, 0).UTC()
 		r.CertificateEnds = &at

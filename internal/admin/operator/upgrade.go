@@ -10,11 +10,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/base/text/groupname"
-	"github.com/viewline/viewline/internal/parts/health/counters"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -22,7 +19,7 @@ import (
 var (
 	// ErrUpgradeBlocked means that a replica is unreachable, has stopped, or runs an older release. Nothing was changed.
 	ErrUpgradeBlocked = errors.New("operator: an upgrade needs every replica")
-	// ErrMovesRefused means that enabling moves would be unsafe, or would break clients. Nothing was changed.
+	// ErrMovesRefused means that enabling moves would be unsafe. Nothing was changed.
 	ErrMovesRefused = errors.New("operator: cannot enable moves")
 	// ErrNotUpgraded means that the upgrade of a group failed. The groups before it are upgraded.
 	ErrNotUpgraded = errors.New("operator: some groups are not upgraded yet")
@@ -35,8 +32,8 @@ const coordinatorGroup = 0
 type UpgradeOptions struct {
 	// DryRun changes nothing.
 	DryRun bool
-	// Moves also enables moves. Force does so even if older clients have scanned or watched lately.
-	Moves, Force bool
+	// Moves also enables moves.
+	Moves bool
 	// OnlyMoves makes Moves raise no format further than it must, so that a rollback stays possible.
 	OnlyMoves bool
 	// Timeout, if not 0, limits the upgrade of each group.
@@ -48,15 +45,14 @@ type UpgradeOptions struct {
 
 // UpgradeResult is the result of an upgrade.
 type UpgradeResult struct {
-	// Format is the newest shard format that any node supports, and Coordinator the newest coordinator format. Coordinator is 0
-	// if the coordinator's release cannot be upgraded; its group is then not in Groups.
+	// Format is the newest shard format that any node supports, and Coordinator the newest coordinator format.
 	Format      uint32        `json:"format"`
 	Coordinator uint32        `json:"coordinator_format"`
 	DryRun      bool          `json:"dry_run"`
 	Groups      []GroupFormat `json:"groups"`
 	// Blockers are the replicas that must become reachable, or run a newer release, before the upgrade can start.
 	Blockers []Blocker `json:"hindrances"`
-	// Warning is set if the check for older clients covers less than a day, or the durability makes moves risky.
+	// Warning is set if the durability makes moves risky.
 	Warning string `json:"warning,omitempty"`
 }
 
@@ -114,11 +110,10 @@ func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (Upgra
 		return done, fmt.Errorf("%w: %s", ErrUpgradeBlocked, describeBlockers(done.Blockers))
 	}
 	if options.Moves {
-		if err := checkMoves(replicas, options.Force, time.Now()); err != nil {
+		if err := checkMoves(replicas); err != nil {
 			return done, err
 		}
-		warnings := []string{observationWarning(replicas, time.Now()), MovesWarning(replicas)}
-		done.Warning = strings.Join(slices.DeleteFunc(warnings, func(w string) bool { return w == "" }), "; also, ")
+		done.Warning = MovesWarning(replicas)
 	}
 	if options.DryRun {
 		return done, nil
@@ -165,24 +160,6 @@ func planMoves(replicas []Replica, onlyMoves bool) UpgradeResult {
 	return plan
 }
 
-// oldClientPeriod is how long ago an older client must have scanned. It covers a nightly backup.
-const oldClientPeriod = 24 * time.Hour
-
-// observationWarning returns a warning if checkMoves may have missed an older client, or "". A replica forgets them when it restarts.
-func observationWarning(replicas []Replica, now time.Time) string {
-	observed := oldClientPeriod
-	for i := range replicas {
-		if r := &replicas[i]; !r.movesConfirmed {
-			observed = min(observed, now.Sub(counters.OfShard(r.Counters).Started))
-		}
-	}
-	if observed == oldClientPeriod {
-		return ""
-	}
-	return fmt.Sprintf("the check for older clients covers only the last %v, since a replica started; it misses a job that ran earlier, such as a nightly backup",
-		max(observed, 0).Round(time.Second))
-}
-
 // MovesWarning returns what a move can lose with the durability of the replicas, or "".
 func MovesWarning(replicas []Replica) string {
 	at := slices.IndexFunc(replicas, func(r Replica) bool { return r.Durability == "memory" })
@@ -195,16 +172,11 @@ func MovesWarning(replicas []Replica) string {
 }
 
 // checkMoves returns an ErrMovesRefused unless moves may be enabled.
-func checkMoves(replicas []Replica, force bool, now time.Time) error {
+func checkMoves(replicas []Replica) error {
 	for i := range replicas {
 		r := &replicas[i]
 		if r.Durability == "async" {
 			return fmt.Errorf("%w: %s has durability async, so a power cut could undo a copy whose source is already deleted", ErrMovesRefused, groupname.Phrase(r.Group))
-		}
-		at := counters.OfShard(r.Counters).OldClientScan
-		if !force && now.Sub(at) < oldClientPeriod && !r.movesConfirmed {
-			return fmt.Errorf("%w: an older client scanned or watched %s at %s, %v ago, and would be refused; upgrade the clients and their backup jobs, or use --force",
-				ErrMovesRefused, groupname.Phrase(r.Group), r.Address, max(now.Sub(at), 0).Round(time.Second))
 		}
 	}
 	return nil
@@ -229,9 +201,6 @@ func (u *UpgradeResult) addGroups(replicas []Replica, moves bool) {
 	u.Groups, u.Blockers = []GroupFormat{}, []Blocker{}
 	pending := map[uint32]bool{}
 	for _, group := range Assess(replicas).Groups {
-		if group.Group == coordinatorGroup && u.Coordinator == 0 {
-			continue
-		}
 		g := GroupFormat{Group: group.Group, Before: group.Format, Format: group.Format}
 		g.EnablesMoves = moves && g.Group != coordinatorGroup &&
 			!slices.ContainsFunc(replicas, func(r Replica) bool { return r.Group == g.Group && r.movesEnabled })
@@ -346,9 +315,6 @@ func UpgradeNote(groups []GroupHealth) string {
 // confirmTimeout limits how long a member may take to write its directory's format.
 const confirmTimeout = 5 * time.Second
 
-// errOlderRelease means that the node's release does not support format upgrades.
-var errOlderRelease = errors.New("its node runs an older release")
-
 // ConfirmFormat makes the node at an address raise the format of a replica's data directory. It returns nil only once that is
 // durable. Only the group's primary may call it.
 func ConfirmFormat(ctx context.Context, address string, request *pb.ConfirmFormatRequest, dial ...grpc.DialOption) error {
@@ -361,8 +327,6 @@ func ConfirmFormat(ctx context.Context, address string, request *pb.ConfirmForma
 		return client.ConfirmFormat(ctx, request)
 	})
 	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return errOlderRelease
 	case err != nil:
 		return err
 	case response.GetError() != nil:

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -32,8 +31,8 @@ type upgradeNode struct {
 func (n *upgradeNode) NodeStatus(context.Context, *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
 	n.of.mu.Lock()
 	defer n.of.mu.Unlock()
-	return &pb.NodeStatusResponse{Version: "1.2", NewestFormat: n.of.knows[n.group], Replicas: []*pb.ReplicaStatus{
-		{Group: n.group, Replica: 1, Status: "normal", Serving: true, Format: n.of.format[n.group]},
+	return &pb.NodeStatusResponse{Version: "1.2", Replicas: []*pb.ReplicaStatus{
+		{Group: n.group, Replica: 1, Status: "normal", Serving: true, Format: n.of.format[n.group], NewestFormat: n.of.knows[n.group]},
 	}}, nil
 }
 
@@ -55,7 +54,7 @@ func raised(group, before, after uint32) GroupFormat {
 }
 
 func newUpgradeCluster(t *testing.T) *upgradeCluster {
-	u := &upgradeCluster{format: map[uint32]uint32{1: 1, 2: 1, 3: 1}, knows: map[uint32]uint32{0: 2, 1: 2, 2: 2, 3: 2}}
+	u := &upgradeCluster{format: map[uint32]uint32{0: 2, 1: 1, 2: 1, 3: 1}, knows: map[uint32]uint32{0: 2, 1: 2, 2: 2, 3: 2}}
 	for group := range uint32(4) {
 		address := serveAdmin(t, &upgradeNode{of: u, group: group})
 		u.groups = append(u.groups, Group{ID: group, Members: []Member{{Replica: 1, Address: address}}})
@@ -70,7 +69,7 @@ func testUpgrade(t *testing.T) {
 	u.format[2] = 2
 	rehearsed, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork, DryRun: true})
 	require.NoError(t, err)
-	require.Equal(t, UpgradeResult{Format: 2, DryRun: true, Groups: []GroupFormat{raised(1, 1, 1), raised(2, 2, 2), raised(3, 1, 1)}, Blockers: []Blocker{}}, rehearsed)
+	require.Equal(t, UpgradeResult{Format: 2, Coordinator: 2, DryRun: true, Groups: []GroupFormat{raised(0, 2, 2), raised(1, 1, 1), raised(2, 2, 2), raised(3, 1, 1)}, Blockers: []Blocker{}}, rehearsed)
 	require.Equal(t, "2 shards have format 1, and all nodes support format 2, which older releases cannot read. To use it: viewline upgrade.",
 		UpgradeNote(Assess(Survey(t.Context(), u.groups, onNetwork...)).Groups))
 
@@ -82,13 +81,13 @@ func testUpgrade(t *testing.T) {
 		}
 	}})
 	require.NoError(t, err)
-	require.Equal(t, []GroupFormat{raised(1, 1, 2), raised(2, 2, 2), raised(3, 1, 2)}, done.Groups)
-	require.Equal(t, []uint32{1, 3}, u.raised, "not the coordinator, and not the one that has it")
+	require.Equal(t, []GroupFormat{raised(0, 2, 2), raised(1, 1, 2), raised(2, 2, 2), raised(3, 1, 2)}, done.Groups)
+	require.Equal(t, []uint32{1, 3}, u.raised, "not those that have it")
 	require.Equal(t, []string{"because", "because", "because", "because"}, reasons)
 
 	again, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork})
 	require.NoError(t, err)
-	require.Equal(t, []GroupFormat{raised(1, 2, 2), raised(2, 2, 2), raised(3, 2, 2)}, again.Groups)
+	require.Equal(t, []GroupFormat{raised(0, 2, 2), raised(1, 2, 2), raised(2, 2, 2), raised(3, 2, 2)}, again.Groups)
 	require.Len(t, u.raised, 2)
 	require.Empty(t, UpgradeNote(Assess(Survey(t.Context(), u.groups, onNetwork...)).Groups))
 }
@@ -149,24 +148,8 @@ func testPartialUpgrade(t *testing.T) {
 		require.ErrorIs(t, err, ErrNotUpgraded)
 		require.ErrorContains(t, err, "shard 2: ")
 		require.ErrorContains(t, err, "because")
-		require.Equal(t, []GroupFormat{raised(1, 1, 2), raised(2, 1, 1), raised(3, 1, 1)}, done.Groups)
+		require.Equal(t, []GroupFormat{raised(0, 2, 2), raised(1, 1, 2), raised(2, 1, 1), raised(3, 1, 1)}, done.Groups)
 	}
-}
-
-func TestTheCheckForOlderClientsSaysWhatItCovers(t *testing.T) {
-	now := time.Unix(1e9, 0)
-	running := func(uptime time.Duration, format uint32) Replica {
-		return Replica{Group: 1, movesConfirmed: format == formatMoves, Counters: map[string]uint64{"start_time_seconds": uint64(now.Add(-uptime).Unix())}}
-	}
-	replicas := []Replica{{Group: coordinatorGroup}, running(25*time.Hour, 6), running(time.Minute, formatMoves)}
-	require.Empty(t, observationWarning(replicas, now))
-	replicas = append(replicas, running(2*time.Hour, 6), running(3*time.Hour, 6))
-	require.Contains(t, observationWarning(replicas, now), "only the last 2h0m0s")
-
-	require.NoError(t, checkMoves(replicas, false, now))
-	replicas[1].Counters["old_client_scan_time_seconds"] = uint64(now.Add(-23 * time.Hour).Unix())
-	require.ErrorIs(t, checkMoves(replicas, false, now), ErrMovesRefused)
-	require.NoError(t, checkMoves(replicas, true, now))
 }
 
 func TestPlanMoves(t *testing.T) {

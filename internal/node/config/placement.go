@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/node/datadir"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -111,17 +110,13 @@ func sortedPins(pins []Pin) []Pin {
 	})
 }
 
-// InitialShardMap returns the shard map of a new cluster, for a coordinator replica whose directory has the given format. It
-// returns nil for a joining replica with FormatPlacement or later, which receives the map from its group.
-func InitialShardMap(c *NodeConfig, format uint32) (*pb.ShardMap, error) {
-	if c.Joining && format >= datadir.FormatPlacement {
+// InitialShardMap returns the shard map of a new cluster, for a replica of the coordinator. It returns nil for a joining
+// replica, which receives the map from its group.
+func InitialShardMap(c *NodeConfig) (*pb.ShardMap, error) {
+	if c.Joining {
 		return nil, nil //nolint:nilnil // there is none
 	}
-	method := c.Placement
-	if c.Joining { // it has no splits
-		method = PlacementHash
-	}
-	slots, plan, err := buildPlan(method, c.Splits, c.Pins, c.Shards)
+	slots, plan, err := buildPlan(c.Placement, c.Splits, c.Pins, c.Shards)
 	if err != nil {
 		return nil, err
 	}
@@ -131,9 +126,6 @@ func InitialShardMap(c *NodeConfig, format uint32) (*pb.ShardMap, error) {
 	}
 	for _, shard := range c.Shards {
 		result.Shards = append(result.Shards, &pb.Group{Id: shard.ID, Members: pbMembers(shard.Replicas)})
-	}
-	if !plan.ByHash() && format < datadir.FormatPlacement {
-		return nil, fmt.Errorf("%w: splits, pins and hash tags cannot be added after `viewline init`", ErrConfig)
 	}
 	return result, nil
 }

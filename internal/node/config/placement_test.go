@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/node/datadir"
 	"github.com/viewline/viewline/internal/parts/placement"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -27,19 +26,17 @@ func TestSplitsAndPins(t *testing.T) {
 	layout, err := ReadLayout(writeLayout(t, threeShards("PLACEMENT = \"Range\"\nsplits = [\"n\", \"G\"]\n"+pins)))
 	require.NoError(t, err)
 	first := NodeConfigs(layout, "000102030405060708090a0b0c0d0e0f")[0]
-	m, err := InitialShardMap(first, datadir.FormatPlacement)
+	m, err := InitialShardMap(first)
 	require.NoError(t, err)
 	require.Equal(t, pb.Technique_TECHNIQUE_NAMES, m.GetTechnique())
 	require.Equal(t, []uint32{1, 4, 5, 5}, m.GetSlots()[:4])
 	require.Equal(t, [][]byte{[]byte("G"), []byte("n")}, m.GetPlacement().GetSplits())
 	require.Equal(t, "B Z", string(m.GetPlacement().GetPins()[0].GetOid())+" "+string(m.GetPlacement().GetPins()[1].GetOid()))
 	require.Equal(t, []uint32{1, 0}, []uint32{m.GetPlacement().GetPins()[0].GetSlot(), m.GetPlacement().GetPins()[1].GetSlot()})
-	_, err = InitialShardMap(first, datadir.FormatFirst)
-	require.ErrorIs(t, err, ErrConfig, "they were added to the file later")
 
 	layout, err = ReadLayout(writeLayout(t, threeShards(pins)))
 	require.NoError(t, err)
-	m, err = InitialShardMap(NodeConfigs(layout, "000102030405060708090a0b0c0d0e0f")[0], datadir.FormatPlacement)
+	m, err = InitialShardMap(NodeConfigs(layout, "000102030405060708090a0b0c0d0e0f")[0])
 	require.NoError(t, err)
 	require.Empty(t, m.GetPlacement().GetSplits())
 	even := placement.Even([]uint32{1, 4, 5})

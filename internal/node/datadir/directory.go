@@ -35,6 +35,7 @@ type Directory struct {
 	pin      *dirpin.Dir
 	path     string                      // that of pin
 	lastLock atomic.Pointer[fs.FileInfo] // the status of the lock file; see Place
+	fenced   atomic.Bool
 	mu       sync.Mutex
 	identity Identity // guarded by mu, like moves and closed
 	moves    bool
@@ -119,16 +120,6 @@ func readMovesEnabled(path string, identity Identity) (bool, error) {
 
 func formatPath(directory string, format uint32) string {
 	return filepath.Join(directory, formatPrefix+strconv.FormatUint(uint64(format), 10))
-}
-
-// recoverFormat raises the format again if the identity file was replaced by a copy from before RaiseFormat.
-func (d *Directory) recoverFormat() error {
-	for format := newestFormat(d.identity.Group); format > d.identity.Format; format-- {
-		if _, err := os.Stat(formatPath(d.path, format)); err == nil {
-			return d.RaiseFormat(format)
-		}
-	}
-	return nil
 }
 
 func (d *Directory) statLock() (fs.FileInfo, error) {
@@ -221,9 +212,10 @@ func openPinned(pin *dirpin.Dir, want Identity) (*Directory, error) {
 	if err == nil {
 		directory.moves, err = readMovesEnabled(path, have)
 	}
-	if err == nil {
-		err = directory.recoverFormat()
+	if format := recordedFormat(path, have); err == nil && format > have.Format {
+		err = directory.RaiseFormat(format)
 	}
+	directory.fenced.Store(Exists(path, fenceFile))
 	if err != nil {
 		_ = lock.Close() // report the first error
 		return nil, err

@@ -12,24 +12,14 @@ import (
 const (
 	// FormatFirst is supported by all releases.
 	FormatFirst = 1
-	// FormatPlacement adds shard maps with splits or pins.
-	FormatPlacement = 4
-	// FormatTags adds hash tags to a shard's directory.
-	FormatTags = 5
 	// FormatNewest is the latest format of a shard's directory. It equals the format of its log.
 	FormatNewest = 10
-	// FormatMoves and FormatMovesCoordinator let slots move. Only `viewline upgrade --moves` selects them.
+	// FormatMoves and FormatMovesCoordinator let slots move. Only enabling moves selects them.
 	// A shard's later formats do not include FormatMoves; see Directory.MovesEnabled.
 	FormatMoves            = 7
 	FormatMovesCoordinator = 8
-	// FormatUsers adds the user table to the coordinator's directory.
-	FormatUsers = 5
-	// FormatSettings adds the settings of the groups to the coordinator's directory.
-	FormatSettings = 6
-	// FormatRoster adds nodes and their assignments to the coordinator's directory.
-	FormatRoster = 7
 	// FormatNewestCoordinator is the latest format of the coordinator's directory, apart from FormatMovesCoordinator.
-	FormatNewestCoordinator = FormatRoster
+	FormatNewestCoordinator = 7
 )
 
 // CoordinatorGroup is the id of the coordinator's group.

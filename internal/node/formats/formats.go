@@ -22,7 +22,6 @@ import (
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/node/backend"
-	"github.com/viewline/viewline/internal/node/config"
 	"github.com/viewline/viewline/internal/node/datadir"
 	"github.com/viewline/viewline/internal/node/rpc"
 	"github.com/viewline/viewline/internal/parts/plan/planwire"
@@ -70,21 +69,8 @@ type unresolvedChange struct {
 // New returns the Upgrader of an open replica.
 func New(options Options) *Upgrader { return &Upgrader{options: options} }
 
-// checkSupported returns an error if the group cannot be upgraded to a format. The coordinator's formats begin at
-// FormatUsers.
-func (f *Upgrader) checkSupported(format uint32) error {
-	isCoordinator := f.options.Directory.Identity().Group == config.CoordinatorGroup
-	if isCoordinator && (format < datadir.FormatUsers || format > datadir.FormatMovesCoordinator) {
-		return fmt.Errorf("%w: the coordinator can be upgraded to formats %d to %d, not %d",
-			rpc.ErrFormat, datadir.FormatUsers, datadir.FormatMovesCoordinator, format)
-	}
-	return nil
-}
-
 // Directory implements rpc.Formats.
-func (f *Upgrader) Directory() uint32 {
-	return max(f.options.Directory.Identity().Format, datadir.FormatFirst)
-}
+func (f *Upgrader) Directory() uint32 { return f.options.Directory.Identity().Format }
 
 // MovesEnabled implements rpc.Formats.
 func (f *Upgrader) MovesEnabled() bool { return f.options.Directory.MovesEnabled() }
@@ -100,9 +86,6 @@ func (f *Upgrader) Confirm(format uint32) error {
 }
 
 func (f *Upgrader) confirm(format uint32) error {
-	if err := f.checkSupported(format); err != nil {
-		return err
-	}
 	if err := f.options.Directory.RaiseFormat(format); errors.Is(err, datadir.ErrIdentity) {
 		return fmt.Errorf("%w: %w", rpc.ErrFormat, err)
 	} else if err != nil {
@@ -113,9 +96,6 @@ func (f *Upgrader) confirm(format uint32) error {
 
 // Raise implements rpc.Formats.
 func (f *Upgrader) Raise(ctx context.Context, format uint32) error {
-	if err := f.checkSupported(format); err != nil {
-		return err
-	}
 	if !f.changeMu.TryLock() {
 		return replication.ErrReconfiguring
 	}
@@ -167,9 +147,7 @@ func upgradeError(err error) error {
 	}
 }
 
-// logHasFormat reports whether the group's log has a format. It fails if this replica is not the serving primary. A group must
-// have served before it is upgraded: otherwise its first primary would start the log in the format of its own directory, which
-// the other members have not confirmed.
+// logHasFormat reports whether the group's log has a format. It fails if this replica is not the serving primary.
 func (f *Upgrader) logHasFormat(status *replication.Status, format uint32) (bool, error) {
 	described := &pb.ReplicaStatus{Counters: map[string]uint64{}}
 	f.options.Server.Describe(described, false)
@@ -177,7 +155,7 @@ func (f *Upgrader) logHasFormat(status *replication.Status, format uint32) (bool
 		return false, &replication.NotPrimaryError{View: status.View, Primary: status.Primary}
 	}
 	current, movesEnabled := wire.ParseFormat(described.GetFormat(), described.GetActualFormat())
-	return max(current, datadir.FormatFirst) >= format && (format != datadir.FormatMoves || movesEnabled), nil
+	return current >= format && (format != datadir.FormatMoves || movesEnabled), nil
 }
 
 // confirmOthers makes the other members of an epoch confirm a format, in parallel.
@@ -278,12 +256,9 @@ func (f *Upgrader) confirmAt(ctx context.Context, address string, member replica
 }
 
 // checkNewMembers rejects new members whose directories have an older format than this one. It queries their nodes itself,
-// because the client that requests the change may be an older release.
+// because the group may have been upgraded since the client did.
 func (f *Upgrader) checkNewMembers(ctx context.Context, members []replication.Member) error {
 	format, self := f.Directory(), f.options.Directory.Identity()
-	if format == datadir.FormatFirst {
-		return nil
-	}
 	return f.forLearners(ctx, members, func(member replication.Member, dial []grpc.DialOption) error {
 		learner, err := operator.FetchMembership(ctx, self.Group, member.Address, dial...)
 		switch {
@@ -295,6 +270,9 @@ func (f *Upgrader) checkNewMembers(ctx context.Context, members []replication.Me
 		case learner.Format < format:
 			return fmt.Errorf("%w: the directory of replica %d has format %d, and the group requires %d: remove it, and create it again with "+
 				"viewline init --join of this release", replication.ErrMembership, member.ID, learner.Format, format)
+		case f.options.Directory.Fenced() && !learner.Fenced:
+			return fmt.Errorf("%w: the directory of replica %d was created by an older release: remove it, "+
+				"and create it again with viewline init --join of this release", replication.ErrMembership, member.ID)
 		case f.MovesEnabled() && !learner.MovesEnabled:
 			return fmt.Errorf("%w: the directory of replica %d was created before moves were enabled: remove it, "+
 				"and create it again with viewline init --join", replication.ErrMembership, member.ID)

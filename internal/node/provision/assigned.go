@@ -52,6 +52,9 @@ func CreateAssigned(ctx context.Context, o AssignedOptions) error {
 	if err != nil {
 		return err
 	}
+	if err := j.checkFormat(o.Source.ID); err != nil {
+		return err
+	}
 	j.settings, _ = groupSettings(j.group.Replicas, j.group.Replicas[at].Replica, sync.OnceValue(func() map[string]string { return j.recordedSettings(ctx) }))
 	cfg := j.newConfig(a.Incarnation)
 	cfg.Managed, cfg.Witness = true, false
@@ -72,5 +75,5 @@ func CreateAssigned(ctx context.Context, o AssignedOptions) error {
 	if err := createNode(filepath.Clean(o.Directory), cfg, j.group.NewestFormat, false); err != nil {
 		return err
 	}
-	return j.inheritMoves(filepath.Join(o.Directory, config.DataDirectory))
+	return j.inheritMarks(filepath.Join(o.Directory, config.DataDirectory))
 }

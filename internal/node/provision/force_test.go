@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/node/datadir"
 	"github.com/viewline/viewline/internal/testing/memnet"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/replication"
@@ -143,7 +144,7 @@ func (g *storedGroup) join(clean bool, replica uint32) {
 	require.NoError(g.t, err)
 	cfg.Replica, cfg.Data, cfg.Listen = replica, config.DataDirectory, ""
 	cfg.Members = append(cfg.Members, config.Member{Replica: replica, Address: fmt.Sprintf("127.0.0.1:%d", replica+100)})
-	require.NoError(g.t, createNode(g.directory(replica), cfg, newShardFormat, false))
+	require.NoError(g.t, createNode(g.directory(replica), cfg, datadir.FormatNewest, false))
 	g.start(clean, replica)
 }
 

@@ -1,7 +1,6 @@
 package provision
 
 import (
-	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -23,12 +22,6 @@ const (
 	// is not recreated, because its replica would vote again without the log that it had acknowledged.
 	idFile   = "cluster-id"
 	doneFile = "cluster-initialised"
-)
-
-// The formats of the directories of a new cluster.
-const (
-	newShardFormat       = datadir.FormatNewest
-	newCoordinatorFormat = datadir.FormatRoster
 )
 
 // ErrLayoutChanged means that the cluster already exists and was set up from a different layout.
@@ -69,12 +62,8 @@ func Initialise(layout *config.Layout) (*InitResult, error) {
 		return nil, err
 	}
 	result := &InitResult{Cluster: id, Changed: !done}
-	var formats, coordinators uint32
 	if !done {
-		if formats, coordinators, err = initialFormats(layout, id); err != nil {
-			return nil, err
-		}
-		layout = withDefaultHistory(layout, formats)
+		layout = withDefaultHistory(layout)
 	}
 	forRestore := !done && isForRestore(layout, id)
 	if layout.TLS {
@@ -91,11 +80,7 @@ func Initialise(layout *config.Layout) (*InitResult, error) {
 			result.Missing = append(result.Missing, name)
 			continue
 		}
-		own := formats
-		if cfg.Group == config.CoordinatorGroup {
-			own = coordinators
-		}
-		if err := createNode(directory, cfg, own, done); err != nil {
+		if err := createNode(directory, cfg, datadir.CurrentFormat(cfg.Group), done); err != nil {
 			return nil, err
 		}
 		if forRestore {
@@ -112,37 +97,13 @@ func Initialise(layout *config.Layout) (*InitResult, error) {
 	return result, datadir.WriteFile(filepath.Join(layout.Directory, doneFile), []byte(id+"\n"))
 }
 
-// withDefaultHistory returns the layout of a new cluster whose shards have a format. Directories in an older format are
-// also for older releases, which cannot parse "auto".
-func withDefaultHistory(l *config.Layout, format uint32) *config.Layout {
+// withDefaultHistory returns the layout of a new cluster.
+func withDefaultHistory(l *config.Layout) *config.Layout {
 	layout := *l
-	if l.History == 0 && l.Timeouts.Snapshot == 0 && format == newShardFormat {
+	if l.History == 0 && l.Timeouts.Snapshot == 0 {
 		layout.History = config.HistoryAuto
 	}
 	return &layout
-}
-
-// initialFormats returns the formats for the directories of the shards and of the coordinator. All members of a new group need
-// the same format, because the first primary starts the log in the format of its own directory. So directories left by an
-// interrupted run, possibly of an older release, determine the result. It is an error if their format is too old for this
-// layout.
-func initialFormats(l *config.Layout, id string) (shards, coordinators uint32, err error) {
-	for _, cfg := range config.NodeConfigs(l, id) {
-		data := filepath.Join(l.Directory, config.NodeName(cfg.Group, cfg.Replica), config.DataDirectory)
-		have, err := datadir.ReadIdentity(data)
-		switch {
-		case errors.Is(err, datadir.ErrNotInitialized):
-		case err != nil:
-			return 0, 0, fmt.Errorf("cluster: init: %w", err)
-		case have.Format < formatMin(l):
-			return 0, 0, fmt.Errorf("%w: an interrupted init created %s for a layout without splits, pins or hash tags: remove it", ErrLayoutChanged, data)
-		case cfg.Group == config.CoordinatorGroup:
-			coordinators = cmp.Or(coordinators, have.Format)
-		default:
-			shards = cmp.Or(shards, have.Format)
-		}
-	}
-	return cmp.Or(shards, newShardFormat), cmp.Or(coordinators, newCoordinatorFormat), nil
 }
 
 // ignoredSettings describes each setting of the layout that differs from an existing node.toml.
@@ -240,18 +201,6 @@ func layoutChangedError(file string, cfg *config.NodeConfig) error {
 			ErrLayoutChanged, file, existing.Backend, cfg.Backend)
 	}
 	return fmt.Errorf("%w: %s does not match the layout", ErrLayoutChanged, file)
-}
-
-// formatMin returns the oldest directory format that supports the layout.
-func formatMin(l *config.Layout) uint32 {
-	switch {
-	case l.Placement == config.PlacementHashTag:
-		return datadir.FormatTags
-	case len(l.Splits)+len(l.Pins) > 0:
-		return datadir.FormatPlacement
-	default:
-		return datadir.FormatFirst
-	}
 }
 
 // isForRestore reports whether the new cluster is for a restore: either the layout says so, or an interrupted run has already

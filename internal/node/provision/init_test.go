@@ -96,8 +96,8 @@ func TestInitialiseResumesInterruptedRun(t *testing.T) {
 	require.FileExists(t, first.Nodes[3])
 }
 
-// All shards of a cluster begin with one format, also when an older release has set up a part of them. The coordinator has formats of its own.
-func TestInitialiseGivesAllShardsOneFormat(t *testing.T) {
+// A directory that an older release has left keeps its format until a node migrates it.
+func TestInitialiseCreatesTheCurrentFormats(t *testing.T) {
 	formats := func(layout *config.Layout) (formats []uint32) {
 		done, err := Initialise(layout)
 		require.NoError(t, err)
@@ -116,7 +116,7 @@ func TestInitialiseGivesAllShardsOneFormat(t *testing.T) {
 	older := config.NodeConfigs(interrupted, id)[2]
 	require.NoError(t, createDataDirectory(filepath.Join(interrupted.Directory, "shard-1-2", config.DataDirectory), older, 1))
 	for range 2 {
-		require.Equal(t, []uint32{7, 1, 1, 1}, formats(interrupted))
+		require.Equal(t, []uint32{7, 10, 1, 10}, formats(interrupted))
 	}
 }
 
@@ -153,34 +153,17 @@ func TestInitialiseAfterAMemberLeft(t *testing.T) {
 	require.NoDirExists(t, left)
 }
 
-// With pins, every directory gets a format that older releases refuse. Directories from an interrupted run without pins are
-// rejected.
-func TestPinsRequirePlacementFormat(t *testing.T) {
+func TestPinsCannotChangeAfterInit(t *testing.T) {
 	layout := localLayout(t)
 	layout.Pins = []config.Pin{{OID: "a", Shard: 1}}
-	done, err := Initialise(layout)
+	_, err := Initialise(layout)
 	require.NoError(t, err)
-	for _, file := range done.Nodes {
-		identity, err := datadir.ReadIdentity(filepath.Join(filepath.Dir(file), config.DataDirectory))
-		require.NoError(t, err)
-		require.GreaterOrEqual(t, identity.Format, uint32(datadir.FormatPlacement))
-	}
 	again, err := Initialise(layout)
 	require.NoError(t, err)
 	require.False(t, again.Changed)
 	layout.Pins = nil
 	_, err = Initialise(layout)
 	require.ErrorIs(t, err, ErrLayoutChanged)
-
-	interrupted := localLayout(t)
-	id, err := loadOrCreateID(filepath.Join(interrupted.Directory, idFile))
-	require.NoError(t, err)
-	left := filepath.Join(interrupted.Directory, "coordinator-1", config.DataDirectory)
-	require.NoError(t, createDataDirectory(left, config.NodeConfigs(interrupted, id)[0], datadir.FormatFirst))
-	interrupted.Pins = []config.Pin{{OID: "a", Shard: 1}}
-	_, err = Initialise(interrupted)
-	require.ErrorIs(t, err, ErrLayoutChanged)
-	require.ErrorContains(t, err, left)
 }
 
 // TestLayoutLeasesReachEveryNode: leases are on by default.
@@ -279,7 +262,7 @@ func TestLayoutWitnesses(t *testing.T) {
 			cfg.Peers = []config.Member{{Replica: cfg.Members[1-min(n, 1)].Replica, Address: "127.0.0.1:9", Witness: true}}
 			require.ErrorIs(t, cfg.Validate(), config.ErrConfig, "%s: a peer is an address", name)
 		}
-		first, err := config.InitialShardMap(config.NodeConfigs(layout, set.Cluster)[0], datadir.FormatFirst)
+		first, err := config.InitialShardMap(config.NodeConfigs(layout, set.Cluster)[0])
 		require.NoError(t, err, name)
 		shards := first.GetShards()
 		require.True(t, shards[0].GetMembers()[0].GetWitness() && !shards[0].GetMembers()[1].GetWitness(), name)
@@ -325,5 +308,4 @@ func TestHistoryOfANewCluster(t *testing.T) {
 			require.Equal(t, want, config.Settings(cfg)["history"], line)
 		}
 	}
-	require.Zero(t, withDefaultHistory(&config.Layout{}, newShardFormat-1).History)
 }

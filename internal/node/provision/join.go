@@ -127,6 +127,9 @@ func (j *joiner) discover(ctx context.Context) (err error) {
 	if j.group, err = operator.AwaitMembers(ctx, o.Groups[at], o.Dial...); err != nil {
 		return err
 	}
+	if err := j.checkFormat(o.Group); err != nil {
+		return err
+	}
 	if o.Replica != 0 { // query again: a member counts as failed only if it is unreachable twice
 		if found, err := operator.FindMembers(ctx, o.Groups[at], o.Dial...); err == nil && found.Epoch >= j.group.Epoch {
 			j.group = found
@@ -138,14 +141,19 @@ func (j *joiner) discover(ctx context.Context) (err error) {
 	}
 	j.coordinators = membersOf(coordinators)
 	j.settings, j.notes = groupSettings(j.group.Replicas, j.group.Primary, sync.OnceValue(func() map[string]string { return j.recordedSettings(ctx) }))
-	if len(j.settings) == 0 {
-		j.notes = append(j.notes, "the members run an older release, which does not report its settings: copy administrators, memory, history, "+
-			"sessions_max and [timeouts] from their node.toml before you start the new node")
-	}
 	for _, group := range o.Groups {
 		for _, member := range group.Members {
 			j.sharesAddress = j.sharesAddress || member.Address == o.Address && group.ID != o.Group
 		}
+	}
+	return nil
+}
+
+// checkFormat returns an error if the members of a group run an older release, in a format that this one only migrates.
+func (j *joiner) checkFormat(group uint32) error {
+	if have, need := j.group.NewestFormat, datadir.CurrentFormat(group); have < need {
+		return fmt.Errorf("%w: %s has format %d, and this release needs %d: run viewline upgrade once all nodes have 1.4.0, "+
+			"or stop all nodes and start them with this release", ErrJoin, groupname.Phrase(group), have, need)
 	}
 	return nil
 }
@@ -358,7 +366,7 @@ func (j *joiner) create(incarnation uint64) (*JoinResult, error) {
 	if err := createDataDirectory(j.dataDirectory(), cfg, j.group.NewestFormat); err != nil {
 		return nil, err
 	}
-	if err := j.inheritMoves(j.dataDirectory()); err != nil {
+	if err := j.inheritMarks(j.dataDirectory()); err != nil {
 		return nil, err
 	}
 	text, err := config.EncodeNodeConfig(cfg)
@@ -369,16 +377,22 @@ func (j *joiner) create(incarnation uint64) (*JoinResult, error) {
 	return done, datadir.CreateFile(done.Node, text)
 }
 
-// inheritMoves enables moves in a new data directory if a member of the group has.
-func (j *joiner) inheritMoves(data string) error {
+// inheritMarks fences a new data directory, and enables its moves, if a member of the group has done so. Without the
+// fence, the new replica could pass the log on to a member that runs an older release.
+func (j *joiner) inheritMarks(data string) error {
+	if j.group.Fenced {
+		if err := datadir.MarkFenced(data); err != nil {
+			return err
+		}
+	}
 	if j.options.Group == config.CoordinatorGroup || !j.group.MovesEnabled {
 		return nil
 	}
 	return datadir.MarkMovesEnabled(data)
 }
 
-// groupSettings returns the settings for a new replica, with a note for each one on which the members disagree. Members that
-// run an older release report none. recorded is called only in case of a disagreement.
+// groupSettings returns the settings for a new replica, with a note for each one on which the members disagree.
+// recorded is called only in case of a disagreement.
 func groupSettings(members []operator.Replica, primary uint32, recorded func() map[string]string) (values map[string]string, notes []string) {
 	values = map[string]string{}
 	for _, key := range config.SettingKeys() {
@@ -431,7 +445,6 @@ func (j *joiner) recordedSettings(ctx context.Context) map[string]string {
 		return nil
 	}
 	defer router.Close() //nolint:errcheck // Close always returns nil
-	// A coordinator of an older release refuses the request.
 	response, _ := router.Do(ctx, route.Call{Group: config.CoordinatorGroup, Request: config.SettingsRequest(j.options.Group), Resend: true})
 	return config.RecordedSettings(response)
 }

@@ -187,7 +187,8 @@ func CreateStandalone(directory, address string, forRestore bool, store StoreLay
 	if peeked, err := config.ReadNodeConfig(files[0]); err == nil {
 		address = peeked.Address()
 	}
-	if err := datadir.CreateFile(filepath.Join(directory, standaloneFile), []byte(standaloneText(store))); err != nil {
+	const note = "viewline start and cluster.Open run this directory\n"
+	if err := datadir.CreateFile(filepath.Join(directory, standaloneFile), []byte(note)); err != nil {
 		return false, err
 	}
 	if store.Cluster != "" && !datadir.Exists(directory, idFile) {
@@ -199,24 +200,6 @@ func CreateStandalone(directory, address string, forRestore bool, store StoreLay
 	layout.ForRestore = forRestore
 	_, err = Initialise(layout)
 	return err == nil, err
-}
-
-// movesOnDemand is a line of standaloneFile. Older releases did not write it, so a cluster that has it never had
-// clients of its own that moves would break.
-const movesOnDemand = "the first new shard enables moves\n"
-
-func standaloneText(store StoreLayout) string {
-	text := "viewline start and cluster.Open run this directory\n"
-	if config.MembersMin(store.Durability) == 1 { // durability sync
-		text += movesOnDemand
-	}
-	return text
-}
-
-// HasMovesOnDemand reports whether the store that was created in a directory may enable moves when it gets a new shard.
-func HasMovesOnDemand(directory string) bool {
-	text, _ := config.ReadText(filepath.Join(directory, standaloneFile)) // without the file, the operator enables them
-	return strings.Contains(text, movesOnDemand)
 }
 
 // standaloneExists reports whether the creation of a store has finished.

@@ -35,7 +35,7 @@ func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusReques
 	response := &pb.NodeStatusResponse{
 		Cluster: n.options.Cluster[:], Version: n.options.Version, CpuSeconds: used.Seconds(), Counters: n.Counters(),
 		Clock: time.Now().UnixMicro(), NewestFormat: wire.ShardFormat(datadir.FormatNewest, false),
-		SupportsMoves: true, Restoring: n.restoring.Load(),
+		SupportsMoves: true, Migrates: true, Restoring: n.restoring.Load(),
 		Restored: !n.restoring.Load() && (n.options.Restored || n.options.EndRestore != nil),
 	}
 	n.addUsage(response.GetCounters())

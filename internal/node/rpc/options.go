@@ -235,6 +235,8 @@ type Replica struct {
 	Settled func() bool
 	// StreamHandler, if set, serves the requests of streams instead of Handler.
 	StreamHandler StreamHandler
+	// Fenced is as in the replica's datadir.Directory.
+	Fenced bool
 	// Formats upgrades the replica's format. If it is nil, the replica stays at datadir.FormatFirst.
 	Formats Formats
 	// Transactions reports on a shard's transactions. It is nil for the coordinator and for a witness.

@@ -40,6 +40,7 @@ func (a *adminServer) Membership(_ context.Context, request *pb.MembershipReques
 		},
 	}
 	response.DirectoryFormat, response.ActualDirectoryFormat = replica.directoryFormat()
+	response.Fenced = replica.Fenced
 	for _, member := range membership.Members {
 		response.Members = append(response.Members, replica.describeMember(member))
 	}

@@ -58,12 +58,11 @@ type agent struct {
 	chores chan chores
 	disk   atomic.Pointer[diskSize]
 	// Only run uses these.
-	movesOnDemand bool
-	sequence      uint64
-	warned        bool
-	locations     locations
-	moves         []*pb.AddressChange // that the dialer follows
-	dialer        *probeDialer        // for probes while the coordinator is unreachable
+	sequence  uint64
+	warned    bool
+	locations locations
+	moves     []*pb.AddressChange // that the dialer follows
+	dialer    *probeDialer        // for probes while the coordinator is unreachable
 
 	// deleting is set while deleteSuperseded has work in the background.
 	deleting atomic.Bool
@@ -76,7 +75,6 @@ type agent struct {
 func (s *Store) startAgent(record *provision.Record) *agent {
 	a := &agent{node: s.node, store: s, id: record.ID(), registered: make(chan struct{}), locations: locations{}}
 	a.dialer, a.chores = s.newProbeDialer(), make(chan chores, 1)
-	a.movesOnDemand = provision.HasMovesOnDemand(s.options.Directory)
 	a.measureDisk()
 	a.record.Store(record)
 	a.reconciler = reconcile.New(a, env.Machine(), s.node.options.Logger, wire.Each(record.Replicas, s.initialState))
@@ -113,12 +111,6 @@ func (a *agent) run(ctx context.Context) {
 		case ctx.Err() != nil:
 		case err != nil:
 			waiting = "the coordinator is unreachable"
-			if refusal := (*route.Error)(nil); errors.As(err, &refusal) && refusal.Code == pb.Code_CODE_VERSION {
-				waiting = refusal.Message
-				// without a roster there is nothing to take over, and the upgrade needs every node
-				a.unready.Store(new(""))
-				diskWork.upgrade = true
-			}
 			logger.Debug("a heartbeat failed", "error", err)
 			if a.hasLostFounder(a.locateFromProbes(ctx)) {
 				waiting += ", and the cluster has not formed: " + lostFounderAdvice(a.store.options.Join[0])
@@ -179,7 +171,6 @@ func (a *agent) initialPolicy() roster.Policy {
 	if !a.currentRecord().Formed {
 		policy.Expect = uint32(a.store.options.Expect)
 	}
-	policy.MovesOnDemand = a.mode.Load() == 0 && a.movesOnDemand
 	if a.mode.Load() == 0 && !a.isFounder() {
 		policy.Mode = roster.Off
 		for _, r := range a.node.local() {
@@ -187,18 +178,6 @@ func (a *agent) initialPolicy() roster.Policy {
 		}
 	}
 	return policy
-}
-
-// upgradeCoordinator raises the format of a store that an earlier release has created. A coordinator with other members is left
-// to viewline upgrade, because their operator may still want to roll back.
-func (a *agent) upgradeCoordinator(ctx context.Context) {
-	if r := a.node.localOf(config.CoordinatorGroup); r != nil && a.isFounder() {
-		ctx, cancel := context.WithTimeout(ctx, reconcile.JobTimeout)
-		defer cancel()
-		if err := r.hosted.Load().Formats.Raise(ctx, datadir.FormatRoster); err != nil {
-			a.node.options.Logger.Warn("cannot upgrade the coordinator's log; retrying", "error", err)
-		}
-	}
 }
 
 // isFounder reports whether the node has the only replicas of a store that viewline start has created.

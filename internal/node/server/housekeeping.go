@@ -24,8 +24,6 @@ type chores struct {
 	replicas []plan.Replica
 	// response is nil unless the node is registered.
 	response *pb.HeartbeatResponse
-	// upgrade is set if the format of the coordinator's log has no roster.
-	upgrade bool
 }
 
 // diskSize has the fields of a plan.Report. They are 0 if they are unknown.
@@ -64,9 +62,6 @@ func (a *agent) doChores(ctx context.Context) {
 				registered = true
 				close(a.registered)
 			}
-		}
-		if next.upgrade {
-			a.upgradeCoordinator(ctx)
 		}
 		a.measureDisk()
 		a.deleteSuperseded(next.replicas)

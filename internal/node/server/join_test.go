@@ -183,12 +183,12 @@ func TestAStoreOfAnEarlierReleaseLeavesLoopbackAndGrows(t *testing.T) {
 		data := filepath.Join(options.Directory, "coordinator-1", config.DataDirectory)
 		identity, err := datadir.ReadIdentity(data)
 		require.NoError(t, err)
-		identity.Format = datadir.FormatSettings
+		identity.Format = 6
 		older := tempdir.New(t)
 		require.NoError(t, datadir.Create(older, identity))
 		require.NoError(t, os.Rename(filepath.Join(older, "IDENTITY"), filepath.Join(data, "IDENTITY")))
 		require.NoError(t, f.launch(1, options)())
-		require.EqualValues(t, datadir.FormatSettings, f.nodes[1].node.localOf(0).describe().GetFormat())
+		require.EqualValues(t, datadir.FormatNewestCoordinator, f.nodes[1].node.localOf(0).describe().GetFormat())
 		require.ErrorContains(t, f.launch(2, StoreOptions{
 			Directory: f.directory(2), Listen: f.address(2), Join: []string{options.Listen}, Node: options.Node,
 		})(), "it has a loopback address")
@@ -205,6 +205,8 @@ func TestAStoreOfAnEarlierReleaseLeavesLoopbackAndGrows(t *testing.T) {
 		f.settle(f.manager(2))
 		require.Equal(t, 3, f.copiesOf("shard-1-"))
 		require.Equal(t, time.Hour, f.nodes[3].node.localOf(1).config.History, "a joining node gets the group's settings")
+		require.True(t, f.nodes[3].node.localOf(0).directory.Fenced(), "and the fence of a migrated group")
+		require.False(t, f.nodes[3].node.localOf(1).directory.Fenced())
 	})
 }
 

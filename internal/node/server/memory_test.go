@@ -70,7 +70,7 @@ func TestALargeShardAcceptsInsertsAfterAShardIsAdded(t *testing.T) {
 		f.start(1)
 		require.NoError(f, f.stop(1))
 		options := f.options(1, 1)
-		options.Node.test.memoryBudget, options.Node.test.withoutSpilling = 1<<20, true
+		options.Node.test.memoryBudget, options.Node.Tuning.withoutSpilling = 1<<20, true
 		require.NoError(f, f.launch(1, options)())
 		c, k, none := f.manager(1), f.clerk(clerk.Hooks{}, 1), manage.ChangeOptions{}
 		require.NoError(f, k.Put(f.ctx, "large", make([]byte, 700<<10)))

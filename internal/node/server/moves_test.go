@@ -173,7 +173,7 @@ type partedMove struct {
 func startPartedMove(f *fleet, memoryBudget int64) *partedMove {
 	m := &partedMove{fleet: f, options: f.options(1)}
 	m.options.Node.test.memoryBudget, m.options.Node.test.movePartBytes = memoryBudget, partBytes
-	m.options.Node.test.withoutSpilling = memoryBudget > 0
+	m.options.Node.Tuning.withoutSpilling = memoryBudget > 0
 	require.NoError(f, f.launch(1, m.options)())
 	require.NoError(f, f.clerk(clerk.Hooks{}, 1).Update(f.ctx, func(tx *clerk.Txn) (err error) {
 		for i := 0; i < partedKeys && err == nil; i++ {

@@ -72,6 +72,7 @@ type RunningNode struct {
 	stalledStep   atomic.Int64 // health.Millis; the longest among the event loops of its servers
 	conditions    atomic.Pointer[conditions]
 	healthChecked atomic.Bool // by a request to the admin port; see isProbeDue
+	peersChecked  atomic.Bool // see checkMigration
 	// elected wakes the sicknessWatch when a replica has a new election.
 	elected chan struct{}
 	// opening limits the waits of replicas that are being opened. It ends with an interrupted start, and with
@@ -87,8 +88,8 @@ type RunningNode struct {
 	closeErr  error
 }
 
-// StartNode opens a replica's data directory and starts serving. Errors are provision.ErrBackend, config.ErrConfig, network
-// errors, and those of datadir.Open and of the backend's storage.
+// StartNode opens a replica's data directory and starts serving. Errors are ErrOlderPeer, provision.ErrBackend,
+// config.ErrConfig, network errors, and those of datadir.Open and of the backend's storage.
 func StartNode(cfg *config.NodeConfig, options NodeOptions) (*RunningNode, error) {
 	return StartReplicas([]*config.NodeConfig{cfg}, options)
 }
@@ -158,6 +159,9 @@ func (n *RunningNode) start(ctx context.Context) error {
 	}
 	n.dial = append(n.dial, n.dialOptions()...)
 	if err := n.checkAdmin(); err != nil {
+		return err
+	}
+	if err := n.checkMigration(n.replicas...); err != nil {
 		return err
 	}
 	err := n.forAll(func(r *localReplica) error {

@@ -63,8 +63,6 @@ type testSwitches struct {
 	wrapEngine func(rowfiles.Engine) rowfiles.Engine
 	// withoutDiskTimings hides the disk's operations from the node, as if they were calls that nothing times.
 	withoutDiskTimings bool
-	// withoutSpilling makes the shards refuse writes at their memory limit, as in older formats.
-	withoutSpilling bool
 }
 
 // queueLog puts a queue in front of Logger, unless it has done so before.
@@ -93,4 +91,6 @@ type Tuning struct {
 	ThresholdLag      time.Duration
 	VersionHorizonLag time.Duration
 	RecordHorizonLag  time.Duration
+
+	withoutSpilling bool // see WithoutSpilling
 }

@@ -106,26 +106,16 @@ func TestAWaitForCancelledMovesFails(t *testing.T) {
 	})
 }
 
-func TestOnlyANewSyncClusterEnablesMovesOnDemand(t *testing.T) {
-	add := func(f *fleet) error {
+func TestTheFirstNewShardEnablesMoves(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		f.start(1)
+		require.NoError(f, f.stop(1))
 		f.start(1, 1)
 		c := f.manager(1)
 		f.settle(c)
 		_, err := c.AddShards(f.ctx, 1, manage.ChangeOptions{})
-		return err
-	}
-	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
-		f.start(1)
-		require.NoError(f, f.stop(1))
-		require.NoError(f, add(f))
-		require.Equal(f, []int{512, 512}, f.moved(f.manager(1))(nil, nil))
-	})
-	runFleet(t, config.BackendVR, func(f *fleet) {
-		f.start(1)
-		require.NoError(f, f.stop(1))
-		released := []byte("viewline start and cluster.Open run this directory\n")
-		require.NoError(f, os.WriteFile(filepath.Join(f.directory(1), "STANDALONE"), released, 0o600))
-		require.ErrorContains(f, add(f), "viewline upgrade --moves")
+		require.NoError(f, err)
+		require.Equal(f, []int{512, 512}, f.moved(c)(nil, nil))
 	})
 }
 
@@ -133,8 +123,6 @@ func TestOnlyANewSyncClusterEnablesMovesOnDemand(t *testing.T) {
 func TestTheFounderOfAShardCrashes(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onSites(t, provision.StoreLayout{Durability: "memory"}, func(s *site) {
-		_, err := s.client.AddShards(s.ctx, 1, manage.ChangeOptions{})
-		require.ErrorContains(s, err, "viewline upgrade --moves")
 		s.enableMoves()
 		s.beginShard()
 		founder := 0

@@ -34,7 +34,6 @@ import (
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // localReplica is one of the replicas of a RunningNode.
@@ -131,6 +130,9 @@ func (r *localReplica) openStorage() (err error) {
 	if err != nil {
 		return err
 	}
+	if err := r.node.checkMigration(r); err != nil { // the directory may have been unreadable at the node's start
+		return err
+	}
 	if r.directory, err = r.data.Open(identity); err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
@@ -138,6 +140,9 @@ func (r *localReplica) openStorage() (err error) {
 	pin := r.directory.Pin()
 	defer pin.ExplainResult(&err)
 	if err := provision.CreateStorage(r.config, pin.Path()); err != nil {
+		return err
+	}
+	if err := r.migrate(); err != nil {
 		return err
 	}
 	if err := awaitLeases(r.node.opening, pin.Path(), r.config.Timeouts.ViewChange, r.options.Logger); err != nil {
@@ -157,8 +162,7 @@ func (r *localReplica) openStorage() (err error) {
 // journalShardsMin is the number of shard replicas from which a node gains from a journal.
 const journalShardsMin = 3
 
-// journal returns the node's journal if the replica should use it, or nil. Older releases cannot open a directory that
-// depends on a journal, so its format must already exclude them.
+// journal returns the node's journal if the replica should use it, or nil.
 func (r *localReplica) journal() *backend.Journal {
 	shards := 0
 	for _, other := range r.node.local() {
@@ -166,7 +170,7 @@ func (r *localReplica) journal() *backend.Journal {
 			shards++
 		}
 	}
-	if shards < journalShardsMin || r.config.Group == config.CoordinatorGroup || r.directory.Identity().Format < history.FormatJournal {
+	if shards < journalShardsMin || r.config.Group == config.CoordinatorGroup {
 		return nil
 	}
 	return &r.node.journal
@@ -222,6 +226,7 @@ func (r *localReplica) open() (_ *rpc.Replica, err error) {
 		Shared: r.groupSettings(), StreamHandler: streams, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
 		Disk: r.unwatchedDisk(), Settled: replica.Settled, WellPeers: r.currentWellPeers,
 		Transferred: new(atomic.Pointer[replication.Status]), Formats: r.newUpgrader(unwrapped, replica),
+		Fenced: r.directory.Fenced(),
 	}
 	r.hosted.Store(hosted)
 	return hosted, nil
@@ -244,7 +249,7 @@ func (r *localReplica) openTransport(incarnation uint64) (*transport.Group, erro
 	}
 	local := transport.Local{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: incarnation, Detours: addressesOf(r.config.Peers),
-		FirstIncarnation: 1, Backend: impl.HandshakeName(),
+		FirstIncarnation: 1, Backend: impl.HandshakeName(), Fenced: r.directory.Fenced(),
 	}
 	group, err := r.node.rpc.Transport().Group(local, r.addresses.configured)
 	if err != nil {
@@ -302,7 +307,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		return r.newWitness(id), nil, nil
 	}
 	if r.config.Group == config.CoordinatorGroup {
-		layout, err := config.InitialShardMap(r.config, r.directory.Identity().Format)
+		layout, err := config.InitialShardMap(r.config)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -311,7 +316,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		r.onClose(clocks.close)
 		serving, err := coordinator.New(coordinator.Options{
 			Layout: layout, Cluster: id, AddressOf: r.addresses.lookup, Logger: r.options.Logger,
-			Clocks: clocks.now, Format: r.directory.Identity().Format, Administered: r.node.hasStaticAdministrator(),
+			Clocks: clocks.now, Administered: r.node.hasStaticAdministrator(),
 			ClockWait: clockWait, Leads: func(view replication.ViewNumber) {
 				clocks.pollNow()
 				r.auditPrimary(view)

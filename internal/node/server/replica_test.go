@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,10 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/node/config"
-	"github.com/viewline/viewline/internal/node/datadir"
 	"github.com/viewline/viewline/internal/node/provision"
 	"github.com/viewline/viewline/internal/testing/tempdir"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // TestLayoutTimeoutsReachEveryNode: the timeouts of a layout reach the replicas, and a file without them uses
@@ -98,19 +95,4 @@ func TestLayoutHistoryReachesShards(t *testing.T) {
 		require.ErrorIs(t, err, config.ErrConfig, text)
 		require.ErrorContains(t, err, message)
 	}
-}
-
-// Releases before FormatJournal would open the directory without the writes that are only in the journal.
-func TestJournalNeedsItsFormat(t *testing.T) {
-	data := tempdir.New(t)
-	identity := datadir.Identity{Format: history.FormatJournal - 1, Cluster: [16]byte{1}, Group: 1, Replica: 1, Incarnation: 1}
-	require.NoError(t, datadir.Create(data, identity))
-	directory, err := datadir.Open(data, identity)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, directory.Close()) }()
-	shard := &localReplica{node: &RunningNode{}, config: &config.NodeConfig{Group: 1}, directory: directory}
-	shard.node.replicas = slices.Repeat([]*localReplica{shard}, journalShardsMin)
-	require.Nil(t, shard.journal())
-	require.NoError(t, directory.RaiseFormat(history.FormatJournal))
-	require.NotNil(t, shard.journal())
 }

@@ -67,8 +67,6 @@ func (r *localReplica) recordSettings(ctx context.Context) error {
 	switch response, err := r.callCoordinator(ctx, config.SettingsRequest(r.config.Group)); {
 	case err != nil:
 		return err
-	case !response.GetSettings().GetSupported():
-		return errors.New("the coordinator's log needs an upgrade")
 	case maps.Equal(config.RecordedSettings(response), own):
 		return nil
 	}

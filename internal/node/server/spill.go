@@ -31,9 +31,16 @@ const (
 // every package that mentions a node would compile Pebble's generic types again.
 type rowCaches interface{ Resize() }
 
+// WithoutSpilling makes durable shards refuse writes at their memory limit, like those with durability memory. It is
+// for tests, which then need only one replica.
+func WithoutSpilling(tuning Tuning) Tuning {
+	tuning.withoutSpilling = true
+	return tuning
+}
+
 // openDisk returns what a shard needs to spill, or nil if the replica is not durable.
 func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
-	if r.config.Durability == "memory" || r.options.test.withoutSpilling {
+	if r.config.Durability == "memory" || r.options.Tuning.withoutSpilling {
 		return nil, nil
 	}
 	failure := make(chan error, 1) // a late report must not stop the replica's next run

@@ -69,9 +69,7 @@ type Policy struct {
 	DeadAfterMillis uint64
 	// Expect is the number of nodes for which a new cluster waits before it serves clients, or 0 once it has formed.
 	Expect uint32
-	// MovesOnDemand lets the first new shard enable moves. Older releases drop it, so it is not part of Append.
-	MovesOnDemand bool
-	// Shards is dropped by older releases too. So it must not influence whether a change is valid.
+	// Shards is not part of Append, and old logs may lack it. So it must not influence whether a change is valid.
 	Shards ShardMode
 }
 

@@ -68,7 +68,7 @@ func ParseRosterChange(m *pb.RosterChange) roster.Change {
 func Policy(p roster.Policy) *pb.RosterPolicy {
 	return &pb.RosterPolicy{
 		Mode: pb.PlanMode(p.Mode), Replicas: p.Replicas, DeadAfterMillis: p.DeadAfterMillis, Expect: p.Expect,
-		MovesOnDemand: p.MovesOnDemand, Shards: pb.ShardMode(p.Shards),
+		Shards: pb.ShardMode(p.Shards),
 	}
 }
 
@@ -77,7 +77,7 @@ func ParsePolicy(m *pb.RosterPolicy) roster.Policy {
 	mode := roster.Mode(min(uint32(m.GetMode()), math.MaxUint8))
 	return roster.Policy{
 		Mode: mode, Replicas: m.GetReplicas(), DeadAfterMillis: m.GetDeadAfterMillis(), Expect: m.GetExpect(),
-		MovesOnDemand: m.GetMovesOnDemand(), Shards: roster.ShardMode(min(uint32(m.GetShards()), math.MaxUint8)),
+		Shards: roster.ShardMode(min(uint32(m.GetShards()), math.MaxUint8)),
 	}
 }
 

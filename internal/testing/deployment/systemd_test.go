@@ -23,10 +23,10 @@ func TestSystemd(t *testing.T) {
 	m.background("viewline gateway --listen 127.0.0.1:7080 --identity trust")
 	m.load.connect("127.0.0.1", m.run("vl user add app write: >&2; vl user token app"))
 	m.perform(procedure{"upgrade", noFailures, func() {
+		m.run("vl upgrade")
 		m.copyRelease(*current)
 		m.on("db1", strings.Join(m.setup("db1")[:2], "")+"systemctl daemon-reload")
 		m.restart()
-		m.run("vl upgrade")
 		require.NotContains(m, m.run("vl status -o json"), `"`+m.versionOf(*previous))
 	}})
 	m.performShuffled([]procedure{

@@ -1,8 +1,6 @@
 // Package sequential draws transactions from the whole API for the only caller of a store, and compares their results
 // with a sequential model. Without competitors, faults or expiries, every function must run exactly once, and no abort
 // or timeout is acceptable. Workloads that tolerate those cannot detect a call that conflicts with itself.
-//
-// Unlike package model, it also draws invalid calls, such as an Add to text, and functions that fail or panic.
 package sequential
 
 import (

@@ -209,11 +209,7 @@ func (w *Workload) transact(ctx context.Context, c *client, caller int) {
 	defer stop()
 	start := time.Now()
 	var err error
-	choice := w.below(10)
-	if w.load != nil && w.below(4) == 0 { // snapshots are what shows a stale replica during a fault
-		choice, r.blind = w.below(2), false
-	}
-	switch {
+	switch choice := w.below(10); {
 	case choice == 0 && !r.blind:
 		err = r.view(ctx, 0)
 	case choice == 1 && !r.blind:

@@ -535,6 +535,7 @@ type NodeStatusResponse struct {
 	Restored        bool                   `protobuf:"varint,10,opt,name=restored,proto3" json:"restored,omitempty"`                                                                          // the node was in restore mode, and the restore has ended
 	SupportsMoves   bool                   `protobuf:"varint,20,opt,name=supports_moves,json=supportsMoves,proto3" json:"supports_moves,omitempty"`                                           // the program also supports the formats of moves, which newest_format omits
 	Managed         bool                   `protobuf:"varint,21,opt,name=managed,proto3" json:"managed,omitempty"`                                                                            // the coordinator assigns the node's replicas
+	Migrates        bool                   `protobuf:"varint,22,opt,name=migrates,proto3" json:"migrates,omitempty"`                                                                          // the program migrates old directories, and fenced nodes admit it; false from 1.4.0
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -649,6 +650,13 @@ func (x *NodeStatusResponse) GetSupportsMoves() bool {
 func (x *NodeStatusResponse) GetManaged() bool {
 	if x != nil {
 		return x.Managed
+	}
+	return false
+}
+
+func (x *NodeStatusResponse) GetMigrates() bool {
+	if x != nil {
+		return x.Migrates
 	}
 	return false
 }
@@ -901,6 +909,7 @@ type MembershipResponse struct {
 	// Replaces leases for the Raft backend, because releases whose Raft backend has no leases report that as true.
 	RaftLeases            bool   `protobuf:"varint,13,opt,name=raft_leases,json=raftLeases,proto3" json:"raft_leases,omitempty"`
 	ActualDirectoryFormat uint32 `protobuf:"varint,14,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"` // as in ReplicaStatus
+	Fenced                bool   `protobuf:"varint,15,opt,name=fenced,proto3" json:"fenced,omitempty"`                                                              // the responding replica refuses peers of 1.4.0 and older, and so must a new member
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -1031,6 +1040,13 @@ func (x *MembershipResponse) GetActualDirectoryFormat() uint32 {
 		return x.ActualDirectoryFormat
 	}
 	return 0
+}
+
+func (x *MembershipResponse) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
 }
 
 type ReconfigureRequest struct {
@@ -2018,7 +2034,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8a\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x04\n" +
 	"\x12NodeStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x126\n" +
@@ -2033,7 +2049,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\brestored\x18\n" +
 	" \x01(\bR\brestored\x12%\n" +
 	"\x0esupports_moves\x18\x14 \x01(\bR\rsupportsMoves\x12\x18\n" +
-	"\amanaged\x18\x15 \x01(\bR\amanaged\x1a;\n" +
+	"\amanaged\x18\x15 \x01(\bR\amanaged\x12\x1a\n" +
+	"\bmigrates\x18\x16 \x01(\bR\bmigrates\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\">\n" +
@@ -2050,7 +2067,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\awitness\x18\x04 \x01(\bR\awitness\")\n" +
 	"\x11MembershipRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\rR\x05group\"\xff\x03\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\"\x97\x04\n" +
 	"\x12MembershipResponse\x12(\n" +
 	"\x05error\x18\x01 \x01(\v2\x12.viewline.v1.ErrorR\x05error\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x122\n" +
@@ -2069,7 +2086,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x10directory_format\x18\f \x01(\rR\x0fdirectoryFormat\x12\x1f\n" +
 	"\vraft_leases\x18\r \x01(\bR\n" +
 	"raftLeases\x126\n" +
-	"\x17actual_directory_format\x18\x0e \x01(\rR\x15actualDirectoryFormat\"\x8d\x01\n" +
+	"\x17actual_directory_format\x18\x0e \x01(\rR\x15actualDirectoryFormat\x12\x16\n" +
+	"\x06fenced\x18\x0f \x01(\bR\x06fenced\"\x8d\x01\n" +
 	"\x12ReconfigureRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x122\n" +

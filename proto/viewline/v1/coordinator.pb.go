@@ -1661,7 +1661,7 @@ func (x *SettingsRequest) GetGroup() uint32 {
 
 type SettingsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Supported     bool                   `protobuf:"varint,1,opt,name=supported,proto3" json:"supported,omitempty"` // the coordinator's log has format 6 or later
+	Supported     bool                   `protobuf:"varint,1,opt,name=supported,proto3" json:"supported,omitempty"` // For 1.4.0: its nodes record settings only if this is set
 	Recorded      *GroupSettings         `protobuf:"bytes,2,opt,name=recorded,proto3" json:"recorded,omitempty"`    // without settings if there is no record
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1911,7 +1911,7 @@ type MovesResponse struct {
 	CopiedBytes    uint64                 `protobuf:"varint,5,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`            // by the current move
 	Planned        []uint32               `protobuf:"varint,6,rep,packed,name=planned,proto3" json:"planned,omitempty"`                                // shards that were added and are not in the map yet, ascending
 	NextShard      uint32                 `protobuf:"varint,7,opt,name=next_shard,json=nextShard,proto3" json:"next_shard,omitempty"`                  // the smallest id that a new shard may have; 0: the cluster has no roster, and cannot add any
-	EnableOnDemand bool                   `protobuf:"varint,8,opt,name=enable_on_demand,json=enableOnDemand,proto3" json:"enable_on_demand,omitempty"` // see RosterPolicy.moves_on_demand
+	EnableOnDemand bool                   `protobuf:"varint,8,opt,name=enable_on_demand,json=enableOnDemand,proto3" json:"enable_on_demand,omitempty"` // For 1.4.0: its `viewline shard add` enables moves only if this is set
 	Sizes          []*ShardSize           `protobuf:"bytes,9,rep,name=sizes,proto3" json:"sizes,omitempty"`                                            // of the shards whose primaries have reported them in a heartbeat
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -756,12 +756,10 @@ type RosterPolicy struct {
 	Mode            PlanMode               `protobuf:"varint,1,opt,name=mode,proto3,enum=viewline.v1.PlanMode" json:"mode,omitempty"`
 	Replicas        uint32                 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"` // of each group: 1, 3, 5 or 7
 	DeadAfterMillis uint64                 `protobuf:"varint,3,opt,name=dead_after_millis,json=deadAfterMillis,proto3" json:"dead_after_millis,omitempty"`
-	Expect          uint32                 `protobuf:"varint,4,opt,name=expect,proto3" json:"expect,omitempty"` // the cluster refuses clients until it has this many nodes; 0 once it has formed
-	// The first `viewline shard add` may enable moves. It is only a hint: no hash covers it, and older releases drop it.
-	MovesOnDemand bool      `protobuf:"varint,5,opt,name=moves_on_demand,json=movesOnDemand,proto3" json:"moves_on_demand,omitempty"`
-	Shards        ShardMode `protobuf:"varint,6,opt,name=shards,proto3,enum=viewline.v1.ShardMode" json:"shards,omitempty"` // likewise a hint; it becomes auto only if all nodes report measures_shards
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Expect          uint32                 `protobuf:"varint,4,opt,name=expect,proto3" json:"expect,omitempty"`                            // the cluster refuses clients until it has this many nodes; 0 once it has formed
+	Shards          ShardMode              `protobuf:"varint,6,opt,name=shards,proto3,enum=viewline.v1.ShardMode" json:"shards,omitempty"` // only a hint, which no hash covers; it becomes auto only if all nodes report measures_shards
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RosterPolicy) Reset() {
@@ -820,13 +818,6 @@ func (x *RosterPolicy) GetExpect() uint32 {
 		return x.Expect
 	}
 	return 0
-}
-
-func (x *RosterPolicy) GetMovesOnDemand() bool {
-	if x != nil {
-		return x.MovesOnDemand
-	}
-	return false
 }
 
 func (x *RosterPolicy) GetShards() ShardMode {
@@ -2306,14 +2297,13 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x05nodes\x18\x03 \x03(\v2\x17.viewline.v1.RosterNodeR\x05nodes\x120\n" +
 	"\x06groups\x18\x04 \x03(\v2\x18.viewline.v1.RosterGroupR\x06groups\x129\n" +
 	"\vassignments\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\vassignments\x12.\n" +
-	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xf1\x01\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xe0\x01\n" +
 	"\fRosterPolicy\x12)\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x15.viewline.v1.PlanModeR\x04mode\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12*\n" +
 	"\x11dead_after_millis\x18\x03 \x01(\x04R\x0fdeadAfterMillis\x12\x16\n" +
-	"\x06expect\x18\x04 \x01(\rR\x06expect\x12&\n" +
-	"\x0fmoves_on_demand\x18\x05 \x01(\bR\rmovesOnDemand\x12.\n" +
-	"\x06shards\x18\x06 \x01(\x0e2\x16.viewline.v1.ShardModeR\x06shards\"\xde\x01\n" +
+	"\x06expect\x18\x04 \x01(\rR\x06expect\x12.\n" +
+	"\x06shards\x18\x06 \x01(\x0e2\x16.viewline.v1.ShardModeR\x06shardsJ\x04\b\x05\x10\x06R\x0fmoves_on_demand\"\xde\x01\n" +
 	"\n" +
 	"RosterNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +

@@ -30,8 +30,7 @@ func (a *app) shardCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "shard", Short: "List, add and remove shards, and move slots between them",
 		Long: `List the shards and the pending moves, or change them while the cluster serves. Moves must be enabled
-once: in a new cluster with durability sync by the first viewline shard add, and otherwise by
-viewline upgrade --moves.
+once, by the first viewline shard add or by viewline upgrade --moves.
 
 A change logs a goal at the coordinator, which then moves the slots, one part at a time. The command
 shows the progress. Interrupting it stops nothing, and --timeout does not limit the wait; viewline
@@ -146,7 +145,7 @@ func waitingStage(l *manage.Layout) string {
 	return ""
 }
 
-const movesEnabledNote = "Moves are now enabled. Clients of releases without viewline shard cannot scan, watch or back up."
+const movesEnabledNote = "Moves are now enabled."
 
 func (a *app) addShardCommand() *cobra.Command {
 	var count int
@@ -157,7 +156,7 @@ func (a *app) addShardCommand() *cobra.Command {
 viewline start --join. With range placement, a shard stays empty while there are fewer ranges than
 shards, unless --by bytes or load splits them.
 
-In a new cluster with durability sync, the first use enables moves, as viewline upgrade --moves does.`,
+The first use enables moves, as viewline upgrade --moves does.`,
 	}, func(ctx context.Context, c *manage.Client, _ []string, o manage.ChangeOptions) (*manage.Layout, error) {
 		before, err := c.Layout(ctx)
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 func (a *app) upgradeCommand() *cobra.Command {
-	var dryRun, moves, force bool
+	var dryRun, moves bool
 	command := &cobra.Command{
 		Use: "upgrade", Short: "Finalize an upgrade by switching to the newest log format",
 		Long: `Switch the logs of the coordinator and all shards to the newest format that the nodes support. Run
@@ -24,11 +24,7 @@ reports that replica, changes nothing, and exits with code 2. It then upgrades o
 all members confirm that they can read the format, and the primary switches to it. The cluster keeps
 serving. The command is idempotent, and resumes where it stopped.
 
---moves also lets slots move between shards, which viewline shard needs. From then on, clients of
-releases without that command cannot scan, watch or back up; they get an error. If one has done so
-in the last day, the command exits with code 3, unless you add --force. Nodes forget such clients
-when they restart, so the command warns if one has run for less than a day. Use --dry-run to see that
-beforehand.
+--moves also lets slots move between shards. viewline shard add does that by itself.
 
 --timeout applies to each group. --dry-run runs only the checks.`,
 		Args: cobra.NoArgs,
@@ -46,7 +42,7 @@ beforehand.
 			}
 			progress := a.Progress()
 			result, err := operator.Upgrade(cmd.Context(), groups, operator.UpgradeOptions{
-				Dial: a.DialOptions, DryRun: dryRun, Moves: moves, Force: force, Timeout: a.Timeout, Progress: func(group operator.GroupFormat, reason error) {
+				Dial: a.DialOptions, DryRun: dryRun, Moves: moves, Timeout: a.Timeout, Progress: func(group operator.GroupFormat, reason error) {
 					progress.Show("%s", describeUpgrade(group, reason))
 				},
 			})
@@ -61,8 +57,9 @@ beforehand.
 		},
 	}
 	command.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen without changing anything (VIEWLINE_DRY_RUN)")
-	command.Flags().BoolVar(&moves, "moves", false, "also let slots move between shards; older clients lose scans and watches")
-	command.Flags().BoolVar(&force, "force", false, "with --moves: proceed even if older clients have scanned or watched in the last day")
+	command.Flags().BoolVar(&moves, "moves", false, "also let slots move between shards")
+	// For 1.4.0: its scripts pass this flag to enable moves despite older clients.
+	command.Flags().Bool("force", false, "has no effect")
 	cli.CommandLineOnly(command.Flags(), "moves", "force")
 	return command
 }
@@ -101,7 +98,7 @@ func (a *app) writeUpgraded(result *operator.UpgradeResult) error {
 	if text == "" && unblocked {
 		text = fmt.Sprintf("nothing to do: all shards have format %d, the newest that their nodes support\n", result.Format)
 		if result.Format < datadir.FormatNewest {
-			text += fmt.Sprintf("format %d is newer: deploy this command's release on all nodes, then rerun it\n", datadir.FormatNewest)
+			text += fmt.Sprintf("format %d is newer: stop all nodes, and start them with this command's release\n", datadir.FormatNewest)
 		}
 	}
 	_, err := fmt.Fprint(a.Out, text)

@@ -26,16 +26,15 @@ import (
 	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/parts/health/counters"
-	"github.com/viewline/viewline/internal/testing/oldformat"
 	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/process"
 	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 var (
-	formatFlag = flag.Uint("shard-format", 0, "the newest log format that both versions support")
-	pauseFlag  = flag.Duration("pause", joinedPause, "the unit of the clients' pauses in TestMixedVersions")
-	kindsFlag  = flag.String("kinds", "", "the kinds of fault of TestMixedVersions, separated by spaces")
+	mixedFlag = flag.Bool("mixed-versions", false, "run TestMixedVersions")
+	pauseFlag = flag.Duration("pause", joinedPause, "the unit of the clients' pauses in TestMixedVersions")
+	kindsFlag = flag.String("kinds", "", "the kinds of fault of TestMixedVersions, separated by spaces")
 )
 
 // modelRound limits one history of the model, because shards keep the outcomes that it needs for only ten minutes.
@@ -43,7 +42,7 @@ const modelRound = 2 * time.Minute
 
 // TestMixedVersions runs chaos and the workload of package model with a -binary that starts nodes of two versions.
 func TestMixedVersions(t *testing.T) {
-	if *formatFlag == 0 {
+	if !*mixedFlag {
 		t.Skip("run make mixed-versions")
 	}
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
@@ -73,7 +72,7 @@ func newVersionsRun(t *testing.T, backend string) *versionsRun {
 	r := &run{
 		options: options, random: rand.New(rand.NewPCG(options.Seed, 0)), pause: *pauseFlag,
 		result:    Result{Partitions: options.Partitions, Kinds: map[string]int{}},
-		directory: oldformat.Directory(t, uint32(*formatFlag)),
+		directory: t.TempDir(),
 	}
 	t.Cleanup(func() {
 		assert.NoError(t, r.close())

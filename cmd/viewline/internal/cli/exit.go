@@ -434,7 +434,8 @@ func classify(err error, command string, tools ...ToolErrors) (code int, hint st
 	case errors.As(err, &hinted):
 		code, _ = Classify(hinted.error, command, tools...)
 		return code, hinted.hint
-	case errors.As(err, &initialized), errors.Is(err, server.ErrJoined), errors.Is(err, server.ErrCannotJoin):
+	case errors.As(err, &initialized), errors.Is(err, server.ErrJoined), errors.Is(err, server.ErrCannotJoin),
+		errors.Is(err, server.ErrOlderPeer):
 		return ExitRefused, ""
 	case slices.ContainsFunc(tools, func(tool ToolErrors) bool { return tool.IsVerdict != nil && tool.IsVerdict(err) }):
 		return ExitVerification, ""

@@ -14,7 +14,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testing/oldformat"
+	"github.com/viewline/viewline/internal/node/server"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -277,7 +277,7 @@ func TestReadsOfACommitMayExceedOneResponse(t *testing.T) {
 func TestIdempotencyKeyChangesNoResultOnAFullShard(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	clustertest.Run(t, cluster.Options{
-		Coordinators: 1, Shards: 1, Replicas: 1, Directory: oldformat.Directory(t, oldformat.WithoutSpilling),
+		Coordinators: 1, Shards: 1, Replicas: 1, Tuning: server.WithoutSpilling(cluster.Tuning{}),
 	}, func(t *testing.T, c *cluster.Cluster) {
 		path := filepath.Join(c.NodeDirectory(1, 1), cluster.NodeFile)
 		settings, err := os.ReadFile(path)

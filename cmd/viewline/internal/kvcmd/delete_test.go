@@ -21,7 +21,6 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
 	"github.com/viewline/viewline/internal/parts/callopt"
-	"github.com/viewline/viewline/internal/testing/oldformat"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/manage"
@@ -156,19 +155,6 @@ func TestDeleteOfLongKeys(t *testing.T) {
 		f.fill(strings.Repeat("v", txn.OIDBytesMax-5)+"%05d", count)
 		f.requireDeletes(count)
 		require.Greater(f, f.commits, 1)
-	})
-}
-
-func TestDeleteBeyondTheLimitOfAnOldFormat(t *testing.T) {
-	testutil.SkipUnlessFull(t)
-	options := cluster.Options{Coordinators: 1, Replicas: 1}
-	options.Directory = oldformat.Directory(t, oldformat.WithoutSpilling)
-	clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
-		for _, saves := range []bool{false, true} {
-			f := newDeleteFixture(t, c, saves)
-			f.fill("v%05d", txn.KeysMax+1)
-			f.requireDeletes(txn.KeysMax + 1)
-		}
 	})
 }
 
