@@ -37,7 +37,7 @@ Tests that `.ci/run all` runs
   e2e            real processes, signals and sockets
   browser        the console in Chromium
   python         the Python client
-  promises       compatibility with released versions
+  promises       compatibility with the latest release
   race           the race detector; CI runs a part
   lint           the linters
 
@@ -170,8 +170,9 @@ generate: ## regenerate the protobuf code; CHECK=1 fails unless the committed co
 	PATH=$(TOOLS):$(TOOLS)/node_modules/.bin:$$PATH buf generate
 	$(if $(CHECK),git diff --exit-code -- proto)
 
-promises: ## programs, clients and nodes of released versions still work with this tree
+promises: ## programs, clients and nodes of the latest release still work with this tree, and older clusters migrate
 	scripts/promises.sh
+	scripts/promises.sh migration
 
 fuzz: ## $(FUZZ) executions of every fuzz target
 	scripts/fuzz.sh $(FUZZ)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"time"
 
@@ -25,26 +24,6 @@ const (
 // compares it with the number of those transactions.
 const sum = "releases/sum"
 
-// adder is the clerk of a release that supports atomic operations.
-type adder interface {
-	Add(ctx context.Context, oid string, n int64) error
-}
-
-// asAdder returns the client if it and the cluster can add, or else nil.
-func asAdder(ctx context.Context, c any) (adder, error) {
-	able, ok := c.(adder)
-	if !ok {
-		return nil, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	err := able.Add(ctx, sum, 1)
-	if err != nil && strings.Contains(err.Error(), "the cluster needs an upgrade") { // not every release has the error
-		return nil, nil
-	}
-	return able, err
-}
-
 func oid(n int) string { return fmt.Sprintf("releases/%d", n) }
 
 // load runs transactions until ctx ends, and writes the history of those that committed. It fails if any transaction
@@ -55,10 +34,6 @@ func load(ctx context.Context, name, path string) error {
 	if err != nil {
 		return err
 	}
-	able, err := asAdder(ctx, c)
-	if err != nil {
-		return errors.Join(err, c.Close())
-	}
 	began := time.Now()
 	errs := make([]error, callers)
 	var running sync.WaitGroup
@@ -66,8 +41,8 @@ func load(ctx context.Context, name, path string) error {
 		running.Go(func() {
 			for number := 0; ctx.Err() == nil && errs[caller] == nil; number++ {
 				errs[caller] = transact(context.WithoutCancel(ctx), c, fmt.Sprintf("%s %d %d", name, caller, number))
-				if able != nil && errs[caller] == nil {
-					errs[caller] = add(context.WithoutCancel(ctx), able)
+				if errs[caller] == nil {
+					errs[caller] = add(context.WithoutCancel(ctx), c)
 				}
 				time.Sleep(pause)
 			}
@@ -78,10 +53,10 @@ func load(ctx context.Context, name, path string) error {
 	return errors.Join(errors.Join(errs...), c.Close(), recorder.write(path))
 }
 
-func add(ctx context.Context, able adder) error {
+func add(ctx context.Context, c *clerk.Clerk) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return able.Add(ctx, sum, 1)
+	return c.Add(ctx, sum, 1)
 }
 
 // transact reads two keys and usually writes one or both. The value is different for each call.

@@ -1,11 +1,8 @@
-// Command releases generates and checks the load of scripts/promises.sh, on a cluster whose nodes and clients come from
-// several releases. It uses only the API that every release exports, so that it builds with each of them. That is why
-// it does not use the packages recorder and workload.
+// Command releases generates and checks the load of scripts/promises.sh, which also runs the version that the latest
+// release has.
 //
 //	releases load NAME HISTORY         run transactions until SIGTERM, and write their history into a file
 //	releases check NODES HISTORY...    read all keys, check all histories as one, and compare the replicas' states
-//	releases buy                       sell a stock with bounded adds, the last items after standard input has ended
-//	releases large                     write 24,000 keys in one transaction
 //	releases ports COUNT               print free loopback ports, one per line
 //
 // NODES is a comma-separated list of the addresses of all nodes. VIEWLINE_COORDINATORS holds the coordinator's
@@ -18,7 +15,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"reflect"
 	"strings"
 	"syscall"
 	"time"
@@ -29,7 +25,7 @@ import (
 // timeout limits each transaction. None may take longer while every group has a quorum.
 const timeout = 15 * time.Second
 
-var errUsage = errors.New("usage: releases load NAME HISTORY | check NODES HISTORY... | buy | large | ports COUNT")
+var errUsage = errors.New("usage: releases load NAME HISTORY | check NODES HISTORY... | ports COUNT")
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -47,10 +43,6 @@ func run(ctx context.Context, arguments []string) error {
 		return load(ctx, arguments[1], arguments[2])
 	case len(arguments) > 2 && arguments[0] == "check":
 		return verify(ctx, strings.Split(arguments[1], ","), arguments[2:])
-	case len(arguments) == 1 && arguments[0] == "buy":
-		return buy(ctx, os.Stdin)
-	case len(arguments) == 1 && arguments[0] == "large":
-		return writeLarge(ctx)
 	case len(arguments) == 2 && arguments[0] == "ports":
 		return printPorts(arguments[1])
 	default:
@@ -59,21 +51,12 @@ func run(ctx context.Context, arguments []string) error {
 }
 
 func dial(ctx context.Context, recorder *recorder) (*clerk.Clerk, error) {
-	return dialWith(ctx, clerk.Hooks{Committed: recorder.committed, Viewed: recorder.viewed})
-}
-
-func dialWith(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	options := clerk.Options{
-		Coordinators: strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","),
-		Hooks:        hooks,
-	}
-	if identity := os.Getenv("VIEWLINE_IDENTITY"); identity != "" {
-		reflect.ValueOf(&options).Elem().FieldByName("Identity").SetString(identity) // not every release has the field
-	}
-	if os.Getenv("VIEWLINE_TEST_CONSISTENT_READS") != "" {
-		reflect.ValueOf(&options).Elem().FieldByName("ConsistentReads").SetBool(true)
-	}
-	return clerk.Dial(ctx, options)
+	return clerk.Dial(ctx, clerk.Options{
+		Coordinators:    strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","),
+		Identity:        os.Getenv("VIEWLINE_IDENTITY"),
+		ConsistentReads: os.Getenv("VIEWLINE_TEST_CONSISTENT_READS") != "",
+		Hooks:           clerk.Hooks{Committed: recorder.committed, Viewed: recorder.viewed},
+	})
 }

@@ -1,5 +1,5 @@
-// Command tableload uses one table as different releases of an application would. scripts/promises.sh builds it with
-// each release from 1.0.0 on and with this tree, so it uses only the API of 1.0.0.
+// Command tableload uses one table as different releases of an application would. scripts/promises.sh runs it beside
+// the version that the latest release has.
 //
 //	tableload ROWS write    change random rows until SIGTERM
 //	tableload ROWS put      change one row
@@ -69,8 +69,7 @@ func run(arguments []string) error {
 	case "retagged":
 		return use(definition, arguments[1], func(id, code int) retagged { return retagged{id, code, group()} })
 	case "version1", "version2":
-		version := map[string]int64{"version1": 1, "version2": 2}[arguments[0]]
-		reflect.ValueOf(&definition).Elem().FieldByName("Version").SetInt(version) // 1.0.0 lacks the field
+		definition.Version = map[string]int{"version1": 1, "version2": 2}[arguments[0]]
 		fallthrough
 	case "second":
 		return use(definition, arguments[1], func(id, code int) second {
