@@ -20,15 +20,14 @@ const (
 	// OCC is plain optimistic concurrency control: after a conflict, a transaction backs off and runs again.
 	// GetForUpdate is the same as Get.
 	OCC Concurrency = "occ"
-	// Queues adds wait queues, in which the transactions on a hot key take turns. Nodes of earlier releases treat it
-	// as Dependencies.
+	// Queues adds wait queues, in which the transactions on a hot key take turns.
 	Queues Concurrency = "queues"
 	// Dependencies adds commit dependencies, with which a multi-shard transaction prepares before its predecessor is
 	// decided. Applications always use this mode.
 	Dependencies Concurrency = "dependencies"
 	// NoWait is two-phase locking, in which a transaction backs off and runs again if a lock is taken. The locks are
 	// not replicated, and expire. A Workload must read the keys that it writes with GetForUpdate, and its updates must
-	// have no scans or conditions. It needs nodes newer than 1.1.0.
+	// have no scans or conditions.
 	NoWait Concurrency = "no-wait"
 	// WaitDie is NoWait, except that a transaction waits for the locks of younger ones.
 	WaitDie Concurrency = "wait-die"

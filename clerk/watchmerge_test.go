@@ -99,8 +99,7 @@ func TestWatchReportsARefusalBeforeAnyMark(t *testing.T) {
 	}
 }
 
-// TestWatchesLeaveSlotsFreeAtAnOlderNode, which counts them as any other request.
-func TestWatchesLeaveSlotsFreeAtAnOlderNode(t *testing.T) {
+func TestWatchesLeaveSlotsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var parked atomic.Int64
 		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response {
@@ -117,7 +116,7 @@ func TestWatchesLeaveSlotsFreeAtAnOlderNode(t *testing.T) {
 			}()
 		}
 		time.Sleep(time.Second)
-		require.EqualValues(t, 96, parked.Load())
+		require.EqualValues(t, 300, parked.Load())
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		_, err := c.Get(ctx, "a")

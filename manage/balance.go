@@ -195,7 +195,7 @@ func (e shardUnavailableError) Unwrap() []error { return []error{ErrUnavailable,
 
 // convertMeasureError is convertError for requests that have no effect.
 func convertMeasureError(err error) error {
-	if errors.Is(err, measure.ErrOlderRelease) || errors.Is(err, measure.ErrSlotsChanged) {
+	if errors.Is(err, measure.ErrSlotsChanged) {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if converted := convertError(err); errors.Is(converted, ErrRefused) {

@@ -72,17 +72,13 @@ func (c *Client) SetPolicy(ctx context.Context, policy Policy, options ChangeOpt
 // prepareAutoShards enables moves, if the coordinator would accept a policy with AutoShards.
 func (c *Client) prepareAutoShards(ctx context.Context, fields *pb.RosterPolicy, options ChangeOptions) error {
 	request := &pb.ManageNodesRequest{Action: pb.NodeAction_NODE_ACTION_SET_POLICY, Policy: fields}
-	after, err := c.change(ctx, request, ChangeOptions{DryRun: true})
-	if err != nil {
+	if _, err := c.change(ctx, request, ChangeOptions{DryRun: true}); err != nil {
 		return err
-	}
-	if after.Policy.Shards != AutoShards {
-		return fmt.Errorf("%w: the coordinator runs a release without --shards auto; upgrade all nodes first", ErrRefused)
 	}
 	if err := c.enableOnDemand(ctx, options, (*draft).checkManaged); err != nil {
 		return err
 	}
-	_, err = c.editDraft(ctx, options)
+	_, err := c.editDraft(ctx, options)
 	return err
 }
 
@@ -90,7 +86,7 @@ func (c *Client) prepareAutoShards(ctx context.Context, fields *pb.RosterPolicy,
 // replica has no other node to go to. The drain is complete when Node.Replicas is 0.
 //
 // To drain several nodes, separate them by commas. Either all begin to drain or none does, and no replica moves from
-// one of them to another. A coordinator of release 1.1.0 or earlier refuses such a list.
+// one of them to another.
 func (c *Client) Drain(ctx context.Context, node string, options ChangeOptions) (*Status, error) {
 	return c.change(ctx, &pb.ManageNodesRequest{Action: pb.NodeAction_NODE_ACTION_DRAIN, Node: node}, options)
 }

@@ -26,7 +26,7 @@ type observedGroup struct {
 	replicas []*Replica
 	// rejections counts the responses that report a mismatch, and entries the entries in requests.
 	rejections, entries atomic.Int64
-	// hideTerms removes the terms from responses, as if the followers ran release 1.0.0.
+	// hideTerms removes the terms from responses, as if the followers had compacted those entries.
 	hideTerms, failFetches atomic.Bool
 	// Fetches and restores block until these are closed.
 	mayFetch, mayRestore chan struct{}
@@ -165,7 +165,7 @@ func TestRepairHintsSkipOnlyWhatCannotMatch(t *testing.T) {
 	for name, test := range map[string]struct {
 		leader, follower []uint64
 		first            uint64 // of both logs
-		hint, match      uint64 // for a leader of release 1.0.0; for a current one
+		hint, match      uint64 // after the follower's step; after the leader's
 	}{
 		"a shorter log":         {[]uint64{1, 1, 1, 2, 2}, []uint64{1, 1}, 1, 2, 2},
 		"an older term":         {[]uint64{1, 1, 2, 2, 2, 2}, []uint64{1, 1, 1, 1, 1, 1, 1}, 1, 6, 2},

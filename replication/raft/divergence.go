@@ -47,7 +47,7 @@ func (c *catchUpLog) addRepairHint(request, response *pb.RaftMessage) {
 	}
 }
 
-// lastPossibleMatch returns the LastLog for the leader's library. Followers of release 1.0.0 report no term.
+// lastPossibleMatch returns the LastLog for the leader's library. A follower reports no term for a compacted entry.
 func (c *catchUpLog) lastPossibleMatch(response *pb.RaftMessage) uint64 {
 	if !isMismatch(response) || response.GetIndexTerm() == 0 {
 		return response.GetIndex()

@@ -50,7 +50,7 @@ func (l *leases) grant(request, response *pb.RaftMessage) {
 	response.Lease = uint64(l.state.grant(l.now(), request.GetTerm(), leaseOf(request)))
 }
 
-// recordGrant records the lease in a response, if any. Followers of older releases grant none.
+// recordGrant records the lease in a response, if any.
 func (l *leases) recordGrant(from hraft.ServerID, sent time.Duration, response *pb.RaftMessage) {
 	granted := min(leaseOf(response), l.state.duration)
 	if granted == 0 {

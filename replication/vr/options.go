@@ -140,10 +140,6 @@ type Options struct {
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message, InFlightMax the PREPAREs that a backup has
 	// not acknowledged. 0: the core's defaults.
 	BatchEntriesMax, BatchBytesMax, InFlightMax int
-	// AllAtOnce has no effect.
-	//
-	// Deprecated: A primary always sends new entries to all backups at once.
-	AllAtOnce bool
 
 	// FirstView is the first view of a new group, at most 63 and the same for all its replicas. Its primary is the
 	// active member at index FirstView mod n, in ascending order of id. Give groups on the same machines different

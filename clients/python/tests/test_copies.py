@@ -27,24 +27,9 @@ REFUSALS = {
 
 
 def refuse(exchange, status, code):
-    """Respond as a proxy if code is None. A gateway before 1.2.0 is too sure about two codes."""
-    outcome = "not_applied" if code in ("invalid", "unknown_path") else "unknown"
-    body = json.dumps({"code": code, "message": "refused", "outcome": outcome}) if code else "<html>"
+    """Respond as a proxy if code is None."""
+    body = json.dumps({"code": code, "message": "refused", "outcome": "unknown"}) if code else "<html>"
     exchange.respond(status, body.encode())
-
-
-def forward_to_old_gateway(exchange):
-    if exchange.path == "/v1/cancel":
-        refuse(exchange, 404, "unknown_path")
-    else:
-        exchange.forward()
-
-
-def forward_only_old_paths(exchange):
-    if exchange.path == "/v1/cancel":
-        refuse(exchange, 403, None)
-    else:
-        exchange.forward()
 
 
 def hold(exchange):
@@ -55,26 +40,24 @@ def hold(exchange):
 
 
 class RandomNetwork:
-    """A fault that repeats, delays, refuses and drops requests. Some of its gateways cannot cancel."""
+    """A fault that repeats, delays, refuses and drops requests."""
 
     def __init__(self, rng):
-        self.rng, self.old_share, self.delayed = rng, rng.choice([0, 0.5, 1]), []
+        self.rng, self.delayed = rng, []
 
     def __call__(self, exchange):
         rng = self.rng
         if exchange.path == "/v1/read":
             exchange.forward()
             return
-        old = rng.random() < self.old_share and exchange.path == "/v1/cancel"
-        if not old:
-            self.delayed += [hold(exchange)] * rng.choice([0, 0, 1, 2])
+        self.delayed += [hold(exchange)] * rng.choice([0, 0, 1, 2])
         rng.shuffle(self.delayed)
         while self.delayed and rng.random() < 0.3:
             self.delayed.pop()()
         if (fate := rng.random()) < 0.4:
             refuse(exchange, *rng.choice([(429, "overloaded"), rng.choice(list(REFUSALS))]))
         elif fate < 0.85:
-            (forward_to_old_gateway if old else Exchange.forward)(exchange)
+            exchange.forward()
 
 
 class CopiesTest(StoreTest):
@@ -86,30 +69,28 @@ class CopiesTest(StoreTest):
             delayed.append(hold(exchange))
             refuse(exchange, *refusal)
 
-        for forward in (Exchange.forward, forward_to_old_gateway, forward_only_old_paths):
-            for refusal, error in REFUSALS.items():
-                delayed = []
-                with self.subTest(refusal), self.attempts(1):
-                    with self.assertRaises(error) as caught:
-                        self.client(self.proxy(delay, forward).url).add(self.key, 1)
-                    self.assertEqual((type(caught.exception), caught.exception.code), (error, refusal[1]))
-                    self.assertEqual((delayed[0](), self.db.get(self.key)), (422, None))
+        for refusal, error in REFUSALS.items():
+            delayed = []
+            with self.subTest(refusal), self.attempts(1):
+                with self.assertRaises(error) as caught:
+                    self.client(self.proxy(delay, Exchange.forward).url).add(self.key, 1)
+                self.assertEqual((type(caught.exception), caught.exception.code), (error, refusal[1]))
+                self.assertEqual((delayed[0](), self.db.get(self.key)), (422, None))
 
     def test_refusal_after_a_committed_copy_is_not(self):
         def repeat(exchange):
             exchange.drop_response()
             refuse(exchange, *refusal)
 
-        for forward in (Exchange.forward, forward_to_old_gateway):
-            for refusal in REFUSALS:
-                with self.subTest(refusal), self.attempts(1):
-                    self.db.delete(self.key)
-                    self.client(self.proxy(repeat, forward).url).add(self.key, 1)
-                    for faults in ([repeat, repeat], [repeat, forward, repeat, repeat]):
-                        with self.assertRaises(viewline.OutcomeUnknownError) as caught:
-                            self.client(self.proxy(*faults, repeat).url).add(self.key, 1)
-                        self.assertTrue(self.db.resolve(caught.exception))
-                    self.assertEqual(self.db.get(self.key), b"3")
+        for refusal in REFUSALS:
+            with self.subTest(refusal), self.attempts(1):
+                self.db.delete(self.key)
+                self.client(self.proxy(repeat, Exchange.forward).url).add(self.key, 1)
+                for faults in ([repeat, repeat], [repeat, Exchange.forward, repeat, repeat]):
+                    with self.assertRaises(viewline.OutcomeUnknownError) as caught:
+                        self.client(self.proxy(*faults, repeat).url).add(self.key, 1)
+                    self.assertTrue(self.db.resolve(caught.exception))
+                self.assertEqual(self.db.get(self.key), b"3")
 
     def test_changed_copy_leaves_the_outcome_unknown(self):
         def repeat_changed(exchange):
@@ -120,14 +101,6 @@ class CopiesTest(StoreTest):
 
         self.assertRaises(viewline.OutcomeUnknownError, self.client(self.proxy(repeat_changed).url).add, self.key, 1)
         self.assertEqual(self.db.get(self.key), b"1")
-
-    def test_any_refusal_of_the_path_by_a_proxy_is_avoided(self):
-        for status in (401, 403, 404, 405, 503):
-            with self.subTest(status):
-                db = self.client(self.proxy(lambda exchange, status=status: refuse(exchange, status, None)).url)
-                db._transport.has_access = False
-                with self.attempts(1):
-                    db.add(self.key, 1)
 
     def test_cancellation_goes_to_the_gateway_that_answered(self):
         other = self.proxy(lambda _: None)

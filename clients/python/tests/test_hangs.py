@@ -101,7 +101,7 @@ class HangTest(unittest.TestCase):
         refused = [*start, ("commit", FINAL, True)]
         scripts = [
             [*start, ("commit", CONFLICT, False), ("read", IN_TURN, False), ("commit", BUSY, True)],
-            [*refused, ("cancel", failure(404, "unknown_path"), True), ("commit", OK, False)],
+            [*refused, ("cancel", OK, False)],
             [*refused, ("cancel", REUSED, True), ("commit", REUSED, True)],
             [*refused, ("cancel", REUSED, True), ("commit", CONFLICT, False), ("release", OK, False)],
         ]
@@ -136,11 +136,6 @@ class HangTest(unittest.TestCase):
             with self.subTest(responses, is_hard=is_hard), Gateway(responses, round_trip=0.18).serve() as gateway:
                 self.assertRaisesRegex(viewline.UnavailableError, "overload", limited_client(is_hard).transact, update)
                 self.assertEqual((gateway.paths[-1], gateway.responses), ("cancel", []))
-
-    def test_late_empty_commit_proves_nothing(self):
-        with Gateway([REUSED, REUSED, REUSED, None, OK]).serve() as gateway:
-            self.assertRaises(viewline.OutcomeUnknownError, viewline.Client(URL, idempotency_ttl=10).delete, "k")
-        self.assertEqual(gateway.responses, [])
 
     def test_error_names_the_cause_of_a_timeout(self):
         def slow_delete(tx):

@@ -140,15 +140,13 @@ class NetworkTest(StoreTest):
         self.client(proxy.url).add(self.key, 1)
         self.assertEqual(self.db.get(self.key), b"1")
 
-    def test_bounds_after_a_lost_response_and_at_an_older_gateway(self):
+    def test_bounds_after_a_lost_response(self):
         def restock(exchange):
             exchange.drop_response()
             self.db.put(self.key, "1")
 
         db = self.client(self.proxy(restock).url)
         self.assertRaises(viewline.OutOfBoundsError, db.add, self.key, -1, lower=0)
-        db = self.client(self.proxy(lambda exchange: exchange.refuse(400, "invalid", 'unknown field "lower"')).url)
-        self.assertRaisesRegex(viewline.InvalidRequestError, "newer than 1.0.0", db.add, self.key, -1, lower=0)
 
     def test_failover(self):
         silent, healthy = self.proxy(), self.proxy()

@@ -41,7 +41,7 @@ type anchor struct {
 	terms []string
 }
 
-// firstAnchor returns the anchor of a timestamp, which has no terms if a shard does not record them.
+// firstAnchor returns the anchor of a timestamp, which has no terms if a shard has no record of that time.
 func firstAnchor(ctx context.Context, c *clerk.Clerk, at txn.Timestamp) (anchor, error) {
 	terms, err := awaitTerms(ctx, c, at, 0)
 	if errors.Is(err, errUnidentified) {
@@ -90,7 +90,7 @@ func awaitTerms(ctx context.Context, c *clerk.Clerk, at, issued txn.Timestamp) (
 		if _, err := timestampAbove(ctx, c, issued); err != nil { // also if the clerk cannot work any more
 			return nil, err
 		}
-		if errors.Is(failure, errUnidentified) {
+		if errors.Is(failure, errUnidentified) || errors.Is(failure, clerk.ErrUpgrade) {
 			return nil, failure
 		}
 		if time.Since(began) > stallTimeout {
@@ -138,9 +138,8 @@ func askShard(ctx context.Context, router *route.Router, shard txn.ShardID, requ
 	})
 	ids := response.GetTerms().GetIds()
 	switch {
-	case lacksTerms(err):
-		return nil, fmt.Errorf("%w: shard %d does not record its history until you upgrade its nodes and run "+
-			"`viewline upgrade`", errUnidentified, shard)
+	case errors.Is(err, route.ErrVersion):
+		return nil, fmt.Errorf("%w: shard %d: %w", clerk.ErrUpgrade, shard, err)
 	case err != nil:
 		return nil, err
 	case !response.GetTerms().GetResolved():
@@ -154,16 +153,6 @@ func askShard(ctx context.Context, router *route.Router, shard txn.ShardID, requ
 		terms[i] = fmt.Sprintf("%016x", id)
 	}
 	return terms, nil
-}
-
-// lacksTerms reports whether a shard's error means that it records no terms. Releases before 1.2.0 call the request
-// invalid or, with TLS, deny it. A node of any release may not know a new token yet.
-func lacksTerms(err error) bool {
-	if refusal, ok := errors.AsType[*route.Error](err); ok && refusal.Unauthenticated {
-		return false
-	}
-	return errors.Is(err, route.ErrVersion) || errors.Is(err, route.ErrInvalidArgument) ||
-		errors.Is(err, route.ErrDenied)
 }
 
 func timeOf(ts txn.Timestamp) time.Time { return time.UnixMilli(int64(ts.Millis())).UTC() }

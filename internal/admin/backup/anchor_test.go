@@ -2,7 +2,6 @@ package backup
 
 import (
 	"encoding/json"
-	"fmt"
 	"math"
 	"os"
 	"path/filepath"
@@ -19,7 +18,6 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/admin/backup/order"
 	"github.com/viewline/viewline/internal/base/omit"
-	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/model"
@@ -231,10 +229,4 @@ func TestClusterAndClockReturnToACopy(t *testing.T) {
 	pruned, err := Prune(t.Context(), store, PruneOptions{KeepSince: m.Backups[2].Time.Add(-time.Second)})
 	require.NoError(t, err)
 	require.Equal(t, m.Backups[1:], pruned.Kept, "the last backup is older than the window, but the one before is not")
-}
-
-// A backup that took it for an older release would be saved without any check for lost writes.
-func TestANodeThatDoesNotKnowTheTokenYetMayHaveTerms(t *testing.T) {
-	require.True(t, lacksTerms(fmt.Errorf("shard 1: %w", &route.Error{Code: pb.Code_CODE_DENIED})))
-	require.False(t, lacksTerms(fmt.Errorf("shard 1: %w", &route.Error{Code: pb.Code_CODE_DENIED, Unauthenticated: true})))
 }

@@ -258,7 +258,7 @@ func testHistoryBegins(t *testing.T, into restoreTarget, saved txn.Timestamp) {
 	check("after a restart")
 }
 
-// TestRestoreRefusesAClockThatIsBehind: nodes of older releases cannot move their time past the backup.
+// TestRestoreRefusesAClockThatIsBehind: without ResetHistory, nothing moves the time past the backup.
 func TestRestoreRefusesAClockThatIsBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		into, store := target(t, small()), newMemoryStore()

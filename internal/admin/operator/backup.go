@@ -8,14 +8,12 @@ import (
 	"sync"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // ReportBackup tells the members of the coordinator that a backup has just succeeded. It fails if none has recorded
-// that, unless all run a release that does not track backups.
+// that.
 func ReportBackup(ctx context.Context, coordinator Group, dial ...grpc.DialOption) error {
 	cluster, err := hex.DecodeString(coordinator.Cluster)
 	if err != nil {
@@ -30,7 +28,6 @@ func ReportBackup(ctx context.Context, coordinator Group, dial ...grpc.DialOptio
 		wg.Go(func() { _, errs[i] = callAdmin(member.Address, dial, report) })
 	}
 	wg.Wait()
-	errs = slices.DeleteFunc(errs, func(err error) bool { return status.Code(err) == codes.Unimplemented })
 	if len(errs) == 0 || slices.Contains(errs, nil) {
 		return nil
 	}

@@ -20,10 +20,10 @@ func withAddresses(replicas []Replica) {
 	}
 }
 
-func reporting(problem string, at ...int) func([]Replica) {
+func reporting(cause health.Cause, problem string, at ...int) func([]Replica) {
 	return func(replicas []Replica) {
 		for _, i := range at {
-			replicas[i].ownProblem, replicas[i].cause = problem, health.ParseCause("", problem)
+			replicas[i].ownProblem, replicas[i].cause = problem, cause
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestAssessNamesTheNodeAndTheCause(t *testing.T) {
 	runVerdictCases(t, []verdictCase{
 		{
 			"equal problems are merged",
-			[]func([]Replica){reporting(hung, 2, 5), reporting(hung+"!", 8)},
+			[]func([]Replica){reporting(health.DiskStalled, hung, 2, 5), reporting(health.DiskStalled, hung+"!", 8)},
 			Reduced,
 			"Node db3:7001 " + hung + ". The coordinator can lose no more replicas (replica 3 is on the sick " +
 				"node db3:7001); " +
@@ -76,21 +76,21 @@ func TestAssessNamesTheNodeAndTheCause(t *testing.T) {
 		},
 		{
 			"a former primary",
-			[]func([]Replica){deposed, reporting(hung, 3)},
+			[]func([]Replica){deposed, reporting(health.DiskStalled, hung, 3)},
 			Reduced,
 			"Node db1:7001 " + hung + ". Shard 1 can lose no more replicas (replica 1 is on the sick node " +
 				"db1:7001)" + rest,
 		},
 		{
 			"no successor yet",
-			[]func([]Replica){reporting(hung, 3), change(3, func(r *Replica) { r.Serving = false })},
+			[]func([]Replica){reporting(health.DiskStalled, hung, 3), change(3, func(r *Replica) { r.Serving = false })},
 			Waiting,
 			"Node db1:7001 " + hung + ". Shard 1 has no serving primary yet (replica 1 is on the sick node " +
 				"db1:7001)" + rest,
 		},
 		{
 			"a majority hangs",
-			[]func([]Replica){reporting(hung, 4, 5)},
+			[]func([]Replica){reporting(health.DiskStalled, hung, 4, 5)},
 			Down,
 			"Node db2:7001 " + hung + ". Node db3:7001 " + hung + ". Shard 1 is down: it needs 2 of its 3 " +
 				"replicas and has 1 " +
@@ -99,14 +99,14 @@ func TestAssessNamesTheNodeAndTheCause(t *testing.T) {
 		},
 		{
 			"a slow replica completes the majority",
-			[]func([]Replica){reporting(slow, 4), lost(5)},
+			[]func([]Replica){reporting(health.DiskSlow, slow, 4), lost(5)},
 			Reduced,
 			"Node db2:7001 " + slow + ". Shard 1 can lose no more replicas " +
 				"(replica 2 is on the sick node db2:7001, replica 3 is unreachable)" + rest,
 		},
 		{
 			"a stale backup",
-			[]func([]Replica){reporting("has not heard from its primary for 6 s", 5)},
+			[]func([]Replica){reporting(health.PrimaryUnheard, "has not heard from its primary for 6 s", 5)},
 			Reduced,
 			"Shard 1 can lose no more replicas (replica 3 on db3:7001 does not hear its primary on db1:7001)" + rest,
 		},

@@ -22,7 +22,7 @@ type DistantShard struct {
 	RoundTripSeconds float64 `json:"round_trip_seconds"`
 }
 
-// DistantShards returns the shards whose primaries are far from the coordinator's. Older releases do not measure that.
+// DistantShards returns the shards whose primaries are far from the coordinator's.
 func DistantShards(replicas []Replica) (distant []DistantShard) {
 	at := slices.IndexFunc(replicas, func(r Replica) bool { return r.Group == coordinatorGroup && r.Serving })
 	if at < 0 {

@@ -28,7 +28,5 @@ func TestOldestSnapshot(t *testing.T) {
 	require.NotContains(t, OldestSnapshotOf(replicas).Line(now), "shorten", "a fixed history")
 	replicas[1].Counters["extra_history_room_bytes"] = 1 << 20
 	require.Contains(t, OldestSnapshotOf(replicas).Line(now), "(1h0m0s ago); a bulk change can shorten that to 2m0s\n")
-	released := primary(4, "version_horizon", 70_000)
-	require.EqualValues(t, 4, OldestSnapshotOf(append(replicas, released)).Shard)
 	require.Empty(t, OldestSnapshotOf(append(replicas, Replica{Group: 4})).Line(now), "a shard has no primary")
 }

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/parts/health/counters"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -24,8 +22,6 @@ var (
 	ErrRestoreNotEnded = errors.New("all data is restored, but some nodes have not been told to start serving")
 	// ErrRestoreBlocked means that a replica is unreachable or lagging.
 	ErrRestoreBlocked = errors.New("a restore needs every replica")
-	// ErrNoReset means that a node runs a release without ResetHistory.
-	ErrNoReset = errors.New("an older release cannot reset its history")
 )
 
 // resetTimeout bounds one attempt to reset a group's history, which includes the coordinator's wait for its clock.
@@ -42,7 +38,7 @@ func Restoring(replicas []Replica) (bool, error) {
 		case r.Restored:
 			ended++
 		case !r.Restoring:
-			return false, fmt.Errorf("%w: the node at %s is serving clients, or runs an older release", ErrNotForRestore, r.Address)
+			return false, fmt.Errorf("%w: the node at %s is serving clients", ErrNotForRestore, r.Address)
 		}
 	}
 	if ended == len(replicas) {
@@ -100,8 +96,6 @@ func resetGroup(ctx context.Context, replicas []Replica, group *GroupHealth, flo
 		return client.ResetHistory(ctx, &pb.ResetHistoryRequest{Group: group.Group, Floor: floor})
 	})
 	switch rejection := response.GetError(); {
-	case status.Code(err) == codes.Unimplemented:
-		return 0, Final{fmt.Errorf("the node at %s: %w", address, ErrNoReset)}
 	case errors.Is(err, ErrDenied):
 		return 0, Final{err}
 	case rejection.GetCode() == pb.Code_CODE_INVALID_ARGUMENT:

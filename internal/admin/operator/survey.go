@@ -88,7 +88,7 @@ type Replica struct {
 	Format          uint32 `json:"format"`
 	DirectoryFormat uint32 `json:"directory_format"`
 	NewestFormat    uint32 `json:"newest_format"`
-	// Settings are the effective values of the node.toml keys that should be equal on all members. Older releases report none.
+	// Settings are the effective values of the node.toml keys that should be equal on all members.
 	Settings map[string]string `json:"settings,omitempty"`
 	// Restoring is set if the node serves only a restore, which has not finished.
 	Restoring bool `json:"restoring,omitempty"`
@@ -106,7 +106,7 @@ type Replica struct {
 	movesEnabled bool
 	// managed is set if the planner places the replicas of its node.
 	managed bool
-	// ownProblem and cause are why the replica considers itself unhealthy. Older releases do not say.
+	// ownProblem and cause are why the replica considers itself unhealthy.
 	ownProblem string
 	cause      health.Cause
 	// foreignCluster is the cluster of the node at Address, if it is not the expected one.
@@ -200,7 +200,7 @@ func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err
 	r.Applied, r.Checkpoint, r.Settings = status.GetApplied(), status.GetCheckpoint(), status.GetSettings()
 	r.StateHash, r.Counters = hex.EncodeToString(status.GetStateHash()), status.GetCounters()
 	r.supportsMoves, r.ownProblem = response.GetSupportsMoves(), status.GetProblem()
-	r.cause = health.ParseCause(status.GetCause(), r.ownProblem)
+	r.cause = health.Cause(status.GetCause())
 	r.Format, r.movesEnabled = wire.ParseFormat(status.GetFormat(), status.GetActualFormat())
 	r.DirectoryFormat, _ = wire.ParseFormat(status.GetDirectoryFormat(), status.GetActualDirectoryFormat())
 	r.NewestFormat = status.GetNewestFormat()

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/parts/contention/waitqueue"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -184,8 +182,6 @@ func callPrimary[T interface{ GetError() *pb.Error }](
 	address := replicas[at].Address
 	response, err = callAdmin(address, dial, func(admin pb.AdminServiceClient) (T, error) { return ask(ctx, admin, group.Group) })
 	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return response, fmt.Errorf("the node at %s runs an older release, which does not support this request", address)
 	case err != nil:
 		return response, err
 	case response.GetError() != nil:

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,7 +27,7 @@ func (n *transactionsNode) HotObjects(context.Context, *pb.HotObjectsRequest) (*
 	return n.hot, nil
 }
 
-// An older release, a shard without a primary and an error response are each reported, and the other shards' results are
+// A failed call, a shard without a primary and an error response are each reported, and the other shards' results are
 // returned.
 func TestTransactionsOfAllShards(t *testing.T) { synctest.Test(t, testTransactionsOfAllShards) }
 
@@ -34,7 +35,7 @@ func testTransactionsOfAllShards(t *testing.T) {
 	serving := func(shard uint32) []*pb.ReplicaStatus {
 		return []*pb.ReplicaStatus{{Group: shard, Replica: 1, Status: "normal", Serving: true}}
 	}
-	old := serve(t, serving(3)...)
+	failing := serve(t, serving(3)...)
 	refuses := &pb.Error{Message: "it is a backup now"}
 	addresses := []string{
 		serve(t, &pb.ReplicaStatus{Replica: 1, Status: "normal", Serving: true}),
@@ -54,7 +55,7 @@ func testTransactionsOfAllShards(t *testing.T) {
 			undecided: &pb.UndecidedTxnsResponse{Count: 1, Txns: []*pb.UndecidedTxn{{Id: "second", Timestamp: 20}}},
 			hot:       &pb.HotObjectsResponse{Millis: 10, Objects: []*pb.HotObject{{Oid: []byte("b"), Refusals: 3}}},
 		}),
-		old,
+		failing,
 		unused(t),
 		serveAdmin(t, &transactionsNode{
 			admin: admin{replicas: serving(5)}, undecided: &pb.UndecidedTxnsResponse{Error: refuses}, hot: &pb.HotObjectsResponse{Error: refuses},
@@ -65,7 +66,7 @@ func testTransactionsOfAllShards(t *testing.T) {
 		groups = append(groups, Group{ID: uint32(id), Members: []Member{{Replica: 1, Address: address}}})
 	}
 	missing := []ShardError{
-		{3, "the node at " + old + " runs an older release, which does not support this request", false},
+		{3, "operator: " + failing + ": rpc error: code = Unimplemented desc = method UndecidedTxns not implemented", false},
 		{4, "it has no serving primary", false},
 		{5, "the node at " + addresses[5] + ": it is a backup now", false},
 	}
@@ -81,6 +82,7 @@ func testTransactionsOfAllShards(t *testing.T) {
 	}, txns[0])
 
 	objects, unseen := HotObjects(t.Context(), groups, onNetwork...)
+	missing[0].Why = strings.Replace(missing[0].Why, "UndecidedTxns", "HotObjects", 1)
 	require.Equal(t, missing, unseen)
 	require.Equal(t, []HotObject{
 		{OID: "slow", Shard: 1, Waits: 0.5, MeanWait: 2 * time.Second, MaxWait: 3 * time.Second, Waiting: 0.8},

@@ -46,8 +46,7 @@ func (o *Options) unreadyReasons() (lines []string) {
 	return lines
 }
 
-// healthz returns the handler of /healthz. With stopped=ignore, it only checks that every replica responds. That is a
-// parameter, and not another path, so that a supervisor can send it to older releases too.
+// healthz returns the handler of /healthz. With stopped=ignore, it only checks that every replica responds.
 func healthz(replicas func() []Replica) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		problem := (*replicaReport).failure

@@ -157,7 +157,7 @@ func (a *agent) report(ctx context.Context) *plan.Report {
 		Node: a.id, Process: a.node.processID, Sequence: a.sequence, Address: a.store.Address, Zone: a.store.zone(),
 		MemoryBytes: uint64(a.node.memory.Budget()),
 		ShardFormat: datadir.FormatNewest, CoordinatorFormat: datadir.FormatMovesCoordinator, InitialPolicy: a.initialPolicy(),
-		MeasuresShards: true, ReadsSlowly: a.node.diskState().ReadDelay >= health.SlowLatency,
+		ReadsSlowly: a.node.diskState().ReadDelay >= health.SlowLatency,
 	}
 	disk := a.disk.Load()
 	report.DiskBytes, report.DiskFreeBytes, report.History = disk.total, disk.free, a.currentRecord().History

@@ -11,7 +11,7 @@ const (
 	// RenewalDelay is how long a renewal waits in the queues like any other transaction, so that short ones can
 	// finish.
 	RenewalDelay = 100 * time.Millisecond
-	// RenewalPriority then puts it first in every wait queue. Older shards ignore it as implausible.
+	// RenewalPriority then puts it first in every wait queue.
 	RenewalPriority txn.Timestamp = 1 << 18
 )
 

@@ -58,9 +58,9 @@ func (r Replica) Problem() (cause Cause, problem string) {
 	case r.NeverCurrent:
 		return Other, "has not caught up with a primary since it started"
 	case r.StalenessMillis > stalenessMaxMillis:
-		return PrimaryUnheard, fmt.Sprintf(unheardPrefix+" for %d s", r.StalenessMillis/1000)
+		return PrimaryUnheard, fmt.Sprintf("has not heard from its primary for %d s", r.StalenessMillis/1000)
 	case r.DiskFull:
-		return DiskFull, cannotSave
+		return DiskFull, "may be unable to save its votes and its log: the disk is full"
 	default:
 		return "", ""
 	}

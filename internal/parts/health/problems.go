@@ -30,13 +30,7 @@ const (
 // node too, and the replica keeps its data.
 func (c Cause) IsSickness() bool { return c == DiskStalled || c == DiskSlow || c == CutOff }
 
-// Releases before 1.2.0 send no cause, and recognize one by these phrases. So they are part of the protocol.
 const (
-	hungPrefix    = "has a disk that does not respond"
-	slowPrefix    = "has a slow disk"
-	cutOffPrefix  = "cannot reach the coordinator"
-	unheardPrefix = "has not heard from its primary"
-	cannotSave    = "may be unable to save its votes and its log: the disk is full"
 	// AwaitsDisk begins the failure of DiskFailing, and AwaitsCheckpoint the reason of CheckpointDamaged.
 	AwaitsDisk       = "waiting for its disk to work"
 	AwaitsCheckpoint = "its checkpoint is damaged"
@@ -45,30 +39,6 @@ const (
 // CheckpointRemedy is the advice if too many replicas have a damaged checkpoint.
 const CheckpointRemedy = `keep all directories, start any replica that is down, and see "A damaged disk" in ` +
 	"docs/operate/FAILURES.md"
-
-// ParseCause returns the cause that a node has sent with a problem. Nothing else may interpret the text of a problem.
-func ParseCause(code, problem string) Cause {
-	switch {
-	case code != "" || problem == "":
-		return Cause(code)
-	case strings.HasPrefix(problem, hungPrefix):
-		return DiskStalled
-	case strings.HasPrefix(problem, slowPrefix):
-		return DiskSlow
-	case strings.HasPrefix(problem, cutOffPrefix):
-		return CutOff
-	case strings.HasPrefix(problem, unheardPrefix):
-		return PrimaryUnheard
-	case problem == cannotSave:
-		return DiskFull
-	case strings.Contains(problem, AwaitsDisk):
-		return DiskFailing
-	case strings.Contains(problem, AwaitsCheckpoint):
-		return CheckpointDamaged
-	default:
-		return Other
-	}
-}
 
 // Sicknesses collects those of a node from the problems of its replicas.
 type Sicknesses struct {

@@ -6,31 +6,40 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Release 1.1.0 sends these texts, and recognizes each cause by its text.
-func TestCausesKeepTheirText(t *testing.T) {
+func TestProblemsAndTheirCauses(t *testing.T) {
 	sick := func(cause Cause, v Vitals) Replica {
 		return Replica{State: "normal", Condition: Condition{Cause: cause, Problem: v.describe(cause)}}
 	}
-	for text, replica := range map[string]Replica{
-		"": {State: "normal"},
-		"has a disk that does not respond: a write of the log has been pending for 7 s": sick(
-			DiskStalled, Vitals{Disk: Disk{Pending: 7000, PendingOperation: "a write of the log"}}),
-		"has a slow disk: a write of the log takes 500 ms": sick(DiskSlow, Vitals{Disk: Disk{WriteLatency: 500}}),
-		"cannot reach the coordinator, although other nodes can: no response for 2 s": sick(
-			CutOff, Vitals{Unanswered: 2000}),
-		"has not heard from its primary for 6 s":                        {State: "normal", StalenessMillis: 6000},
-		"may be unable to save its votes and its log: the disk is full": {State: "normal", DiskFull: true},
-		"has stopped: waiting for its disk to work: input/output error": {
-			Failure: AwaitsDisk + ": input/output error", Condition: Condition{Cause: DiskFailing},
+	for _, c := range []struct {
+		cause   Cause
+		text    string
+		replica Replica
+	}{
+		{"", "", Replica{State: "normal"}},
+		{
+			DiskStalled, "has a disk that does not respond: a write of the log has been pending for 7 s",
+			sick(DiskStalled, Vitals{Disk: Disk{Pending: 7000, PendingOperation: "a write of the log"}}),
 		},
-		"is transferring: its checkpoint is damaged": {
-			State: "transferring", Reason: AwaitsCheckpoint, Condition: Condition{Cause: CheckpointDamaged},
+		{DiskSlow, "has a slow disk: a write of the log takes 500 ms", sick(DiskSlow, Vitals{Disk: Disk{WriteLatency: 500}})},
+		{
+			CutOff, "cannot reach the coordinator, although other nodes can: no response for 2 s",
+			sick(CutOff, Vitals{Unanswered: 2000}),
 		},
-		"has stopped: damaged":     {Failure: "damaged", Condition: Condition{Cause: DiskSlow, Problem: slowPrefix}},
-		"lags by 20000 operations": {State: "normal", Lag: 20000},
+		{PrimaryUnheard, "has not heard from its primary for 6 s", Replica{State: "normal", StalenessMillis: 6000}},
+		{DiskFull, "may be unable to save its votes and its log: the disk is full", Replica{State: "normal", DiskFull: true}},
+		{
+			DiskFailing, "has stopped: waiting for its disk to work: input/output error",
+			Replica{Failure: AwaitsDisk + ": input/output error", Condition: Condition{Cause: DiskFailing}},
+		},
+		{
+			CheckpointDamaged, "is transferring: its checkpoint is damaged",
+			Replica{State: "transferring", Reason: AwaitsCheckpoint, Condition: Condition{Cause: CheckpointDamaged}},
+		},
+		{Other, "has stopped: damaged", Replica{Failure: "damaged", Condition: Condition{Cause: DiskSlow, Problem: "is slow"}}},
+		{Other, "lags by 20000 operations", Replica{State: "normal", Lag: 20000}},
 	} {
-		cause, problem := replica.Problem()
-		require.Equal(t, text, problem)
-		require.Equal(t, cause, ParseCause("", text), text)
+		cause, problem := c.replica.Problem()
+		require.Equal(t, c.text, problem)
+		require.Equal(t, c.cause, cause, c.text)
 	}
 }

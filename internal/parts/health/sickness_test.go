@@ -72,7 +72,8 @@ func (cases conditionCases) run(t *testing.T, stall Millis) {
 		}
 		got := new(Assessor).Assess(2*stall, c.own, answered(2*stall, c.group))
 		if c.want.Cause != "" {
-			require.Equal(t, c.want.Cause, ParseCause("", got.Problem), name)
+			phrases := map[Cause]string{DiskStalled: "does not respond", DiskSlow: "slow disk", CutOff: "cannot reach"}
+			require.Contains(t, got.Problem, phrases[c.want.Cause], name)
 			got.Problem = ""
 		}
 		require.Equal(t, c.want, got, name)

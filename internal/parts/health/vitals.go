@@ -82,19 +82,20 @@ func (v *Vitals) cutOff() bool  { return v.Unanswered >= v.StallAfter }
 func (v *Vitals) describe(cause Cause) string {
 	switch {
 	case cause == DiskStalled && v.stalled():
-		return fmt.Sprintf(hungPrefix+": %s has been pending for %d s", v.Disk.PendingOperation, v.Disk.Pending/second)
+		return fmt.Sprintf("has a disk that does not respond: %s has been pending for %d s", v.Disk.PendingOperation, v.Disk.Pending/second)
 	case cause == DiskStalled:
-		return fmt.Sprintf(hungPrefix+": a request has been pending for %d s", v.Waited/second)
+		return fmt.Sprintf("has a disk that does not respond: a request has been pending for %d s", v.Waited/second)
 	case cause == DiskSlow && v.Disk.WriteLatency > 0:
-		return fmt.Sprintf(slowPrefix+": a write of the log takes %d ms", v.Disk.WriteLatency)
+		return fmt.Sprintf("has a slow disk: a write of the log takes %d ms", v.Disk.WriteLatency)
 	case cause == DiskSlow:
-		return fmt.Sprintf(slowPrefix+": a read of a data file takes %d ms", v.Disk.ReadLatency)
+		return fmt.Sprintf("has a slow disk: a read of a data file takes %d ms", v.Disk.ReadLatency)
 	case cause == CutOff:
 		where := ""
 		if v.Coordinator != "" {
 			where = " at " + v.Coordinator
 		}
-		return fmt.Sprintf(cutOffPrefix+"%s, although other nodes can: no response for %d s", where, v.Unanswered/second)
+		return fmt.Sprintf("cannot reach the coordinator%s, although other nodes can: no response for %d s",
+			where, v.Unanswered/second)
 	default:
 		return ""
 	}

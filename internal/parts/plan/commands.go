@@ -80,8 +80,8 @@ func (r *round) changePolicy(fields roster.Policy) (*roster.Policy, error) {
 	switch {
 	case fields.Shards > roster.AutoShards:
 		return nil, fmt.Errorf("unknown mode %d of the shards", fields.Shards)
-	case fields.Shards == roster.AutoShards:
-		return &policy, r.checkAutoShards(policy)
+	case fields.Shards == roster.AutoShards && policy.Mode != roster.On:
+		return nil, errors.New("--shards auto needs the mode on; run viewline plan on --shards auto")
 	}
 	return &policy, nil
 }

@@ -22,8 +22,6 @@ type Report struct {
 	DiskBytes, DiskFreeBytes uint64
 	// ShardFormat and CoordinatorFormat are the newest formats that the node's release supports.
 	ShardFormat, CoordinatorFormat uint32
-	// MeasuresShards is set if its release reports LogicalBytes, and knows roster.ShardMode.
-	MeasuresShards bool
 	// ReadsSlowly is set if its last reads of data files were slow. Its backups hardly read, so they are healthy.
 	ReadsSlowly bool
 	// Replicas has the last replica that the node has created of each group, ascending by group.

@@ -41,7 +41,6 @@ func (w *world) join(count int) {
 			}
 			claims := diskspace.Claims{CheckpointBytes: bytes}
 			needed := bytes + diskspace.ThresholdsOf(modelDiskBytes, claims, false).Full
-			n.MeasuresShards = true
 			n.DiskBytes = modelDiskBytes
 			n.DiskFreeBytes = modelDiskBytes - min(needed, modelDiskBytes)
 		}

@@ -2,13 +2,10 @@ package plan
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/viewline/viewline/internal/base/text/groupname"
 	"github.com/viewline/viewline/internal/parts/plan/balance"
-	"github.com/viewline/viewline/internal/parts/roster"
 )
 
 // Totals returns the bytes and the load of the shards whose primaries have reported them.
@@ -17,7 +14,7 @@ func (p *Planner) Totals(c Cluster) map[uint32]balance.Amount { return p.survey(
 func (r *round) totals() map[uint32]balance.Amount {
 	totals := map[uint32]balance.Amount{}
 	for _, g := range r.groups {
-		if g.ID != coordinatorGroup && g.report != nil && g.primary.report.MeasuresShards {
+		if g.ID != coordinatorGroup && g.report != nil {
 			totals[g.ID] = balance.Amount{float64(g.report.LogicalBytes), float64(g.report.Load)}
 		}
 	}
@@ -77,21 +74,4 @@ func (r *round) urgentWork(current *Plan) string {
 		}
 	}
 	return ""
-}
-
-// checkAutoShards returns an error unless a policy with roster.AutoShards can take effect.
-func (r *round) checkAutoShards(policy roster.Policy) error {
-	if policy.Mode != roster.On {
-		return errors.New("--shards auto needs the mode on; run viewline plan on --shards auto")
-	}
-	for _, h := range r.hosts {
-		switch {
-		case h.Removed || h.health == Dead && h.replicas == 0:
-		case h.health != Up:
-			return fmt.Errorf("--shards auto needs every node to confirm its release, and %s is %s", h.Address, h.health)
-		case !h.report.MeasuresShards: // it would drop the setting
-			return fmt.Errorf("%s runs a release without --shards auto; upgrade it first", h.Address)
-		}
-	}
-	return nil
 }

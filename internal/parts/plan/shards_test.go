@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/internal/parts/roster"
 )
 
-func TestAutoShardsNeedEveryNodeAndYieldToThePlanner(t *testing.T) {
+func TestAutoShardsYieldToThePlanner(t *testing.T) {
 	w := newWorld("", 1, 2)
 	w.addNode("b")
 	last := w.addNode("c")
@@ -19,20 +19,12 @@ func TestAutoShardsNeedEveryNodeAndYieldToThePlanner(t *testing.T) {
 	}
 	obstacle := func() string { return w.primary.planner.ForBalancing(w.cluster(), w.primary.plan).Obstacle }
 	w.run(30)
-	require.ErrorContains(t, enable(0), "runs a release without --shards auto")
-	require.Equal(t, "shard 1 has not reported its size", obstacle())
-
-	for _, n := range w.nodes {
-		n.MeasuresShards = true
-	}
-	w.run(2)
 	require.NoError(t, enable(0))
 	require.ErrorContains(t, enable(roster.Repair), "needs the mode on")
 	require.Empty(t, obstacle())
 
 	last.down = true
 	w.run(6)
-	require.ErrorContains(t, enable(0), last.Address+" is suspect")
 	require.Equal(t, last.Address+" is suspect", obstacle())
 
 	last.down = false

@@ -211,9 +211,6 @@ func (r *Router) handleEvent(q *request, e event) {
 
 // finish completes a request.
 func (r *Router) finish(q *request) {
-	if q.assumedTransit > 0 {
-		q.progress.sending = r.now() // the only bound that Sent.Arrived has without receipts
-	}
 	r.remove(q)
 	r.count(q, -1)
 	r.completed.push(q)
@@ -273,7 +270,6 @@ func (r *Router) enqueueAt(q *request, now int64) {
 	q.enqueued = now
 	q.limitFrom = max(q.limitFrom, q.progress.last())
 	q.progress = progress{}
-	q.assumedTransit = 0
 	if g.silentSince == 0 && !q.watch {
 		g.silentSince = now
 	}

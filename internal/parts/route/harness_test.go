@@ -192,7 +192,7 @@ func (n *fakeNode) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 		<-stream.Context().Done()
 		return stream.Context().Err()
 	}
-	if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: n.cluster}); err != nil {
+	if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: n.cluster, WatchesMax: watchesMax}); err != nil {
 		return err
 	}
 	if deaf != nil {
@@ -298,3 +298,6 @@ func send(r *route.Router, call route.Call) <-chan outcome {
 	r.Send(call, func(response *pb.Response, err error) { outcomes <- outcome{response, err} })
 	return outcomes
 }
+
+// watchesMax is the limit for watches that a fake node announces.
+const watchesMax = 6

@@ -11,7 +11,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestWatchesLeaveSlotsFree: long polls do not affect their group's health, leave half of the slots to other requests,
+// TestWatchesLeaveSlotsFree: long polls do not affect their group's health, take no slots from other requests,
 // and move to a new primary immediately.
 func TestWatchesLeaveSlotsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -33,6 +33,6 @@ func TestWatchesLeaveSlotsFree(t *testing.T) {
 		require.NoError(t, err)
 		coordinator.tell(&pb.WatchMapResponse{Primaries: []*pb.Primary{shardPrimary(2, "b")}})
 		time.Sleep(time.Second)
-		require.NotEmpty(t, b.requests())
+		require.Len(t, b.requests(), watchesMax)
 	})
 }

@@ -79,11 +79,9 @@ type node struct {
 	// lanes counts the requests of sent by lane, or is nil; see inLane. Each node has its own, because requests that a
 	// hung node has not answered must not hold back those for its successor.
 	lanes map[groupLane]int
-	// watchesMax is the node's separate limit for watches; 0 for a node of an older release, which has none.
+	// watchesMax is the node's separate limit for watches.
 	watchesMax int
 
-	// sendsReceipts is set if the node reports frames that arrive slowly.
-	sendsReceipts bool
 	// frames counts the frames that were written to the stream, the last one at lastWrite. owesFrame is set if another
 	// is due even without requests.
 	frames    uint64
@@ -93,17 +91,10 @@ type node struct {
 	newestAnswered int64
 }
 
-// pick returns a group's next request for which the node has a slot, or nil. Without a separate limit, watches get at
-// most half of the slots.
+// pick returns a group's next request for which the node has a slot, or nil.
 func (n *node) pick(g *group, most, reserved int, now int64) *request {
-	free, open := most-len(n.sent), most-reserved-n.others-n.watches
-	watch := n.watches < n.watchesMax
-	if n.watchesMax > 0 {
-		free, open = free+n.watches, open+n.watches
-	} else {
-		watch = free > 0 && n.watches < open
-	}
-	if q := g.pick(n, free, open, now); q != nil || !watch {
+	free, open := most-len(n.sent)+n.watches, most-reserved-n.others
+	if q := g.pick(n, free, open, now); q != nil || n.watches >= n.watchesMax {
 		return q
 	}
 	return g.watches.first
@@ -195,7 +186,6 @@ func (r *Router) runStream(n *node) (lived bool, err error) {
 	r.mu.Lock()
 	n.end, n.heard, n.watchesMax = end, r.now(), int(greeting.GetWatchesMax())
 	n.lastFailure, n.ignoring = event{}, false
-	n.sendsReceipts = greeting.GetFramesReceived() > 0
 	n.frames = 1 // the handshake
 	for _, g := range n.groups {
 		g.moved = n.heard
@@ -305,7 +295,6 @@ func (r *Router) fill(n *node, frame []*pb.Request) ([]*pb.Request, bool) {
 			q.queue.remove(q)
 			q.node, q.id, q.written, q.enqueued = n, r.lastID, now, max(q.enqueued, g.moved)
 			q.frame = n.frames + 1
-			r.assumeTransit(n, q)
 			n.addInFlight(q)
 			frame = append(frame, q.takeMessage(now))
 		}

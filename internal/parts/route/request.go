@@ -76,11 +76,9 @@ type request struct {
 	node             *node
 	id               uint64
 	written, timeout int64
-	// frame is the number of the attempt's frame in its stream. assumedTransit stands in for the receipts of an older
-	// node.
-	frame          uint64
-	progress       progress
-	assumedTransit int64
+	// frame is the number of the attempt's frame in its stream.
+	frame    uint64
+	progress progress
 
 	// last is the latest error, and lastAt the node that it came from.
 	last     error

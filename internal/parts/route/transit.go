@@ -9,13 +9,9 @@ import (
 // Bytes in transit are progress: a request does not time out while its stream is moving bytes that it has to wait for.
 // See "Slow links" in docs/internals/NETWORK.md.
 
-const (
-	// acknowledgeInterval is how often a client sends a frame during a slow download. Otherwise the server would send a
-	// keepalive ping, which would time out behind the data.
-	acknowledgeInterval = time.Second
-	// assumedPerMiB is the transit time of a large request to a node that sends no receipts, as in release 1.2.0.
-	assumedPerMiB = 2 * time.Second
-)
+// acknowledgeInterval is how often a client sends a frame during a slow download. Otherwise the server would send a
+// keepalive ping, which would time out behind the data.
+const acknowledgeInterval = time.Second
 
 // progress is the last time that a stream moved bytes for an attempt, in each direction, or 0.
 type progress struct {
@@ -37,21 +33,13 @@ func (r *Router) silenceAllowed(q *request, timeout int64) int64 {
 
 // timeoutAt returns when the attempt in flight is retried.
 func (r *Router) timeoutAt(q *request) int64 {
-	return after(q.activeAt()+q.assumedTransit, r.silenceAllowed(q, q.timeout))
+	return after(q.activeAt(), r.silenceAllowed(q, q.timeout))
 }
 
 // updateDeadline applies the progress of a request to its Call.Timeout.
 func (r *Router) updateDeadline(q *request) {
-	from := max(q.limitFrom, q.progress.last()) + q.assumedTransit
+	from := max(q.limitFrom, q.progress.last())
 	q.deadline = min(q.callDeadline, after(from, r.silenceAllowed(q, q.limit)))
-}
-
-// assumeTransit gives a request that is being written to a node without receipts the time for its transfer.
-func (r *Router) assumeTransit(n *node, q *request) {
-	if !n.sendsReceipts && q.size > sampleBytesMax {
-		q.assumedTransit = int64(q.size) * int64(assumedPerMiB) >> 20
-		r.updateDeadline(q)
-	}
 }
 
 // eachWaiting visits the requests that callers wait for, and that are in flight at the node or queued for it.
@@ -105,7 +93,7 @@ func (r *Router) noteReceiving(n *node) {
 // isOvertaken reports whether the node has responded to a request that was written after this one's timeout. Responses
 // travel in the order in which they are ready, so it is then the replica that is late, and not the link.
 func (r *request) isOvertaken() bool {
-	arrived := max(r.written+r.assumedTransit, r.progress.sending)
+	arrived := max(r.written, r.progress.sending)
 	return r.node != nil && r.node.newestAnswered >= after(arrived, min(r.timeout, r.limit))
 }
 

@@ -57,14 +57,6 @@ type Config struct {
 	ViewChangeTicksMin, ViewChangeTicksMax int
 	// ResendTicks is how long to wait for a response before resending a message. Default 10.
 	ResendTicks int
-	// AllAtOnce has no effect.
-	//
-	// Deprecated: A primary always sends new entries to all backups at once.
-	AllAtOnce bool
-	// LazyTicks has no effect.
-	//
-	// Deprecated: A primary always sends new entries to all backups at once.
-	LazyTicks int
 	// InFlightMax bounds the PREPAREs that a backup has not acknowledged. Default 64.
 	InFlightMax int
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message; a larger entry is sent alone. Defaults 1024

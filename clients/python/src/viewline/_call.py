@@ -61,7 +61,7 @@ class Call:
         return message
 
     def headers(self, connection: Connection) -> dict[str, str]:
-        """Describe the call to a gateway. One before 1.2.0 uses only Viewline-Timeout."""
+        """Describe the call to a gateway."""
         left, silence = min(connection.deadline - time.monotonic(), 86400), min(connection.timeout, 86400)
         fields = f"id={self._id}, age={self.age():.6f}s, poll={silence - reserve_of(silence):.3f}s"
         return {

@@ -5,7 +5,6 @@ commit. Only the record of its idempotency key does: either it has a result, or 
 """
 
 import functools
-import re
 import secrets
 import time
 
@@ -20,8 +19,6 @@ _KEY_REUSED = "idempotency_key_reused"
 # Every release of the gateway ensures that these results hold for all copies of a request. _KEY_REUSED does not: a
 # proxy may have changed the bytes of a copy that has committed.
 _REJECTIONS = {"conflict", "condition_failed", "operation_failed", "out_of_bounds", "limit_exceeded"}
-# A commit that does nothing. Its seen is that of a read of no keys.
-_EMPTY_COMMIT = b'{"seen":["AeOwxEKY_BwUmvv0yJlvuSQnrkHkZJuTTKSVmRt4UrhV"]}'
 
 
 def _is_rejection(error: Error) -> bool:
@@ -34,19 +31,7 @@ def _new_key(idempotency_ttl: float) -> dict[str, str]:
 
 def _cancel(transport: Transport, call: Call, headers: dict[str, str], endpoint: Endpoint, deadline: float) -> None:
     """Ensure that no request with an idempotency key has committed, and that none will."""
-    try:
-        transport.post(call, transport.connect(endpoint, deadline, call), "/v1/cancel", b"", headers)
-    except Error as error:
-        reraise_from_handler(error)
-        if (error._status or 0) < 400 or error.code not in ("unknown_path", None):
-            raise
-        # A gateway before 1.2.0, or a proxy in front of it, lacks that path.
-        _use_up_key(transport, call, headers, endpoint, deadline)
-
-
-def _use_up_key(transport: Transport, call: Call, headers: dict[str, str], endpoint: Endpoint, deadline: float) -> None:
-    """Cancel a key with a commit that does nothing, which every gateway accepts."""
-    transport.post(call, transport.connect(endpoint, deadline, call), "/v1/commit", _EMPTY_COMMIT, headers)
+    transport.post(call, transport.connect(endpoint, deadline, call), "/v1/cancel", b"", headers)
 
 
 def check_access(transport: Transport, call: Call, idempotency_ttl: float) -> None:
@@ -88,8 +73,6 @@ class Commit:
             return transport.retry(call, send_copy, reserve)
         except Error as error:
             reraise_from_handler(error)
-            if error.code == "invalid" and re.search('unknown field "(lower|upper)"', str(error)):
-                error.args = (f"an add with bounds needs a gateway that is newer than 1.0.0: {error}",)
             if _is_rejection(error) or not self._copies_in_doubt:
                 raise
             if not refusals:  # a cancellation would get no answer either
@@ -126,14 +109,7 @@ class Commit:
             reraise_from_handler(error)
             if _is_rejection(error):
                 raise
-            if error.code != _KEY_REUSED:
-                raise self._unknown(failure) from error
-        try:  # the record is that of a changed copy, or of an earlier cancellation at an older gateway
-            transport.retry_until(stop, deadline, first, functools.partial(_use_up_key, transport, call, self._headers))
-        except Error as error:
-            reraise_from_handler(error)
             raise self._unknown(failure) from error
-        return None
 
     def _unknown(self, failure: Error) -> OutcomeUnknownError:
         unknown = OutcomeUnknownError(f"the commit may have taken effect: {failure}")

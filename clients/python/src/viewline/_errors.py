@@ -32,7 +32,7 @@ class DataError(Error):
     """The base of the errors that a key's value causes.
 
     Attributes:
-        key: The key. A gateway before 1.2.0 does not report it, so key and value are then None.
+        key: The key.
         value: The value that caused the error. Each subclass describes it.
         truncated: The value has only its first 1,024 bytes, because the request was repeated or the gateway was busy.
     """

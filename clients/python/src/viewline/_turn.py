@@ -13,7 +13,6 @@ from ._signals import HandlerInterrupt, reraise_from_handler
 from ._transport import TURN_HEADER, Transport
 
 _SEEN_MAX = 10_000
-_OLD_SEEN_MAX = 1000  # of gateways up to 1.2.0
 _RELEASE_SECONDS_MAX = 1
 # A lost turn blocks keys until it expires. A call that has lost this many, for any reason, asks for no more.
 _LOSSES_MAX = 2
@@ -127,7 +126,7 @@ class Turn:
             message = f"the transaction made {reads} read requests; the limit is {_SEEN_MAX}"
             raise from_code("limit_exceeded", f"{message}, so read several keys at once with get_many or scan")
         check_access(self._transport, self._call, idempotency_ttl)
-        if self._token and reads not in (_OLD_SEEN_MAX, _SEEN_MAX) and self._call.time_left() > 0:
+        if self._token and reads < _SEEN_MAX and self._call.time_left() > 0:
             commit = Commit({**request, "seen": [*request["seen"], self._token]}, idempotency_ttl)
             is_fresh = self._is_fresh()
             self._token = None  # the commit ends the turn

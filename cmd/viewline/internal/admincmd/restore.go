@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -237,19 +236,12 @@ func (a *app) restore(
 // resetTimeout bounds each reset of the history, which may have to wait for a failover.
 const resetTimeout = time.Minute
 
-// historyReset returns RestoreOptions.ResetHistory. If the nodes run an older release that cannot reset its history,
-// the function warns and succeeds.
+// historyReset returns RestoreOptions.ResetHistory.
 func (a *app) historyReset(groups []operator.Group) func(context.Context, txn.Timestamp) error {
-	var warn sync.Once
 	return func(ctx context.Context, floor txn.Timestamp) error {
 		ctx, cancel := context.WithTimeout(ctx, resetTimeout)
 		defer cancel()
-		err := operator.ResetHistory(ctx, groups, uint64(floor), a.DialOptions...)
-		if !errors.Is(err, operator.ErrNoReset) {
-			return err
-		}
-		warn.Do(func() { fmt.Fprintf(a.Err, "warning: %v; do not resume watches from before the restore\n", err) })
-		return nil
+		return operator.ResetHistory(ctx, groups, uint64(floor), a.DialOptions...)
 	}
 }
 

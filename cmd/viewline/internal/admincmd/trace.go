@@ -17,10 +17,7 @@ import (
 	"github.com/viewline/viewline/internal/parts/trace"
 )
 
-var (
-	errNoTrace    = cli.NewError(cli.ExitRefused, "every node runs an older release, which cannot be traced", "upgrade the nodes; see docs/operate/UPGRADING.md")
-	errNoneTraced = cli.NewError(cli.ExitUnavailable, "no node could be traced", "check the nodes with: viewline status")
-)
+var errNoneTraced = cli.NewError(cli.ExitUnavailable, "no node could be traced", "check the nodes with: viewline status")
 
 func (a *app) traceCommand() *cobra.Command {
 	var (
@@ -130,7 +127,6 @@ type traceNotices struct {
 }
 
 func (n *traceNotices) update(nodes map[string]error) error {
-	older := 0
 	for _, address := range slices.Sorted(maps.Keys(nodes)) {
 		err := nodes[address]
 		switch {
@@ -138,8 +134,6 @@ func (n *traceNotices) update(nodes map[string]error) error {
 			return err
 		case errors.Is(err, tracer.ErrConnecting):
 			continue
-		case errors.Is(err, tracer.ErrNoTrace):
-			older++
 		}
 		if err != nil && !n.failed[address] {
 			fmt.Fprintf(n.app.Err, "viewline: no events from %s: %v; retrying\n", address, err)
@@ -147,9 +141,6 @@ func (n *traceNotices) update(nodes map[string]error) error {
 			fmt.Fprintf(n.app.Err, "viewline: now tracing %s\n", address)
 		}
 		n.failed[address], n.traced = err != nil, n.traced || err == nil
-	}
-	if older == len(nodes) {
-		return errNoTrace
 	}
 	return nil
 }

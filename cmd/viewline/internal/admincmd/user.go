@@ -15,7 +15,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/parts/access/grants"
@@ -389,9 +388,6 @@ func (u *userClient) read(ctx context.Context) (*grants.Table, error) {
 	response, err := u.router.Do(ctx, route.Call{
 		Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Users{Users: &pb.UsersRequest{}}}, Resend: true,
 	})
-	if errors.Is(err, route.ErrInvalidArgument) { // an older release does not know the request
-		return nil, fmt.Errorf("%w: the coordinator's primary runs a release that does not support users", clerk.ErrUpgrade)
-	}
 	if err != nil {
 		return nil, cli.CoordinatorError(err)
 	}

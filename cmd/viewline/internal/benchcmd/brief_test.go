@@ -11,9 +11,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
-	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/admin/operator"
 )
 
 func TestBriefOutput(t *testing.T) {

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/admin/operator"
@@ -24,9 +23,6 @@ import (
 	"github.com/viewline/viewline/internal/parts/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
-
-// ErrNoTrace means that a node runs an older release, which cannot be traced.
-var ErrNoTrace = errors.New("it runs an older release, which cannot be traced")
 
 const (
 	// traceRetryInterval is the wait before a node is tried again, and traceRefusedInterval that after a denial, which is audited.
@@ -205,8 +201,6 @@ func (t *tracing) follow(ctx context.Context, address, cluster string) {
 		switch {
 		case errors.Is(err, operator.ErrDenied):
 			wait = traceRefusedInterval
-		case status.Code(err) == codes.Unimplemented:
-			err = ErrNoTrace
 		case errors.As(err, &failure):
 			err = errors.New(failure.GRPCStatus().Message())
 		}

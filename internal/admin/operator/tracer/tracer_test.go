@@ -2,7 +2,6 @@ package tracer
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,7 +26,7 @@ func (briefTraceServer) Trace(_ *pb.TraceRequest, stream grpc.ServerStreamingSer
 {"kind":"replica","time":3,"state":{"changed":"current"}}`)})
 }
 
-func TestTracerReconnectsAndReportsOlderNodes(t *testing.T) {
+func TestTracerReconnectsAndReportsRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, group := memnet.NewHybrid(), operator.Group{ID: 1}
 		for _, admin := range []pb.AdminServiceServer{briefTraceServer{}, pb.UnimplementedAdminServiceServer{}} {
@@ -39,7 +38,8 @@ func TestTracerReconnectsAndReportsOlderNodes(t *testing.T) {
 			defer server.Stop()
 			group.Members = append(group.Members, operator.Member{Address: listener.Addr().String()})
 		}
-		changes, older := map[string]int{}, false
+		changes := map[string]int{}
+		var refusal error
 		tracer := Tracer{
 			Groups: func() []operator.Group { return []operator.Group{group} }, Dial: []grpc.DialOption{network.DialOption()},
 			Events: func(events []trace.Event) error {
@@ -53,7 +53,7 @@ func TestTracerReconnectsAndReportsOlderNodes(t *testing.T) {
 				return nil
 			},
 			Nodes: func(nodes map[string]error) error {
-				older = errors.Is(nodes[group.Members[1].Address], ErrNoTrace)
+				refusal = nodes[group.Members[1].Address]
 				return nil
 			},
 		}
@@ -61,6 +61,6 @@ func TestTracerReconnectsAndReportsOlderNodes(t *testing.T) {
 		defer cancel()
 		require.NoError(t, tracer.Run(ctx, trace.Filter{}))
 		require.Equal(t, map[string]int{"view": 1, "current": 3, "disconnect": 3, "reconnect": 2}, changes)
-		require.True(t, older)
+		require.EqualError(t, refusal, "method Trace not implemented")
 	})
 }

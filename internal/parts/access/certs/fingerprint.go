@@ -19,7 +19,7 @@ import (
 const authoritiesProtocol = "viewline-ca/1"
 
 // ErrNotServed means that a node does not send its CAs.
-var ErrNotServed = errors.New("its cluster has not formed yet, or its release is too old")
+var ErrNotServed = errors.New("its cluster has not formed yet")
 
 // Fingerprint is the SHA-256 of a certificate in DER, in lower-case hexadecimal.
 type Fingerprint string

@@ -117,8 +117,8 @@ func Call(ctx context.Context, raw net.Conn, key Key, request []byte) ([]byte, e
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return nil, failure{ErrRefused, "it does not use TLS; start all nodes of a cluster with --token-file, or none"}
 	case err != nil && strings.Contains(err.Error(), "no application protocol"): // crypto/tls exports no type for a received alert
-		return nil, failure{ErrRefused, "it accepts no join tokens; upgrade it if its release is too old for --join, " +
-			"and in place of --token-file, pass --identity with a node certificate from that cluster's CA"}
+		return nil, failure{ErrRefused, "it accepts no join tokens; " +
+			"in place of --token-file, pass --identity with a node certificate from that cluster's CA"}
 	case err != nil:
 		return nil, err
 	}

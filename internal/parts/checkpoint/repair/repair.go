@@ -62,7 +62,7 @@ func (e *Error) Accepts(op uint64) bool {
 	return op >= e.oldest() // rule: ReachesLog (true)
 }
 
-// requestPrefix begins CheckpointRequest.Resume in a request for a repair. Earlier releases refuse such a request.
+// requestPrefix begins CheckpointRequest.Resume in a request for a repair.
 const requestPrefix = "repair"
 
 // committed returns entries that the damaged replica knows to be committed: the last one of its checkpoint, and the

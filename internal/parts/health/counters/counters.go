@@ -1,8 +1,8 @@
 // Package counters converts the counters of a status, which travel as a map of names, into typed fields. Code that
 // decides or reports something reads the fields, because a misspelled name would silently read as zero.
 //
-// A field is zero if the replica does not report it: a coordinator has no memory limit, and an older release may lack a
-// counter. docs/reference/METRICS.md describes the metrics that are derived from the same names.
+// A field is zero if the replica does not report it: a coordinator has no memory limit, for example.
+// docs/reference/METRICS.md describes the metrics that are derived from the same names.
 package counters
 
 import (
@@ -45,8 +45,7 @@ type Shard struct {
 	ExtraHistory      time.Duration
 	ExtraHistoryBytes uint64
 	OldestReadable    uint64 // a timestamp
-	// RegularHistory is the configured history without the extra part. Releases up to 1.3.0 report neither it nor the
-	// following.
+	// RegularHistory is the configured history without the extra part.
 	RegularHistory time.Duration
 	// HistoryLacksDisk is set if a disk that commits need is too full for any history.
 	HistoryLacksDisk bool
@@ -122,7 +121,7 @@ func OfShard(values map[string]uint64) Shard {
 
 		ExtraHistory:      time.Duration(values["extra_history_milliseconds"]) * time.Millisecond,
 		ExtraHistoryBytes: values["extra_history_bytes"],
-		OldestReadable:    max(values["oldest_readable"], values["version_horizon"]), // 1.2.0 has only the latter
+		OldestReadable:    values["oldest_readable"],
 
 		RegularHistory:   time.Duration(values["regular_history_milliseconds"]) * time.Millisecond,
 		HistoryLacksDisk: values["history_lacks_disk"] > 0, AverageRowBytes: values["average_row_bytes"],

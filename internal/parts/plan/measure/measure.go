@@ -26,11 +26,8 @@ const (
 	pauseMax = 100 * time.Millisecond
 )
 
-// Errors of a Meter, in addition to those of its calls.
-var (
-	ErrOlderRelease = errors.New("its primary runs an older release; upgrade all nodes first")
-	ErrSlotsChanged = errors.New("its slots have changed; try again when no slots move")
-)
+// ErrSlotsChanged means that the slots of a shard have changed during a measurement.
+var ErrSlotsChanged = errors.New("its slots have changed; try again when no slots move")
 
 // Meter measures shards.
 type Meter struct {
@@ -138,8 +135,6 @@ func (m *Meter) request(ctx context.Context, shard uint32, request *pb.SampleReq
 	switch {
 	case err == nil:
 		return response.GetSample(), nil
-	case errors.Is(err, route.ErrInvalidArgument):
-		err = ErrOlderRelease
 	case errors.Is(err, route.ErrStale):
 		err = ErrSlotsChanged
 	}

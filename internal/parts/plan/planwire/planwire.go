@@ -31,7 +31,8 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 	return &pb.HeartbeatRequest{
 		Node: uint64(r.Node), Process: r.Process, Sequence: r.Sequence, Address: r.Address, Zone: r.Zone, MemoryBytes: r.MemoryBytes,
 		NewestShardFormat: r.ShardFormat, NewestCoordinatorFormat: r.CoordinatorFormat, InitialPolicy: wire.Policy(r.InitialPolicy), Problem: r.Problem,
-		DiskBytes: r.DiskBytes, DiskFreeBytes: r.DiskFreeBytes, MeasuresShards: r.MeasuresShards,
+		DiskBytes: r.DiskBytes, DiskFreeBytes: r.DiskFreeBytes,
+		MeasuresShards:    true, // For 1.4.0: its planner otherwise ignores the sizes, and refuses --shards auto.
 		PossibleAddresses: r.History.Possible, PossibleSince: r.History.Since, ReadsSlowly: r.ReadsSlowly,
 		Replicas: wire.Each(r.Replicas, func(r plan.Replica) *pb.HostedReplica {
 			m := &pb.HostedReplica{
@@ -60,7 +61,7 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 		Node: roster.NodeID(m.GetNode()), Process: m.GetProcess(), Sequence: m.GetSequence(), Address: m.GetAddress(), Zone: m.GetZone(),
 		MemoryBytes: m.GetMemoryBytes(), ShardFormat: m.GetNewestShardFormat(), CoordinatorFormat: m.GetNewestCoordinatorFormat(),
 		InitialPolicy: wire.ParsePolicy(m.GetInitialPolicy()), Problem: m.GetProblem(),
-		DiskBytes: m.GetDiskBytes(), DiskFreeBytes: m.GetDiskFreeBytes(), MeasuresShards: m.GetMeasuresShards(),
+		DiskBytes: m.GetDiskBytes(), DiskFreeBytes: m.GetDiskFreeBytes(),
 		History: roster.AddressHistory{Possible: m.GetPossibleAddresses(), Since: m.GetPossibleSince()},
 
 		ReadsSlowly: m.GetReadsSlowly(),
@@ -69,7 +70,7 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 		replica := plan.Replica{
 			Group: hosted.GetGroup(), Replica: hosted.GetReplica(), Incarnation: hosted.GetIncarnation(), Present: hosted.GetPresent(), Failed: hosted.GetFailed(),
 			Damaged: hosted.GetDamaged(), Problem: shorten(hosted.GetProblem()),
-			Cause: health.ParseCause(shorten(hosted.GetCause()), hosted.GetProblem()),
+			Cause: health.Cause(shorten(hosted.GetCause())),
 
 			PrimaryChosen: hosted.GetPrimaryChosen(),
 		}

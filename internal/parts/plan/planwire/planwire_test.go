@@ -17,8 +17,7 @@ import (
 func sampleReport() *plan.Report {
 	return &plan.Report{
 		Node: 1, Process: 2, Sequence: 3, Address: "a:1", Zone: "z", MemoryBytes: 4, ShardFormat: 6, CoordinatorFormat: 7, Problem: "none",
-		InitialPolicy:  roster.Policy{Mode: roster.On, Replicas: 3, DeadAfterMillis: 1000, Expect: 2, Shards: roster.AutoShards},
-		MeasuresShards: true,
+		InitialPolicy: roster.Policy{Mode: roster.On, Replicas: 3, DeadAfterMillis: 1000, Expect: 2, Shards: roster.AutoShards},
 		Replicas: []plan.Replica{{Replica: 1, Incarnation: 1, Present: true, Failed: true}, {Group: 1, Replica: 1, Incarnation: 1, Present: true, Report: &plan.GroupReport{
 			Epoch: 8, View: 9, LargestReplica: 10, Settled: true, MembersMin: 3, Format: 5, DataBytes: 11, Load: 12,
 			TableBytes: 13, CanSpill: true, SpillableBytes: 2, LogicalBytes: 14,
@@ -36,15 +35,13 @@ func TestAReportSurvivesTheWire(t *testing.T) {
 	require.Equal(t, report, parsed)
 }
 
-func TestOnlyTheProblemOfAnOlderNodeIsParsed(t *testing.T) {
-	for sent, want := range map[health.Cause]health.Cause{
-		"": health.DiskSlow, health.Other: health.Other, "of_a_later_release": "of_a_later_release",
-	} {
+func TestTheCauseOfAProblemIsKept(t *testing.T) {
+	for _, sent := range []health.Cause{health.Other, "of_a_later_release"} {
 		report := sampleReport()
 		report.Replicas[0].Cause, report.Replicas[0].Problem = sent, "has a slow disk: a write of the log takes 500 ms"
 		parsed, err := ParseReport(Report(report))
 		require.NoError(t, err)
-		require.Equal(t, want, parsed.Replicas[0].Cause)
+		require.Equal(t, sent, parsed.Replicas[0].Cause)
 	}
 }
 

@@ -40,8 +40,7 @@ type Move struct {
 	Begun  bool   `json:"begun"`
 }
 
-// pollPlan returns the parts of the plan that the coordinator provides. A refusal is no error: the user may lack the grant, or the
-// cluster may run an earlier release.
+// pollPlan returns the parts of the plan that the coordinator provides. A refusal is no error: the user may lack the grant.
 func pollPlan(ctx context.Context, manager Manager, withNodes bool) (plan Plan, _ error) {
 	layout, err := manager.Layout(ctx)
 	if err == nil {

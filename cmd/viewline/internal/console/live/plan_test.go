@@ -34,10 +34,10 @@ func TestThePlanHasWhatTheCoordinatorProvides(t *testing.T) {
 		manager                        fixedManager
 		nodes, moves, warnings, errors int
 	}{
-		"joined nodes":       {fixedManager{}, 5, 1, 1, 0},
-		"made by init":       {fixedManager{statusErr: manage.ErrNotManaged}, 0, 1, 0, 0},
-		"an earlier release": {fixedManager{layoutErr: manage.ErrRefused}, 0, 0, 0, 0},
-		"no primary":         {fixedManager{layoutErr: manage.ErrUnavailable}, 0, 0, 0, 1},
+		"joined nodes":    {fixedManager{}, 5, 1, 1, 0},
+		"made by init":    {fixedManager{statusErr: manage.ErrNotManaged}, 0, 1, 0, 0},
+		"a missing grant": {fixedManager{layoutErr: manage.ErrRefused}, 0, 0, 0, 0},
+		"no primary":      {fixedManager{layoutErr: manage.ErrUnavailable}, 0, 0, 0, 1},
 	} {
 		var s Summary
 		s.setPlan(pollPlan(t.Context(), test.manager, true))
