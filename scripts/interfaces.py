@@ -111,7 +111,7 @@ def metrics(source):
 
 
 def wire_fields(source):
-    """Describe the encoding and number of each Protobuf field. apidiff checks its name and type."""
+    """Describe the encoding and number of each Protobuf field."""
     for file in source.glob("proto/**/*.pb.go"):
         for message, body in re.findall(r"^type (\w+) struct \{\n(.*?)^\}", file.read_text(), re.M | re.S):
             yield from (f"{message}: {tag}" for tag in re.findall(r'protobuf:"(.*?name=\w+)', body))
@@ -173,10 +173,20 @@ def lost(describe, old, new):
     return sorted(released - set(describe(new)))
 
 
+def withdrawn(source: Path) -> set[str]:
+    """Return the Protobuf fields that are reserved, and the metrics whose removal the changelog announces."""
+    protos = "".join(file.read_text() for file in source.glob("proto/**/*.proto"))
+    reserved = "".join(re.findall(r"^ *reserved .*", protos, re.M))
+    changelog = (source / "CHANGELOG.md").read_text()
+    return {*re.findall(r'"(\w+)"', reserved), *re.findall(r"The metric `(\w+)` is gone", changelog)}
+
+
 def check_programs(old, new, old_binary, new_binary):
     yield from lost(commands, old_binary, new_binary)
-    for describe in (routes, metrics, wire_fields, python_names):
+    for describe in (routes, python_names):
         yield from lost(describe, old, new)
+    for describe in (metrics, wire_fields):
+        yield from (line for line in lost(describe, old, new) if re.split("[ =]", line)[-1] not in withdrawn(new))
     yield from lost_json(old, new)
 
 

@@ -18,7 +18,6 @@ type Shard struct {
 	// InTermWithoutSlots is set for a primary that would serve if its shard had slots.
 	InTermWithoutSlots bool
 	Started            time.Time
-	OldClientScan      time.Time // the last scan or watch of a client that cannot follow moves
 
 	Threshold, VersionHorizon uint64 // timestamps
 	Prepared, Unended         uint64 // transactions, now
@@ -99,7 +98,6 @@ func OfShard(values map[string]uint64) Shard {
 		TermsServed:        values["leads"],
 		InTermWithoutSlots: values["in_term"] > 0,
 		Started:            time.Unix(int64(values["start_time_seconds"]), 0),
-		OldClientScan:      time.Unix(int64(values["old_client_scan_time_seconds"]), 0),
 
 		Threshold: values["threshold"], VersionHorizon: values["version_horizon"],
 		Prepared: values["prepared"], Unended: values["unended"],
