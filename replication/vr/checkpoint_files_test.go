@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/testjournal"
 	"github.com/viewline/viewline/replication/vr"
+	"github.com/viewline/viewline/replication/vr/internal/faults"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
@@ -262,7 +263,7 @@ func TestReplicaWithoutFileSupport(t *testing.T) {
 // A full disk fails only the checkpoint, as it does without files.
 func TestFileCheckpointOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		failing := storage.NewFailing(storage.NewMemory(), storage.Fault{Call: storage.CallCheckpointWrite, Nth: 3, Err: vr.ErrNoSpace})
+		failing := faults.NewFailing(storage.NewMemory(), faults.Fault{Call: faults.CallCheckpointWrite, Nth: 3, Err: vr.ErrNoSpace})
 		g := newGroupOver(t, []vr.Storage{failing}, withFiles)
 		g.mustCommit(1, 5)
 		require.ErrorIs(t, g.replicas[0].Checkpoint(t.Context()), vr.ErrNoSpace)

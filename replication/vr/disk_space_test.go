@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
+	"github.com/viewline/viewline/replication/vr/internal/faults"
 	"github.com/viewline/viewline/replication/vr/storage"
 	"github.com/viewline/viewline/replication/vr/vrtest"
 )
@@ -20,10 +21,10 @@ import (
 func TestDisksThatFillUp(t *testing.T) { synctest.Test(t, testDisksThatFillUp) }
 
 func testDisksThatFillUp(t *testing.T) {
-	disks := make([]*storage.Failing, 3)
+	disks := make([]*faults.Failing, 3)
 	storages := make([]vr.Storage, 3)
 	for i := range disks {
-		disks[i] = storage.NewFailing(storage.NewMemory())
+		disks[i] = faults.NewFailing(storage.NewMemory())
 		storages[i] = disks[i]
 	}
 	g := newGroupOver(t, storages, nil)
@@ -67,9 +68,9 @@ func testDisksThatFillUp(t *testing.T) {
 // When all disks are full, the reserved space still allows replacing a member with one that has a larger disk.
 func TestMembersChangeThoughDisksAreFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disks := map[replication.ReplicaID]*storage.Failing{}
+		disks := map[replication.ReplicaID]*faults.Failing{}
 		g, err := vrtest.StartWith(3, quick, func(o *vr.Options) {
-			disk := storage.NewFailing(o.Storage)
+			disk := faults.NewFailing(o.Storage)
 			disks[o.Self], o.Storage = disk, disk
 		})
 		require.NoError(t, err)
@@ -90,9 +91,9 @@ func TestMembersChangeThoughDisksAreFull(t *testing.T) {
 // and the primary's status does not blame its own disk.
 func TestMostDisksAreFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disks := map[replication.ReplicaID]*storage.Failing{}
+		disks := map[replication.ReplicaID]*faults.Failing{}
 		g, err := vrtest.StartWith(3, quick, func(o *vr.Options) {
-			disk := storage.NewFailing(o.Storage)
+			disk := faults.NewFailing(o.Storage)
 			disks[o.Self], o.Storage = disk, disk
 		})
 		require.NoError(t, err)

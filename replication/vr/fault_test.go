@@ -22,6 +22,7 @@ import (
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
+	"github.com/viewline/viewline/replication/vr/internal/faults"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
@@ -151,13 +152,13 @@ func TestFailedWriteStopsTheReplica(t *testing.T) {
 		testutil.RunVirtual(t, fmt.Sprintf("torn %v", torn), func(t *testing.T) {
 			var storages []vr.Storage
 			for range 3 {
-				storages = append(storages, storage.NewFailing(storage.NewMemory()))
+				storages = append(storages, faults.NewFailing(storage.NewMemory()))
 			}
 			g := newGroupOver(t, storages, nil)
 			g.mustCommit(1, 5)
 			leader, view := g.primary()
-			failing := storages[leader].(*storage.Failing)
-			failing.Fail(storage.Fault{Call: storage.CallWrite, Nth: 1, Torn: torn})
+			failing := storages[leader].(*faults.Failing)
+			failing.Fail(faults.Fault{Call: faults.CallWrite, Nth: 1, Torn: torn})
 			waiting := newResultSet(10)
 			for range 10 {
 				waiting.submit(g.replicas[leader], view, []byte("into the void"))
@@ -170,12 +171,12 @@ func TestFailedWriteStopsTheReplica(t *testing.T) {
 			}
 			g.eventually("the replica reports its failure", func() bool { return g.replicas[leader].Status().Failure != nil })
 			status := g.replicas[leader].Status()
-			require.ErrorIs(t, status.Failure, storage.ErrInjected)
+			require.ErrorIs(t, status.Failure, faults.ErrInjected)
 			require.Equal(t, "stopped", status.Protocol)
 			require.False(t, status.Leading)
 			err := replication.Propose(t.Context(), g.replicas[leader], view, []byte("x")).Err
 			require.ErrorIs(t, err, replication.ErrClosed)
-			require.ErrorIs(t, err, storage.ErrInjected)
+			require.ErrorIs(t, err, faults.ErrInjected)
 			for event := range g.replicas[leader].Events() {
 				if !event.Leading {
 					break // the one before it may not have been read
@@ -194,15 +195,15 @@ func TestFailedWriteStopsTheReplica(t *testing.T) {
 func TestDone(t *testing.T) { synctest.Test(t, testDone) }
 
 func testDone(t *testing.T) {
-	failing := storage.NewFailing(storage.NewMemory())
+	failing := faults.NewFailing(storage.NewMemory())
 	g := newGroupOver(t, []vr.Storage{storage.NewMemory(), storage.NewMemory(), failing}, func(o *vr.Options) { o.FirstView = 3 })
 	g.mustCommit(1, 5)
 	leader, _ := g.primary()
 	require.NotEqual(t, 2, leader)
-	failing.Fail(storage.Fault{Call: storage.CallWrite, Nth: 1})
+	failing.Fail(faults.Fault{Call: faults.CallWrite, Nth: 1})
 	g.mustCommitSomething()
 	<-g.replicas[2].Done()
-	require.ErrorIs(t, g.replicas[2].Status().Failure, storage.ErrInjected)
+	require.ErrorIs(t, g.replicas[2].Status().Failure, faults.ErrInjected)
 	select {
 	case <-g.replicas[leader].Done():
 		require.Fail(t, "the other replicas must keep running")
@@ -224,16 +225,16 @@ func TestFailedCheckpointStopsTheReplica(t *testing.T) {
 }
 
 func testFailedCheckpointStopsTheReplica(t *testing.T) {
-	for _, call := range []storage.Call{storage.CallCreateCheckpoint, storage.CallCheckpointWrite, storage.CallCheckpointCommit} {
+	for _, call := range []faults.Call{faults.CallCreateCheckpoint, faults.CallCheckpointWrite, faults.CallCheckpointCommit} {
 		g := newMemoryGroup(t, 1, nil)
 		g.stop(0)
-		g.storages[0] = storage.NewFailing(g.storages[0], storage.Fault{Call: call, Nth: 1})
+		g.storages[0] = faults.NewFailing(g.storages[0], faults.Fault{Call: call, Nth: 1})
 		g.start(0)
 		g.mustCommit(1, 3)
 		err := g.replicas[0].Checkpoint(t.Context())
 		require.ErrorIs(t, err, replication.ErrClosed)
-		require.ErrorIs(t, err, storage.ErrInjected)
-		require.ErrorIs(t, g.replicas[0].Status().Failure, storage.ErrInjected)
+		require.ErrorIs(t, err, faults.ErrInjected)
+		require.ErrorIs(t, g.replicas[0].Status().Failure, faults.ErrInjected)
 	}
 }
 
@@ -241,11 +242,11 @@ func testFailedCheckpointStopsTheReplica(t *testing.T) {
 func TestNoSpaceForACheckpoint(t *testing.T) { synctest.Test(t, testNoSpaceForACheckpoint) }
 
 func testNoSpaceForACheckpoint(t *testing.T) {
-	for _, call := range []storage.Call{storage.CallCreateCheckpoint, storage.CallCheckpointWrite, storage.CallCheckpointCommit} {
-		full := storage.Fault{Call: call, Nth: 1, Err: syscall.ENOSPC}
+	for _, call := range []faults.Call{faults.CallCreateCheckpoint, faults.CallCheckpointWrite, faults.CallCheckpointCommit} {
+		full := faults.Fault{Call: call, Nth: 1, Err: syscall.ENOSPC}
 		g := newMemoryGroup(t, 1, func(o *vr.Options) { o.CheckpointEvery = 5 })
 		g.stop(0)
-		failing := storage.NewFailing(g.storages[0], full)
+		failing := faults.NewFailing(g.storages[0], full)
 		g.storages[0] = failing
 		g.start(0)
 		g.mustCommit(1, 5)
@@ -253,7 +254,7 @@ func testNoSpaceForACheckpoint(t *testing.T) {
 		failing.Fail(full)
 		require.ErrorIs(t, g.replicas[0].Checkpoint(t.Context()), vr.ErrNoSpace)
 		g.mustCommit(6, 100)
-		require.Equal(t, 2, failing.Calls(storage.CallCreateCheckpoint), "no checkpoint is tried during the backoff")
+		require.Equal(t, 2, failing.Calls(faults.CallCreateCheckpoint), "no checkpoint is tried during the backoff")
 		require.NoError(t, g.replicas[0].Status().Failure)
 		require.NoError(t, g.replicas[0].Checkpoint(t.Context()))
 		require.EqualValues(t, 100, g.replicas[0].Status().Checkpoint)
@@ -262,12 +263,12 @@ func testNoSpaceForACheckpoint(t *testing.T) {
 
 // The replica keeps its state, and retries the fetch after a backoff.
 func TestNoSpaceForAFetchedCheckpoint(t *testing.T) {
-	for _, call := range []storage.Call{storage.CallReceiveCheckpoint, storage.CallChunkWrite, storage.CallReceiverCommit} {
+	for _, call := range []faults.Call{faults.CallReceiveCheckpoint, faults.CallChunkWrite, faults.CallReceiverCommit} {
 		synctest.Test(t, func(t *testing.T) { testNoSpaceForAFetchedCheckpoint(t, call) })
 	}
 }
 
-func testNoSpaceForAFetchedCheckpoint(t *testing.T, call storage.Call) {
+func testNoSpaceForAFetchedCheckpoint(t *testing.T, call faults.Call) {
 	g := newMemoryGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery = 10 })
 	g.mustCommit(1, 10)
 	leader, _ := g.primary()
@@ -279,7 +280,7 @@ func testNoSpaceForAFetchedCheckpoint(t *testing.T, call storage.Call) {
 			require.NoError(t, g.replicas[i].Checkpoint(t.Context()))
 		}
 	}
-	failing := storage.NewFailing(g.storages[late], storage.Fault{Call: call, Nth: 1, Err: syscall.ENOSPC})
+	failing := faults.NewFailing(g.storages[late], faults.Fault{Call: call, Nth: 1, Err: syscall.ENOSPC})
 	g.storages[late] = failing
 	began := time.Now()
 	g.start(late)
@@ -300,11 +301,11 @@ func testFailuresOfOpen(t *testing.T) {
 	require.NoError(t, replication.Propose(t.Context(), replica, event.View, []byte("x")).Err)
 	require.NoError(t, replica.Checkpoint(t.Context()))
 	require.NoError(t, replica.Close())
-	for _, call := range []storage.Call{storage.CallLoad, storage.CallOpenCheckpoint, storage.CallCheckpointRead} {
-		options.Storage = storage.NewFailing(memory, storage.Fault{Call: call, Nth: 1, Torn: true})
+	for _, call := range []faults.Call{faults.CallLoad, faults.CallOpenCheckpoint, faults.CallCheckpointRead} {
+		options.Storage = faults.NewFailing(memory, faults.Fault{Call: call, Nth: 1, Torn: true})
 		options.StateMachine = &journal{}
 		_, err = vr.Open(options)
-		require.ErrorIs(t, err, storage.ErrInjected)
+		require.ErrorIs(t, err, faults.ErrInjected)
 	}
 	options.Storage, options.Members = memory, []replication.ReplicaID{2}
 	_, err = vr.Open(options)

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
+	"github.com/viewline/viewline/replication/vr/internal/faults"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
@@ -200,7 +201,7 @@ func checkTrace(t *testing.T, events []vr.TraceEvent) {
 func TestTraceReportsRefusalAndStop(t *testing.T) { synctest.Test(t, testTraceReportsRefusalAndStop) }
 
 func testTraceReportsRefusalAndStop(t *testing.T) {
-	reported, broken := newTrace(), storage.NewFailing(storage.NewMemory())
+	reported, broken := newTrace(), faults.NewFailing(storage.NewMemory())
 	g := newGroupOver(t, []vr.Storage{storage.NewMemory(), broken, storage.NewMemory()}, func(o *vr.Options) {
 		if o.Self == 2 {
 			o.Trace = reported.add
@@ -215,8 +216,8 @@ func testTraceReportsRefusalAndStop(t *testing.T) {
 	require.Equal(t, core.KindPrepareOK, last.Message.Kind)
 	require.Equal(t, vr.TraceReceived, events[len(events)-2].Kind)
 
-	broken.Fail(storage.Fault{Call: storage.CallWrite, Nth: 1})
+	broken.Fail(faults.Fault{Call: faults.CallWrite, Nth: 1})
 	g.mustCommit(2, 2)
 	events = reported.until(func(event vr.TraceEvent) bool { return event.Kind == vr.TraceStopped })
-	require.ErrorIs(t, events[len(events)-1].Err, storage.ErrInjected)
+	require.ErrorIs(t, events[len(events)-1].Err, faults.ErrInjected)
 }

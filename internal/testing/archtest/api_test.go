@@ -41,6 +41,11 @@ func publicPackages(t *testing.T) map[string]string {
 	return comments
 }
 
+// isPromised reports whether api/ lists a package.
+func isPromised(pkg string) bool {
+	return slices.Contains(forApplications, pkg) || withinAny(pkg, []string{"recipes", "bench/report", "bench/sweep"})
+}
+
 func isInternal(pkg string) bool { return slices.Contains(strings.Split(pkg, "/"), "internal") }
 
 func TestImplementationPackagesSaySo(t *testing.T) {
@@ -62,8 +67,7 @@ func TestTopLevelFoldersHaveAPackageComment(t *testing.T) {
 	}
 }
 
-// TestExportedAPI makes each new exported name a deliberate change, because it can never be removed.
-// scripts/promises.sh checks that the types of existing names stay compatible.
+// TestExportedAPI makes each change of the names in the promised packages deliberate.
 func TestExportedAPI(t *testing.T) {
 	directory, exported := filepath.Join(root(t), "api"), exportedNames(t)
 	if *update {
@@ -93,11 +97,13 @@ func TestExportedAPI(t *testing.T) {
 	assert.Empty(t, slices.Sorted(maps.Keys(removed)), "if the manual of the latest release does not show these names, run the same command")
 }
 
-// exportedNames returns the sorted names of all public packages, by their file in api/: one for each top-level folder.
+// exportedNames returns the sorted names of the promised packages, by their file in api/: one for each top-level folder.
 func exportedNames(t *testing.T) map[string][]string {
 	arguments := []string{"-export", "-json=Export"}
 	for pkg := range publicPackages(t) {
-		arguments = append(arguments, module+pkg)
+		if isPromised(pkg) {
+			arguments = append(arguments, module+pkg)
+		}
 	}
 	names := map[string][]string{}
 	for _, p := range goList(t, arguments...) {
@@ -112,9 +118,8 @@ func exportedNames(t *testing.T) map[string][]string {
 				continue
 			}
 			names[file] = append(names[file], pkg+"."+name)
-			// The members of a generated type follow from its .proto file.
 			declared, isType := compiled.Scope().Lookup(name).(*types.TypeName)
-			if isType && folder != "proto" && (!declared.IsAlias() || isHidden(declared.Type())) {
+			if isType && (!declared.IsAlias() || isHidden(declared.Type())) {
 				names[file] = append(names[file], members(pkg+"."+name, declared.Type())...)
 			}
 		}

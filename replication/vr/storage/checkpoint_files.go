@@ -20,7 +20,6 @@ var (
 	_ vr.FileStorage = (*Disk)(nil)
 	_ vr.FileStorage = (*volatile)(nil)
 	_ vr.FileStorage = (*Memory)(nil)
-	_ vr.FileStorage = (*Failing)(nil)
 )
 
 // The callbacks of vr.FileStorage.

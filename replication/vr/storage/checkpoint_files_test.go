@@ -21,6 +21,7 @@ import (
 	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
+	"github.com/viewline/viewline/replication/vr/internal/faults"
 )
 
 func idOf(content string) replication.FileID { return sha256.Sum256([]byte(content)) }
@@ -391,31 +392,31 @@ func TestMemoryFaultsWithFiles(t *testing.T) {
 }
 
 func TestFailingWithFiles(t *testing.T) {
-	for _, fault := range []Fault{
-		{Call: CallCreateCheckpoint, Nth: 1},
-		{Call: CallCheckpointWrite, Nth: 1},
-		{Call: CallCheckpointWrite, Nth: 2, Torn: true},
-		{Call: CallCheckpointCommit, Nth: 1},
-		{Call: CallCheckpointCommit, Nth: 1, Torn: true},
+	for _, fault := range []faults.Fault{
+		{Call: faults.CallCreateCheckpoint, Nth: 1},
+		{Call: faults.CallCheckpointWrite, Nth: 1},
+		{Call: faults.CallCheckpointWrite, Nth: 2, Torn: true},
+		{Call: faults.CallCheckpointCommit, Nth: 1},
+		{Call: faults.CallCheckpointCommit, Nth: 1, Torn: true},
 	} {
 		t.Run(fmt.Sprint(fault), func(t *testing.T) {
-			failing := NewFailing(NewMemory())
+			failing := faults.NewFailing(NewMemory())
 			writeFiles(t, failing, 10, "a")
 			fault.Err = syscall.ENOSPC
 			failing.Fail(fault)
 			_, err := tryFiles(failing, 20, "b")
 			require.ErrorIs(t, err, vr.ErrNoSpace)
-			if fault.Call == CallCheckpointCommit && fault.Torn {
+			if fault.Call == faults.CallCheckpointCommit && fault.Torn {
 				requireFiles(t, failing, 20, "b")
 			} else {
 				requireFiles(t, failing, 10, "a")
 			}
-			failing.Fail(Fault{Call: CallCheckpointRead, Nth: 2})
+			failing.Fail(faults.Fault{Call: faults.CallCheckpointRead, Nth: 2})
 			_, _, err = restoredFiles(failing)
-			require.ErrorIs(t, err, ErrInjected)
+			require.ErrorIs(t, err, faults.ErrInjected)
 		})
 	}
-	plain := NewFailing(struct{ vr.Storage }{NewMemory()})
+	plain := faults.NewFailing(struct{ vr.Storage }{NewMemory()})
 	_, err := tryFiles(plain, 10)
 	require.ErrorIs(t, err, errors.ErrUnsupported)
 	_, err = plain.ReceiveCheckpoint(vr.CheckpointIdentity{Meta: core.CheckpointMeta{Op: 1}, Files: true})

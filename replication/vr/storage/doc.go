@@ -1,5 +1,5 @@
 // Package storage stores one replica's log, hard state and checkpoints. It has three implementations of vr.Storage: on
-// disk (Open), in memory (Memory), and a wrapper that injects faults (Failing). The driver, replication/vr, uses only
+// disk (Open) and in memory (Memory). The driver, replication/vr, uses only
 // that interface.
 //
 // A replica's directory contains a bbolt file, replica.db, and a file for the newest checkpoint. With LogWAL, the log

@@ -14,56 +14,57 @@ import (
 	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
+	"github.com/viewline/viewline/replication/vr/internal/faults"
 )
 
 // The test injects each error into each call, and checks which ones fail only a checkpoint.
 func TestInjectedErrorsMatchDiskErrors(t *testing.T) {
 	entries := chain(0, 1, 2, 1, 10)
 	meta := core.CheckpointMeta{Op: 2}
-	calls := map[Call]func(storage vr.Storage) error{
-		CallLoad:      func(storage vr.Storage) error { _, err := storage.Load(); return err },
-		CallWrite:     func(storage vr.Storage) error { return storage.Write(vr.Batch{Entries: entries[1:], Sync: true}) },
-		CallMarkClean: func(storage vr.Storage) error { return storage.MarkClean() },
-		CallCreateCheckpoint: func(storage vr.Storage) error {
+	calls := map[faults.Call]func(storage vr.Storage) error{
+		faults.CallLoad:      func(storage vr.Storage) error { _, err := storage.Load(); return err },
+		faults.CallWrite:     func(storage vr.Storage) error { return storage.Write(vr.Batch{Entries: entries[1:], Sync: true}) },
+		faults.CallMarkClean: func(storage vr.Storage) error { return storage.MarkClean() },
+		faults.CallCreateCheckpoint: func(storage vr.Storage) error {
 			_, err := storage.CreateCheckpoint(meta)
 			return err
 		},
-		CallCheckpointWrite:  func(storage vr.Storage) error { return tryCheckpoint(storage, meta, []byte("state")) },
-		CallCheckpointCommit: func(storage vr.Storage) error { return tryCheckpoint(storage, meta, []byte("state")) },
-		CallOpenCheckpoint:   func(storage vr.Storage) error { _, _, err := storage.OpenCheckpoint(); return err },
-		CallCheckpointRead: func(storage vr.Storage) error {
+		faults.CallCheckpointWrite:  func(storage vr.Storage) error { return tryCheckpoint(storage, meta, []byte("state")) },
+		faults.CallCheckpointCommit: func(storage vr.Storage) error { return tryCheckpoint(storage, meta, []byte("state")) },
+		faults.CallOpenCheckpoint:   func(storage vr.Storage) error { _, _, err := storage.OpenCheckpoint(); return err },
+		faults.CallCheckpointRead: func(storage vr.Storage) error {
 			_, body, err := storage.OpenCheckpoint()
 			if err == nil {
 				_, err = io.ReadAll(body)
 			}
 			return err
 		},
-		CallHoldCheckpoint: func(storage vr.Storage) error { _, err := storage.HoldCheckpoint(); return err },
-		CallChunkRead: func(storage vr.Storage) error {
+		faults.CallHoldCheckpoint: func(storage vr.Storage) error { _, err := storage.HoldCheckpoint(); return err },
+		faults.CallChunkRead: func(storage vr.Storage) error {
 			held, err := storage.HoldCheckpoint()
 			if err == nil {
 				_, err = held.Chunk(0)
 			}
 			return err
 		},
-		CallReceiveCheckpoint: tryReceive,
-		CallChunkWrite:        tryReceive,
-		CallReceiverCommit:    tryReceive,
+		faults.CallReceiveCheckpoint: tryReceive,
+		faults.CallChunkWrite:        tryReceive,
+		faults.CallReceiverCommit:    tryReceive,
 	}
-	require.Len(t, calls, int(callKinds))
+	require.Len(t, calls, int(faults.CallKinds))
 	for call, perform := range calls {
 		for _, kind := range []error{syscall.EIO, syscall.ENOSPC, nil} {
-			failing := NewFailing(NewMemory())
+			failing := faults.NewFailing(NewMemory())
 			loaded(t, failing)
 			require.NoError(t, failing.Write(vr.Batch{Entries: entries[:1], Sync: true}))
 			writeCheckpoint(t, failing, core.CheckpointMeta{Op: 1}, []byte("one"))
-			failing.Fail(Fault{Call: call, Nth: 1, Err: kind})
+			failing.Fail(faults.Fault{Call: call, Nth: 1, Err: kind})
 			err := perform(failing)
-			require.ErrorIs(t, err, ErrInjected)
+			require.ErrorIs(t, err, faults.ErrInjected)
 			if kind != nil {
 				require.ErrorIs(t, err, kind)
 			}
-			require.Equal(t, kind == syscall.ENOSPC && call.writesCheckpoint(), errors.Is(err, vr.ErrNoSpace), "call %d, %v", call, kind) //nolint:errorlint // the very kind
+			require.Equal(t, kind == syscall.ENOSPC && call.WritesCheckpoint(), errors.Is(err, vr.ErrNoSpace), "call %d, %v", call, kind) //nolint:errorlint // the very kind
 			require.Equal(t, 1, failing.Injected())
 			require.NoError(t, perform(failing), "call %d: once", call)
 		}
@@ -97,7 +98,7 @@ func tryReceive(storage vr.Storage) error {
 // Until Fill(false), calls that need space fail, and reads succeed.
 func TestAFullDiskStaysFull(t *testing.T) {
 	entries := chain(0, 1, 2, 1, 10)
-	failing := NewFailing(NewMemory())
+	failing := faults.NewFailing(NewMemory())
 	require.NoError(t, failing.Write(vr.Batch{Entries: entries[:1], Sync: true}))
 	writeCheckpoint(t, failing, core.CheckpointMeta{Op: 1}, []byte("one"))
 	writer, err := failing.CreateCheckpoint(core.CheckpointMeta{Op: 2})
@@ -315,7 +316,7 @@ func TestAppendToFullDiskIsAtomic(t *testing.T) { forEachLog(t, testAppendToFull
 func testAppendToFullDiskIsAtomic(t *testing.T, log Log) {
 	for _, durability := range allDurabilities[:2] {
 		directory := created(t, log)
-		failing := NewFailing(openedIn(t, directory, durability))
+		failing := faults.NewFailing(openedIn(t, directory, durability))
 		entries := chain(0, 1, 90, 1, 300)
 		loaded(t, failing)
 		acknowledged := 0

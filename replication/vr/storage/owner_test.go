@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/replication/vr"
+	"github.com/viewline/viewline/replication/vr/internal/faults"
 )
 
 func goldenOwner() vr.Owner {
@@ -51,7 +52,7 @@ func TestADirectoryHasAnOwner(t *testing.T) {
 	memory := NewMemory()
 	require.NoError(t, memory.Claim(goldenOwner()))
 	require.ErrorIs(t, memory.Claim(vr.Owner{Group: 3, Replica: 1}), vr.ErrOwner)
-	require.ErrorIs(t, NewFailing(memory).Claim(vr.Owner{Group: 3, Replica: 1}), vr.ErrOwner)
+	require.ErrorIs(t, faults.NewFailing(memory).Claim(vr.Owner{Group: 3, Replica: 1}), vr.ErrOwner)
 }
 
 // If a replica's log is gone but its owner file exists, Create does not make a new log.

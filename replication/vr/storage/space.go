@@ -2,10 +2,7 @@ package storage
 
 import "github.com/viewline/viewline/replication/vr"
 
-var (
-	_ vr.SpaceChecker = (*Disk)(nil)
-	_ vr.SpaceChecker = (*Failing)(nil)
-)
+var _ vr.SpaceChecker = (*Disk)(nil)
 
 // Room returns an ErrDiskFull if writing this many bytes of operations would use reserved disk space. If the log has
 // enough free space within its own file, half of the reserve suffices, since that file will hardly grow.

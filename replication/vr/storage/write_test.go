@@ -9,6 +9,7 @@ import (
 	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
+	"github.com/viewline/viewline/replication/vr/internal/faults"
 )
 
 func TestHintsWaitForTheNextBatch(t *testing.T) { forEachLog(t, testHintsWaitForTheNextBatch) }
@@ -141,53 +142,53 @@ func testCheckpointErrorIsPermanent(t *testing.T, log Log) {
 
 func TestInjectedFaults(t *testing.T) {
 	memory := NewMemory()
-	failing := NewFailing(memory,
-		Fault{Call: CallLoad, Nth: 2}, Fault{Call: CallWrite, Nth: 1}, Fault{Call: CallWrite, Nth: 2, Torn: true},
-		Fault{Call: CallCreateCheckpoint, Nth: 1}, Fault{Call: CallCheckpointWrite, Nth: 1, Torn: true},
-		Fault{Call: CallCheckpointWrite, Nth: 3}, Fault{Call: CallCheckpointCommit, Nth: 1},
-		Fault{Call: CallCheckpointCommit, Nth: 2, Torn: true}, Fault{Call: CallOpenCheckpoint, Nth: 1},
-		Fault{Call: CallCheckpointRead, Nth: 1, Torn: true}, Fault{Call: CallCheckpointRead, Nth: 3})
+	failing := faults.NewFailing(memory,
+		faults.Fault{Call: faults.CallLoad, Nth: 2}, faults.Fault{Call: faults.CallWrite, Nth: 1}, faults.Fault{Call: faults.CallWrite, Nth: 2, Torn: true},
+		faults.Fault{Call: faults.CallCreateCheckpoint, Nth: 1}, faults.Fault{Call: faults.CallCheckpointWrite, Nth: 1, Torn: true},
+		faults.Fault{Call: faults.CallCheckpointWrite, Nth: 3}, faults.Fault{Call: faults.CallCheckpointCommit, Nth: 1},
+		faults.Fault{Call: faults.CallCheckpointCommit, Nth: 2, Torn: true}, faults.Fault{Call: faults.CallOpenCheckpoint, Nth: 1},
+		faults.Fault{Call: faults.CallCheckpointRead, Nth: 1, Torn: true}, faults.Fault{Call: faults.CallCheckpointRead, Nth: 3})
 	loaded(t, failing)
 	_, err := failing.Load()
-	require.ErrorIs(t, err, ErrInjected)
+	require.ErrorIs(t, err, faults.ErrInjected)
 
 	entries := chain(0, 1, 2, 1, 10)
-	require.ErrorIs(t, failing.Write(vr.Batch{Entries: entries[:1], Sync: true}), ErrInjected)
+	require.ErrorIs(t, failing.Write(vr.Batch{Entries: entries[:1], Sync: true}), faults.ErrInjected)
 	require.Empty(t, loaded(t, failing).Entries)
-	require.ErrorIs(t, failing.Write(vr.Batch{Entries: entries, Sync: true}), ErrInjected)
+	require.ErrorIs(t, failing.Write(vr.Batch{Entries: entries, Sync: true}), faults.ErrInjected)
 	require.Equal(t, entries, loaded(t, failing).Entries, "torn: it took effect")
 	require.Equal(t, memory.Syncs(), failing.Syncs())
 
 	meta := core.CheckpointMeta{Op: 2}
 	_, err = failing.CreateCheckpoint(meta)
-	require.ErrorIs(t, err, ErrInjected)
+	require.ErrorIs(t, err, faults.ErrInjected)
 	writer, err := failing.CreateCheckpoint(meta)
 	require.NoError(t, err)
 	n, err := writer.Write([]byte("abcd"))
-	require.ErrorIs(t, err, ErrInjected)
+	require.ErrorIs(t, err, faults.ErrInjected)
 	require.Equal(t, 2, n)
 	_, err = writer.Write([]byte("cd"))
 	require.NoError(t, err)
 	_, err = writer.Write([]byte("ef"))
-	require.ErrorIs(t, err, ErrInjected)
-	require.ErrorIs(t, writer.Commit(), ErrInjected)
-	require.ErrorIs(t, writer.Commit(), ErrInjected)
+	require.ErrorIs(t, err, faults.ErrInjected)
+	require.ErrorIs(t, writer.Commit(), faults.ErrInjected)
+	require.ErrorIs(t, writer.Commit(), faults.ErrInjected)
 	_, _, err = failing.OpenCheckpoint()
-	require.ErrorIs(t, err, ErrInjected)
+	require.ErrorIs(t, err, faults.ErrInjected)
 	_, body, err := failing.OpenCheckpoint()
 	require.NoError(t, err)
 	buffer := make([]byte, 4)
 	n, err = body.Read(buffer)
-	require.ErrorIs(t, err, ErrInjected)
+	require.ErrorIs(t, err, faults.ErrInjected)
 	require.Equal(t, "ab", string(buffer[:n]))
 	_, err = body.Read(buffer)
 	require.NoError(t, err)
 	_, err = body.Read(buffer)
-	require.ErrorIs(t, err, ErrInjected)
+	require.ErrorIs(t, err, faults.ErrInjected)
 
-	failing.Fail(Fault{Call: CallWrite, Nth: 1})
-	require.Equal(t, 2, failing.Calls(CallWrite))
-	require.ErrorIs(t, failing.Write(vr.Batch{Sync: true}), ErrInjected)
+	failing.Fail(faults.Fault{Call: faults.CallWrite, Nth: 1})
+	require.Equal(t, 2, failing.Calls(faults.CallWrite))
+	require.ErrorIs(t, failing.Write(vr.Batch{Sync: true}), faults.ErrInjected)
 	require.NoError(t, failing.Write(vr.Batch{Sync: true}))
 	require.NoError(t, failing.Close())
 }

@@ -1,4 +1,5 @@
-package storage
+// Package faults wraps a vr.Storage, so that tests can make its calls fail.
+package faults
 
 import (
 	"cmp"
@@ -8,12 +9,21 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/viewline/viewline/internal/base/sys/diskspace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-var _ vr.Storage = (*Failing)(nil)
+var (
+	_ vr.FileStorage  = (*Failing)(nil)
+	_ vr.SpaceChecker = (*Failing)(nil)
+)
+
+type (
+	writeFilesFunc = func(head io.Writer, files replication.FileWriter) error
+	readFilesFunc  = func(meta core.CheckpointMeta, head io.Reader, files replication.FileReader) error
+)
 
 // ErrInjected is the error of a Failing storage's injected faults.
 var ErrInjected = errors.New("storage: injected fault")
@@ -36,7 +46,7 @@ const (
 	CallReceiveCheckpoint
 	CallChunkWrite
 	CallReceiverCommit
-	callKinds
+	CallKinds
 )
 
 // needsSpace reports whether the call fails when the disk is full.
@@ -50,8 +60,8 @@ func (c Call) needsSpace() bool {
 	}
 }
 
-// writesCheckpoint reports whether the call writes a checkpoint.
-func (c Call) writesCheckpoint() bool {
+// WritesCheckpoint reports whether the call writes a checkpoint.
+func (c Call) WritesCheckpoint() bool {
 	switch c {
 	case CallCreateCheckpoint, CallCheckpointWrite, CallCheckpointCommit, CallReceiveCheckpoint, CallChunkWrite, CallReceiverCommit:
 		return true
@@ -78,7 +88,7 @@ type Failing struct {
 
 	mu       sync.Mutex // guards the fields below
 	faults   []Fault
-	counts   [callKinds]int
+	counts   [CallKinds]int
 	full     bool
 	lowSpace bool
 	injected int
@@ -141,8 +151,8 @@ func injectedError(call Call, err error) error {
 	switch {
 	case err == nil:
 		return ErrInjected
-	case call.writesCheckpoint():
-		err = wrapNoSpace(err)
+	case call.WritesCheckpoint() && diskspace.IsNoSpace(err):
+		err = fmt.Errorf("%w: %w", vr.ErrNoSpace, err)
 	}
 	return fmt.Errorf("%w: %w", ErrInjected, err)
 }
@@ -267,7 +277,7 @@ func (f *Failing) ReceiveCheckpoint(identity vr.CheckpointIdentity) (vr.Checkpoi
 func (f *Failing) Claim(owner vr.Owner) error { return f.inner.Claim(owner) }
 
 // Durability calls the inner storage.
-func (f *Failing) Durability() Durability { return f.inner.Durability() }
+func (f *Failing) Durability() vr.Durability { return f.inner.Durability() }
 
 // Log calls the inner storage.
 func (f *Failing) Log() string { return f.inner.Log() }
