@@ -39,10 +39,10 @@ const checkpointBytesMax = 64 << 20
 
 // Decoding errors. Invalid data never changes the replicated state.
 var (
-	// ErrOperation means that the data is not an operation of the coordinator.
-	ErrOperation = errors.New("coordinator: malformed operation")
-	// ErrCheckpoint means that the data is not a checkpoint of the coordinator.
-	ErrCheckpoint = errors.New("coordinator: malformed checkpoint")
+	// errOperation means that the data is not an operation of the coordinator.
+	errOperation = errors.New("coordinator: malformed operation")
+	// errCheckpoint means that the data is not a checkpoint of the coordinator.
+	errCheckpoint = errors.New("coordinator: malformed checkpoint")
 )
 
 func encodeOperation(operation state.Operation) ([]byte, error) {
@@ -72,18 +72,18 @@ func encodeOperation(operation state.Operation) ([]byte, error) {
 	return proto.Marshal(message)
 }
 
-// decodeOperation accepts any input; every error is an ErrOperation.
+// decodeOperation accepts any input; every error is an errOperation.
 func decodeOperation(bytes []byte) (state.Operation, error) {
 	var message pb.CoordinatorOperation
 	if err := proto.Unmarshal(bytes, &message); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrOperation, err)
+		return nil, fmt.Errorf("%w: %w", errOperation, err)
 	}
 	operation, version, err := parseOperation(&message)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrOperation, err)
+		return nil, fmt.Errorf("%w: %w", errOperation, err)
 	}
 	if message.GetVersion() != version {
-		return nil, fmt.Errorf("%w: version %d", ErrOperation, message.GetVersion())
+		return nil, fmt.Errorf("%w: version %d", errOperation, message.GetVersion())
 	}
 	return operation, nil
 }
@@ -147,22 +147,22 @@ func encodeCheckpoint(of *state.State, applied replication.OpNumber) ([]byte, er
 	return proto.Marshal(message)
 }
 
-// decodeCheckpoint accepts any input; every error is an ErrCheckpoint.
+// decodeCheckpoint accepts any input; every error is an errCheckpoint.
 func decodeCheckpoint(bytes []byte) (*state.State, replication.OpNumber, error) {
 	var message pb.CoordinatorCheckpoint
 	if err := proto.Unmarshal(bytes, &message); err != nil {
-		return nil, 0, fmt.Errorf("%w: %w", ErrCheckpoint, err)
+		return nil, 0, fmt.Errorf("%w: %w", errCheckpoint, err)
 	}
 	var current *state.Map
 	if message.GetMap() != nil {
 		var err error
 		if current, err = parseMap(message.GetMap()); err != nil {
-			return nil, 0, fmt.Errorf("%w: %w", ErrCheckpoint, err)
+			return nil, 0, fmt.Errorf("%w: %w", errCheckpoint, err)
 		}
 	}
 	restored, err := restore(&message, current)
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w: %w", ErrCheckpoint, err)
+		return nil, 0, fmt.Errorf("%w: %w", errCheckpoint, err)
 	}
 	return restored, replication.OpNumber(message.GetApplied()), nil
 }

@@ -173,7 +173,7 @@ func (s *Server) refusal(code pb.Code, message string) *pb.Response {
 }
 
 func (s *Server) overloaded() *pb.Response {
-	return s.refusal(pb.Code_CODE_OVERLOADED, fmt.Sprintf("too many waiting requests: the limit of %d is reached", s.options.WaitingMax))
+	return s.refusal(pb.Code_CODE_OVERLOADED, fmt.Sprintf("too many waiting requests: the limit of %d is reached", s.options.waitingMax))
 }
 
 func errorResponse(e *pb.Error) *pb.Response {

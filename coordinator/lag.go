@@ -116,11 +116,11 @@ func appendLag(checkpoint []byte, lag markLag) ([]byte, error) {
 	return proto.MarshalOptions{}.MarshalAppend(checkpoint, &pb.CoordinatorCheckpoint{Lag: lag.message()})
 }
 
-// decodeLag returns the lag in an encoded checkpoint; every error is an ErrCheckpoint.
+// decodeLag returns the lag in an encoded checkpoint; every error is an errCheckpoint.
 func decodeLag(checkpoint []byte) (markLag, error) {
 	var message pb.CoordinatorCheckpoint
 	if err := proto.Unmarshal(checkpoint, &message); err != nil {
-		return markLag{}, fmt.Errorf("%w: %w", ErrCheckpoint, err)
+		return markLag{}, fmt.Errorf("%w: %w", errCheckpoint, err)
 	}
 	return parseMarkLag(message.GetLag()), nil
 }

@@ -63,14 +63,14 @@ func (m machine) Snapshot() (_ replication.Snapshot, err error) {
 	return shot, nil
 }
 
-// Restore replaces the whole state. Every error, except those of the reader, is an ErrCheckpoint.
+// Restore replaces the whole state. Every error, except those of the reader, is an errCheckpoint.
 func (m machine) Restore(r io.Reader) error {
 	bytes, err := io.ReadAll(io.LimitReader(r, checkpointBytesMax+1))
 	if err != nil {
 		return fmt.Errorf("coordinator: restore: %w", err)
 	}
 	if len(bytes) > checkpointBytesMax {
-		return fmt.Errorf("%w: more than %d bytes", ErrCheckpoint, checkpointBytesMax)
+		return fmt.Errorf("%w: more than %d bytes", errCheckpoint, checkpointBytesMax)
 	}
 	restored, applied, err := decodeCheckpoint(bytes)
 	if err != nil {

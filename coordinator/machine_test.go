@@ -111,9 +111,9 @@ func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
 		"another version":    marshal(&pb.CoordinatorCheckpoint{Version: 2}),
 		"a malformed layout": marshal(&pb.CoordinatorCheckpoint{Version: 1, Map: corrupted}),
 	} {
-		require.ErrorIs(t, newMachine(t).Restore(bytes.NewReader(encoded)), ErrCheckpoint, name)
+		require.ErrorIs(t, newMachine(t).Restore(bytes.NewReader(encoded)), errCheckpoint, name)
 	}
-	require.ErrorIs(t, newMachine(t).Restore(io.LimitReader(zeros{}, checkpointBytesMax+5)), ErrCheckpoint)
+	require.ErrorIs(t, newMachine(t).Restore(io.LimitReader(zeros{}, checkpointBytesMax+5)), errCheckpoint)
 	broken := errors.New("broken")
 	require.ErrorIs(t, newMachine(t).Restore(iotest.ErrReader(broken)), broken)
 }
@@ -170,7 +170,7 @@ func FuzzOperation(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		operation, err := decodeOperation(data)
 		if err != nil {
-			require.ErrorIs(t, err, ErrOperation)
+			require.ErrorIs(t, err, errOperation)
 		}
 		applied := state.New().Apply(operation)
 		if _, bootstrap := operation.(state.Bootstrap); bootstrap {
@@ -208,7 +208,7 @@ func FuzzCheckpoint(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		restored, applied, err := decodeCheckpoint(data)
 		if err != nil {
-			require.ErrorIs(t, err, ErrCheckpoint)
+			require.ErrorIs(t, err, errCheckpoint)
 			return
 		}
 		again, err := encodeCheckpoint(restored, applied)

@@ -87,7 +87,7 @@ func (s *Server) changeMembers(t *term, change *state.ChangeGroup, reports ...*w
 	group := change.Group.ID
 	waiting, inFlight := t.memberChanges[group]
 	t.memberChanges[group] = append(waiting, reports...)
-	s.refreshWithin(s.options.TickInterval)
+	s.refreshWithin(s.options.tickInterval)
 	if inFlight {
 		return
 	}

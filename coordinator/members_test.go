@@ -140,7 +140,7 @@ func TestTheCoordinatorsOwnMembers(t *testing.T) {
 		g.reconfigured(4, replication.Member{ID: 2}, replication.Member{ID: 3})
 		g.elect(g.members[1], false)
 		require.NotNil(t, (<-g.members[1].ask(timestamps(1), time.Time{})).GetTimestamps())
-		time.Sleep(DefaultTickInterval)
+		time.Sleep(defaultTickInterval)
 		for _, m := range g.members {
 			group := m.state().Map().Coordinator
 			require.EqualValues(t, 4, group.Epoch)
@@ -155,9 +155,9 @@ func TestTheCoordinatorsOwnMembers(t *testing.T) {
 		require.EqualValues(t, 4, announced.GetCoordinator().GetEpoch())
 		require.Equal(t, "c2", announced.GetCoordinator().GetMembers()[0].GetAddress())
 
-		time.Sleep(10 * DefaultTickInterval)
+		time.Sleep(10 * defaultTickInterval)
 		_, submits := g.members[1].asked()
-		time.Sleep(10 * DefaultTickInterval)
+		time.Sleep(10 * defaultTickInterval)
 		_, later := g.members[1].asked()
 		require.LessOrEqual(t, later, submits+4, "no more than the high-water mark")
 		require.EqualValues(t, 2, g.members[1].state().Map().Version)

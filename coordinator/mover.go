@@ -34,7 +34,7 @@ const (
 	pauseTicksMax = 5
 	pollInterval  = 10 * time.Millisecond
 	// idleTicks is the pause while no move can begin, and backoffTicksMax limits that after cancelled moves. Their unit is
-	// Options.TickInterval.
+	// Options.tickInterval.
 	idleTicks       = 3
 	backoffTicksMax = 50
 	// moverLifetime is longer than any term.
@@ -82,7 +82,7 @@ func (s *Server) startMover(t *term) {
 		m.run(ctx)
 		return func() {
 			t.mover = nil
-			s.refreshWithin(s.options.TickInterval)
+			s.refreshWithin(s.options.tickInterval)
 		}
 	})
 }
@@ -123,7 +123,7 @@ func (m *mover) pause(ctx context.Context, wait time.Duration) {
 
 // pace returns the pause after a page that took this long.
 func (m *mover) pace(round time.Duration) time.Duration {
-	return min(pauseRatio*round, pauseTicksMax*m.server.options.TickInterval)
+	return min(pauseRatio*round, pauseTicksMax*m.server.options.tickInterval)
 }
 
 // propose logs an operation, and reports whether it took effect. After a failure it pauses.
@@ -138,7 +138,7 @@ func (m *mover) propose(ctx context.Context, operation state.Operation) bool {
 	})
 	applied, _ := env.Receive(ctx, m.env, result)
 	if !applied {
-		m.pause(ctx, s.options.TickInterval)
+		m.pause(ctx, s.options.tickInterval)
 	}
 	return applied
 }
@@ -175,7 +175,7 @@ func (m *mover) beginNext(ctx context.Context) {
 		m.report(0, "%s", stage)
 	}
 	if !removed {
-		m.pause(ctx, idleTicks*m.server.options.TickInterval)
+		m.pause(ctx, idleTicks*m.server.options.tickInterval)
 	}
 }
 
@@ -185,14 +185,14 @@ func (m *mover) beginPart(ctx context.Context, next state.BeginMove) {
 	size, err := m.request(ctx, next.Source, stepTimeout, &pb.MoveRequest{Step: pb.MoveStep_MOVE_STEP_EXPORT, Source: next.Source})
 	if err != nil {
 		m.report(0, "%s", waitingFor(next.Source, err))
-		m.pause(ctx, m.server.options.TickInterval)
+		m.pause(ctx, m.server.options.tickInterval)
 		return
 	}
 	next.Slots = m.moves.Part(m.layout, next.Source, next.Target, size.GetBytes(), uint64(m.server.options.MovePartBytes))
 	count, refusal := m.fitPart(ctx, next)
 	if count == 0 && refusal == nil {
 		m.report(0, "waiting for disk space at shard %d", next.Target)
-		m.pause(ctx, idleTicks*m.server.options.TickInterval)
+		m.pause(ctx, idleTicks*m.server.options.tickInterval)
 		return
 	}
 	next.Slots = next.Slots[:max(count, 1)]
@@ -264,7 +264,7 @@ func (m *mover) catchUp(ctx context.Context, move *state.Move, page *pb.MoveRequ
 				return round, nil
 			}
 			m.reportUnready(move.Target, unready)
-			m.pause(ctx, m.server.options.TickInterval)
+			m.pause(ctx, m.server.options.tickInterval)
 			progress.at, goal = m.env.Now(), 0
 		}
 	}
@@ -340,7 +340,7 @@ func (m *mover) settle(ctx context.Context, move *state.Move) {
 			m.server.counts.moves[move.Decision]++
 			m.stage, m.copiedBytes = "", 0
 		})
-		m.pause(ctx, time.Duration(m.ticks)*m.server.options.TickInterval)
+		m.pause(ctx, time.Duration(m.ticks)*m.server.options.tickInterval)
 	}
 }
 

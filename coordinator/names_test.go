@@ -81,7 +81,7 @@ func TestRangeMapEncoding(t *testing.T) {
 		bytes, err := proto.Marshal(corrupted)
 		require.NoError(t, err)
 		_, err = decodeOperation(bytes)
-		require.ErrorIs(t, err, ErrOperation, name)
+		require.ErrorIs(t, err, errOperation, name)
 	}
 }
 

@@ -20,11 +20,11 @@ import (
 
 // The defaults of Options.
 const (
-	DefaultTickInterval      = 100 * time.Millisecond
-	DefaultHeartbeatInterval = time.Second
-	DefaultWaitingMax        = 65_536
-	DefaultWatchersMax       = 16_384
-	DefaultMovePartBytes     = 64 << 20
+	defaultTickInterval      = 100 * time.Millisecond
+	defaultHeartbeatInterval = time.Second
+	defaultWaitingMax        = 65_536
+	defaultWatchersMax       = 16_384
+	defaultMovePartBytes     = 64 << 20
 )
 
 // Options configure a Server. Cluster and Layout are required. For every other field, zero means the default named
@@ -76,17 +76,17 @@ type Options struct {
 	// MayRest reports whether an idle primary may stop raising the high-water mark. By default it may not. All shards
 	// must then use this machine's clock. MayRest must not block or call the server.
 	MayRest func() bool
-	// TickInterval is how often the deadlines of waiting requests are checked, how often a backup with watchers checks
+	// tickInterval is how often the deadlines of waiting requests are checked, how often a backup with watchers checks
 	// for a new primary, and how long the primary waits before it retries a failed operation. The default is 100 ms,
 	// and the maximum one second.
-	TickInterval time.Duration
-	// HeartbeatInterval is how often an idle watcher gets a heartbeat. The default is one second.
-	HeartbeatInterval time.Duration
-	// WaitingMax limits the requests that wait for a read barrier; further ones are refused as overloaded. The default
+	tickInterval time.Duration
+	// heartbeatInterval is how often an idle watcher gets a heartbeat. The default is one second.
+	heartbeatInterval time.Duration
+	// waitingMax limits the requests that wait for a read barrier; further ones are refused as overloaded. The default
 	// is 65,536.
-	WaitingMax int
-	// WatchersMax limits the watchers; further ones are refused. The default is 16,384.
-	WatchersMax int
+	waitingMax int
+	// watchersMax limits the watchers; further ones are refused. The default is 16,384.
+	watchersMax int
 	// PlannerClockRate makes time pass this many times as fast for the failure detector and the planner. It is meant for
 	// simulations; the default is 1.
 	PlannerClockRate int
@@ -94,8 +94,8 @@ type Options struct {
 	AutoShards balance.Tuning
 }
 
-// ErrOptions matches every error of Validate.
-var ErrOptions = errors.New("coordinator: bad options")
+// errOptions matches every error of Validate.
+var errOptions = errors.New("coordinator: bad options")
 
 // tickIntervalMax bounds how long timestamps are unavailable after a failure to raise the high-water mark.
 const tickIntervalMax = time.Second
@@ -109,20 +109,20 @@ func (o Options) Validate() error {
 // layout is Validate, and also returns the parsed layout.
 func (o Options) layout() (*state.Map, error) {
 	if o.Cluster == [16]byte{} {
-		return nil, fmt.Errorf("%w: Cluster is not set", ErrOptions)
+		return nil, fmt.Errorf("%w: Cluster is not set", errOptions)
 	}
 	if err := nonnegative.Fields(o, "ClockWait"); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrOptions, err)
+		return nil, fmt.Errorf("%w: %w", errOptions, err)
 	}
-	if o.TickInterval > tickIntervalMax {
-		return nil, fmt.Errorf("%w: TickInterval %v exceeds %v", ErrOptions, o.TickInterval, tickIntervalMax)
+	if o.tickInterval > tickIntervalMax {
+		return nil, fmt.Errorf("%w: TickInterval %v exceeds %v", errOptions, o.tickInterval, tickIntervalMax)
 	}
 	if o.Layout == nil {
 		return nil, nil
 	}
 	layout, err := parseMap(o.Layout)
 	if err != nil {
-		return nil, fmt.Errorf("%w: Layout: %w", ErrOptions, err)
+		return nil, fmt.Errorf("%w: Layout: %w", errOptions, err)
 	}
 	return layout, nil
 }
@@ -145,11 +145,11 @@ func (o Options) withDefaults() Options {
 	if o.Clocks == nil {
 		o.Clocks = func() []time.Time { return nil }
 	}
-	o.TickInterval = cmp.Or(o.TickInterval, DefaultTickInterval)
-	o.HeartbeatInterval = cmp.Or(o.HeartbeatInterval, DefaultHeartbeatInterval)
-	o.WaitingMax = cmp.Or(o.WaitingMax, DefaultWaitingMax)
-	o.WatchersMax = cmp.Or(o.WatchersMax, DefaultWatchersMax)
+	o.tickInterval = cmp.Or(o.tickInterval, defaultTickInterval)
+	o.heartbeatInterval = cmp.Or(o.heartbeatInterval, defaultHeartbeatInterval)
+	o.waitingMax = cmp.Or(o.waitingMax, defaultWaitingMax)
+	o.watchersMax = cmp.Or(o.watchersMax, defaultWatchersMax)
 	o.PlannerClockRate = cmp.Or(o.PlannerClockRate, 1)
-	o.MovePartBytes = cmp.Or(o.MovePartBytes, DefaultMovePartBytes)
+	o.MovePartBytes = cmp.Or(o.MovePartBytes, defaultMovePartBytes)
 	return o
 }

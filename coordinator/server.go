@@ -43,7 +43,7 @@ type Server struct {
 	changed  chan struct{}
 }
 
-// New returns the server of an empty replica; Attach starts it. Every error is an ErrOptions.
+// New returns the server of an empty replica; Attach starts it. Every error is an errOptions.
 func New(options Options) (*Server, error) {
 	layout, err := options.layout()
 	if err != nil {

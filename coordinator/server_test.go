@@ -20,14 +20,14 @@ func TestOptions(t *testing.T) {
 	for name, spoil := range map[string]func(*Options){
 		"no cluster":          func(o *Options) { o.Cluster = [16]byte{} },
 		"a malformed layout":  func(o *Options) { o.Layout.Slots[0] = 9 },
-		"a negative limit":    func(o *Options) { o.WaitingMax = -1 },
-		"ticks too far apart": func(o *Options) { o.TickInterval = 2 * time.Second },
+		"a negative limit":    func(o *Options) { o.waitingMax = -1 },
+		"ticks too far apart": func(o *Options) { o.tickInterval = 2 * time.Second },
 	} {
 		o := good()
 		spoil(&o)
-		require.ErrorIs(t, o.Validate(), ErrOptions, name)
+		require.ErrorIs(t, o.Validate(), errOptions, name)
 		_, err := New(o)
-		require.ErrorIs(t, err, ErrOptions, name)
+		require.ErrorIs(t, err, errOptions, name)
 	}
 }
 
@@ -201,7 +201,7 @@ func TestRequestsWaitForTheHighWaterMark(t *testing.T) {
 		g := newGroup(t, 1, func(o *Options) {
 			o.Now = func() time.Time { return time.Now().Add(jump) }
 			o.Layout.Coordinator.Members = o.Layout.Coordinator.Members[:1] // there is no other clock
-			o.TickInterval = time.Second
+			o.tickInterval = time.Second
 		})
 		m := g.members[0]
 		g.elect(m, false)
@@ -228,7 +228,7 @@ func TestDeadlineEndsAStalledReadBarrier(t *testing.T) {
 		began := time.Now()
 		inRound, behind := m.ask(timestamps(1), began.Add(time.Second)), m.ask(bound(), began.Add(2*time.Second))
 		require.Equal(t, pb.Code_CODE_DEADLINE, (<-inRound).GetError().GetCode())
-		require.InDelta(t, time.Second, time.Since(began), float64(DefaultTickInterval))
+		require.InDelta(t, time.Second, time.Since(began), float64(defaultTickInterval))
 		require.Equal(t, pb.Code_CODE_DEADLINE, (<-behind).GetError().GetCode())
 		withoutDeadline := m.ask(timestamps(1), time.Time{})
 		m.holds(false)
@@ -239,7 +239,7 @@ func TestDeadlineEndsAStalledReadBarrier(t *testing.T) {
 
 func TestInvalidRequestsAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, func(o *Options) { o.WaitingMax = 5 })
+		g := newGroup(t, 1, func(o *Options) { o.waitingMax = 5 })
 		m := g.members[0]
 		g.elect(m, false)
 		long := string(make([]byte, txn.OIDBytesMax+1))

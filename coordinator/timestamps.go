@@ -60,7 +60,7 @@ func (s *Server) enqueue(w *waiter) {
 	switch {
 	case t == nil:
 		s.respond(w)
-	case len(t.waiting)+len(t.round) >= s.options.WaitingMax:
+	case len(t.waiting)+len(t.round) >= s.options.waitingMax:
 		w.response = s.overloaded()
 		s.respond(w)
 	default:
@@ -68,7 +68,7 @@ func (s *Server) enqueue(w *waiter) {
 			s.useMark(t)
 		}
 		t.waiting = append(t.waiting, w)
-		s.refreshWithin(s.options.TickInterval)
+		s.refreshWithin(s.options.tickInterval)
 		s.startRound(t)
 	}
 }

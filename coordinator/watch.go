@@ -60,7 +60,7 @@ func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStr
 			if err := stream.Send(update); err != nil {
 				return err
 			}
-			heartbeat = e.Now().Add(s.options.HeartbeatInterval)
+			heartbeat = e.Now().Add(s.options.heartbeatInterval)
 		}
 		wait, cancel := env.WithTimeout(stream.Context(), e, heartbeat.Sub(e.Now()))
 		env.Receive(wait, e, changed)
@@ -105,7 +105,7 @@ func (s *Server) addWatcher(ctx context.Context) (err error) {
 		switch {
 		case s.closed:
 			err = status.Error(codes.Unavailable, "this coordinator is closing")
-		case s.watchers >= s.options.WatchersMax:
+		case s.watchers >= s.options.watchersMax:
 			err = status.Errorf(codes.ResourceExhausted, "too many watchers: the limit of %d is reached", s.watchers)
 		default:
 			s.watchers++

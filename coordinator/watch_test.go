@@ -168,7 +168,7 @@ func TestWatchersLearnOfANewPrimary(t *testing.T) {
 		next := <-update
 		require.Equal(t, "c2", next.GetCoordinatorPrimary())
 		require.Equal(t, uint64(2), next.GetPrimaries()[0].GetView())
-		require.LessOrEqual(t, time.Since(began), DefaultTickInterval)
+		require.LessOrEqual(t, time.Since(began), defaultTickInterval)
 	})
 }
 
@@ -189,7 +189,7 @@ func TestABackupNamesThePrimary(t *testing.T) {
 		update, _ := n.watch(t, "c3", &pb.WatchMapRequest{Version: 1})
 		require.Equal(t, "c2", (<-update).GetCoordinatorPrimary())
 		replace(0)
-		time.Sleep(DefaultTickInterval)
+		time.Sleep(defaultTickInterval)
 		synctest.Wait()
 		last := &pb.WatchMapResponse{}
 		for len(update) > 0 {
@@ -215,7 +215,7 @@ func TestWatchersLearnOfAPrimaryDespiteALateStatus(t *testing.T) {
 		m.mu.Lock()
 		m.claimsPrimary, m.view = true, 1
 		m.mu.Unlock()
-		time.Sleep(DefaultTickInterval)
+		time.Sleep(defaultTickInterval)
 		synctest.Wait()
 		last := &pb.WatchMapResponse{}
 		for len(update) > 0 {
@@ -238,7 +238,7 @@ func TestWatchersGetHeartbeats(t *testing.T) {
 
 func TestWatchRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, 1, func(o *Options) { o.WatchersMax = 1 })
+		g := newGroup(t, 1, func(o *Options) { o.watchersMax = 1 })
 		n := newNetwork(t, g)
 		for _, c := range []struct {
 			request *pb.WatchMapRequest

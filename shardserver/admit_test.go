@@ -84,7 +84,7 @@ var decideTests = []struct {
 	},
 	{
 		name: "blocked, no room to wait", key: reservedByOlder,
-		adjust: func(p *prepareCall) { p.server.options.WaitsMax = 0 },
+		adjust: func(p *prepareCall) { p.server.options.waitsMax = 0 },
 		action: actionReject, reason: txn.ConflictWithPrepared,
 	},
 	{name: "undecided writer", key: preparedByOlder, action: actionAwaitWriters},

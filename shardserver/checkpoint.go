@@ -33,11 +33,11 @@ const (
 // checkpointBufferBytes is the size of the read and write buffers.
 const checkpointBufferBytes = 256 << 10
 
-// ErrCheckpoint means that the data is not a checkpoint of this shard.
-var ErrCheckpoint = errors.New("shardserver: malformed checkpoint")
+// errCheckpoint means that the data is not a checkpoint of this shard.
+var errCheckpoint = errors.New("shardserver: malformed checkpoint")
 
 func malformedCheckpoint(format string, arguments ...any) error {
-	return fmt.Errorf("%w: %s", ErrCheckpoint, fmt.Sprintf(format, arguments...))
+	return fmt.Errorf("%w: %s", errCheckpoint, fmt.Sprintf(format, arguments...))
 }
 
 // snapshot is an immutable view of the state, which can be written as a checkpoint.
@@ -195,7 +195,7 @@ func (w *recordWriter) flush() error {
 }
 
 // readCheckpoint builds a state from the output of WriteTo or, if files is not nil, of WriteFiles. Every error that is
-// not a reader's matches ErrCheckpoint.
+// not a reader's matches errCheckpoint.
 func readCheckpoint(options history.Options, r io.Reader, files replication.FileReader) (state *history.State, err error) {
 	source := &checkpointSource{reader: bufio.NewReaderSize(r, checkpointBufferBytes)}
 	if files == nil {
@@ -205,7 +205,7 @@ func readCheckpoint(options history.Options, r io.Reader, files replication.File
 	}
 	switch {
 	case errors.Is(err, history.ErrCheckpoint):
-		return nil, fmt.Errorf("%w: %w", ErrCheckpoint, err)
+		return nil, fmt.Errorf("%w: %w", errCheckpoint, err)
 	case err != nil:
 		return nil, fmt.Errorf("shardserver: restore: %w", err)
 	}
@@ -233,14 +233,14 @@ func (c *checkpointSource) next() (history.Record, error) {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, malformedCheckpoint("truncated after %d records", c.records)
 	case err != nil:
-		return nil, fmt.Errorf("%w: record %d: %w", ErrCheckpoint, c.records, err)
+		return nil, fmt.Errorf("%w: record %d: %w", errCheckpoint, c.records, err)
 	}
 	if end, ok := message.GetBody().(*pb.CheckpointRecord_End); ok {
 		return nil, c.end(end.End.GetRecords())
 	}
 	record, err := parseCheckpointRecord(&message)
 	if err != nil {
-		return nil, fmt.Errorf("%w: record %d: %w", ErrCheckpoint, c.records, err)
+		return nil, fmt.Errorf("%w: record %d: %w", errCheckpoint, c.records, err)
 	}
 	if _, header := record.(history.Header); header != (c.records == 0) {
 		return nil, malformedCheckpoint("record %d: the header must be the first record and appear once", c.records)

@@ -111,7 +111,7 @@ func TestTheFirstCheckpointAfterAnUpgradeHasFiles(t *testing.T) {
 		require.Equal(t, next.head.Len(), next.written)
 	}
 
-	require.ErrorIs(t, otherReplica(t).Machine().Restore(bytes.NewReader(checkpoint.head.Bytes())), ErrCheckpoint, "a head alone")
+	require.ErrorIs(t, otherReplica(t).Machine().Restore(bytes.NewReader(checkpoint.head.Bytes())), errCheckpoint, "a head alone")
 	checkpoint.files = nil
 	require.ErrorIs(t, checkpoint.restore(otherReplica(t)), errNoFile)
 }
@@ -132,7 +132,7 @@ func FuzzRestoreHead(f *testing.F) {
 	f.Fuzz(func(t *testing.T, head []byte) {
 		server, changed := otherReplica(t), &fileCheckpoint{head: *bytes.NewBuffer(head), files: checkpoint.files}
 		if err := changed.restore(server); err != nil {
-			require.True(t, errors.Is(err, ErrCheckpoint) || errors.Is(err, errNoFile), "%v", err)
+			require.True(t, errors.Is(err, errCheckpoint) || errors.Is(err, errNoFile), "%v", err)
 			return
 		}
 		again := otherReplica(t)

@@ -134,12 +134,12 @@ func testDamagedCheckpointIsRefused(t *testing.T, format uint32) {
 	for cut := range checkpoint {
 		buffered.Reset(bytes.NewReader(checkpoint[:cut]))
 		err := server.Machine().Restore(buffered)
-		require.ErrorIs(t, err, ErrCheckpoint, "cut off after %d bytes", cut)
+		require.ErrorIs(t, err, errCheckpoint, "cut off after %d bytes", cut)
 	}
 	extended := append(bytes.Clone(checkpoint), 0)
-	require.ErrorIs(t, server.Machine().Restore(bytes.NewReader(extended)), ErrCheckpoint)
+	require.ErrorIs(t, server.Machine().Restore(bytes.NewReader(extended)), errCheckpoint)
 	twice := append(bytes.Clone(checkpoint), checkpoint...)
-	require.ErrorIs(t, server.Machine().Restore(bytes.NewReader(twice)), ErrCheckpoint)
+	require.ErrorIs(t, server.Machine().Restore(bytes.NewReader(twice)), errCheckpoint)
 	failing := io.MultiReader(bytes.NewReader(checkpoint[:len(checkpoint)/2]), failingReader{})
 	require.ErrorIs(t, server.Machine().Restore(failing), errReader)
 	require.Same(t, before, server.state)
@@ -198,10 +198,10 @@ func TestInvalidCheckpointIsRefused(t *testing.T) {
 		"decided nothing":             {header(nil), {Body: &pb.CheckpointRecord_Decision{}}, end(2)},
 		"empty key record":            {header(nil), {Body: &pb.CheckpointRecord_Object{}}, end(2)},
 	} {
-		require.ErrorIs(t, otherReplica(t).Machine().Restore(streamOf(t, records...)), ErrCheckpoint, name)
+		require.ErrorIs(t, otherReplica(t).Machine().Restore(streamOf(t, records...)), errCheckpoint, name)
 	}
 	other := streamOf(t, header(func(h *pb.CheckpointHeader) { h.Shard = 2 }), end(1))
-	require.ErrorIs(t, otherReplica(t).Machine().Restore(other), ErrCheckpoint)
+	require.ErrorIs(t, otherReplica(t).Machine().Restore(other), errCheckpoint)
 	require.NoError(t, otherReplica(t).Machine().Restore(streamOf(t, header(nil), object(put, "x"), end(2))))
 }
 
@@ -234,7 +234,7 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, checkpoint []byte) {
 		server := otherReplica(t)
 		if err := server.Machine().Restore(bytes.NewReader(checkpoint)); err != nil {
-			require.ErrorIs(t, err, ErrCheckpoint)
+			require.ErrorIs(t, err, errCheckpoint)
 			return
 		}
 		written := checkpointOf(t, server).Bytes()

@@ -20,7 +20,7 @@ func TestMain(m *testing.M) { testutil.Main(m) }
 // Close responds to all waiting requests, whatever they wait for, and leaves no goroutine running.
 func TestCloseFailsAllWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1; o.ReadWait = time.Hour })
+		c := newCluster(t, 2, 1, func(o *Options) { o.terminateEarlyAfter = -1; o.readWait = time.Hour })
 		s, server, member := &sequence{}, c.shards[1].primary(), c.shards[1].group.members[0]
 		x := c.key(1, 0)
 		prepared(t, c, s, 0)

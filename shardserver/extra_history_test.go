@@ -57,8 +57,8 @@ func TestExtraHistoryEndsAfterADay(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
 			o.ExtraHistory = true
 			o.AdvanceInterval = time.Minute
-			o.ScanInterval = time.Hour
-			o.ReportInterval = time.Hour
+			o.scanInterval = time.Hour
+			o.reportInterval = time.Hour
 		})
 		defer c.close()
 		server, s, key := c.shards[1].primary(), &sequence{}, c.key(1, 0)

@@ -109,7 +109,7 @@ func TestReadsThatWaitAreHot(t *testing.T) {
 		require.Equal(t, c.key(1, 1), string(hot[0].GetOid()))
 		require.Equal(t, []uint64{0, 1}, []uint64{hot[0].GetRefusals(), hot[0].GetWaits()})
 		require.EqualValues(t, 1, countersOf(c.shards[1].primary()).waits)
-		pass(DefaultInDoubtAge + time.Second)
+		pass(defaultInDoubtAge + time.Second)
 		read.await(t)
 	})
 }

@@ -21,7 +21,7 @@ import (
 func TestWaitingReadsDoNotStarveDecisions(t *testing.T) {
 	for _, readers := range []int{10, 80, 400} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 2, 1, func(o *Options) { o.UnderWayBytesMax = 64 << 10 })
+			c := newCluster(t, 2, 1, func(o *Options) { o.underWayBytesMax = 64 << 10 })
 			defer c.close()
 			server := c.shards[1].primary()
 			keys := make([]string, 20)
@@ -61,7 +61,7 @@ func TestWaitingReadsDoNotStarveDecisions(t *testing.T) {
 // Requests that end a transaction also have their own budget when they wait for the coordinator.
 func TestDecisionsHaveOwnBudgetForBoundWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.WaitsMax = 3 })
+		c := newCluster(t, 2, 1, func(o *Options) { o.waitsMax = 3 })
 		defer c.close()
 		server, late := c.shards[1].primary(), make(chan struct{})
 		c.mu.Lock()
@@ -90,7 +90,7 @@ func TestDecisionsHaveOwnBudgetForBoundWaits(t *testing.T) {
 func TestReadsBlockedByInDoubtTransactionTimeOut(t *testing.T) {
 	for _, mode := range []string{"latest", "snapshot"} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1; o.InDoubtAge = time.Hour })
+			c := newCluster(t, 2, 1, func(o *Options) { o.terminateEarlyAfter = -1; o.InDoubtAge = time.Hour })
 			defer c.close()
 			server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 0)
 			read := func() *pb.Request {
@@ -101,14 +101,14 @@ func TestReadsBlockedByInDoubtTransactionTimeOut(t *testing.T) {
 			}
 			writer := prepared(t, c, s, 0)
 			soon := begin(server, read(), time.Time{})
-			pass(DefaultHandBackAfter - time.Millisecond)
+			pass(defaultHandBackAfter - time.Millisecond)
 			require.False(t, soon.done())
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(writer.Attempt)))
 			require.True(t, soon.done(), "the request completes as soon as the transaction is decided")
 			requireValue(t, "new", soon.await(t))
 
 			writer = prepared(t, c, s, 0)
-			first := DefaultHandBackAfter
+			first := defaultHandBackAfter
 			if mode == "latest" {
 				first *= latestTimeoutFactor
 			}
@@ -120,7 +120,7 @@ func TestReadsBlockedByInDoubtTransactionTimeOut(t *testing.T) {
 				require.True(t, waiting.done())
 				refusal := requireCode(t, pb.Code_CODE_DEADLINE, waiting.await(t))
 				require.Contains(t, refusal.GetMessage(), writer.String())
-				pass(2 * DefaultScanInterval)
+				pass(2 * defaultScanInterval)
 			}
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(writer.Attempt)))
 			requireValue(t, "new", ask(t, server, read()))
@@ -131,11 +131,11 @@ func TestReadsBlockedByInDoubtTransactionTimeOut(t *testing.T) {
 // Reads that wait for a transaction in doubt leave half of the capacity to reads that wait for other transactions.
 func TestReadsBlockedByInDoubtTransactionLeaveCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1; o.InDoubtAge = time.Hour; o.WaitsMax = 8 })
+		c := newCluster(t, 2, 1, func(o *Options) { o.terminateEarlyAfter = -1; o.InDoubtAge = time.Hour; o.waitsMax = 8 })
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		prepared(t, c, s, 0)
-		pass(DefaultHandBackAfter + 2*DefaultScanInterval)
+		pass(defaultHandBackAfter + 2*defaultScanInterval)
 		young := prepared(t, c, s, 1)
 		handedBack := 0
 		for range 30 {
@@ -191,7 +191,7 @@ func TestLargeTransactionsHaveLongerTimeouts(t *testing.T) {
 					for isPreparedAt(server, transaction.Attempt) && time.Since(began) < 2*time.Minute {
 						pass(time.Millisecond)
 					}
-					require.InDelta(t, after.Seconds(), time.Since(began).Seconds(), (2 * DefaultScanInterval).Seconds())
+					require.InDelta(t, after.Seconds(), time.Since(began).Seconds(), (2 * defaultScanInterval).Seconds())
 					require.GreaterOrEqual(t, time.Since(began), after)
 					pass(time.Second)
 					require.Zero(t, inStep(server, func() int { return len(server.terminator.hints) }))
@@ -207,7 +207,7 @@ func TestLargeTransactionsHaveLongerTimeouts(t *testing.T) {
 func TestUnreachableShardDoesNotExhaustPreparedLimit(t *testing.T) {
 	for name, tune := range map[string]func(*Options){
 		"in number": func(o *Options) { o.PreparedMax = 100 },
-		"in bytes":  func(o *Options) { o.PreparedBytesMax = 100 << 10 },
+		"in bytes":  func(o *Options) { o.preparedBytesMax = 100 << 10 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -258,7 +258,7 @@ func TestUnreachableStatusExpires(t *testing.T) {
 // and its shards. Reads continue, and everything works again when the transaction is decided.
 func TestVersionsRetainedByInDoubtTransactionAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.HeldBackBytesMax = 1 << 20 })
+		c := newCluster(t, 2, 1, func(o *Options) { o.heldBackBytesMax = 1 << 20 })
 		defer c.close()
 		s, server := &sequence{}, c.shards[1].primary()
 		c.setLose(func(to txn.ShardID, _ *pb.Request) bool { return to == 2 })

@@ -112,7 +112,7 @@ func TestLimitOfWaitingForADeadClient(t *testing.T) {
 			requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, request))
 			pass(limit - time.Millisecond)
 			require.True(t, isPreparedAt(server, abandoned.Attempt), "%d bytes", bytes)
-			pass(2*DefaultScanInterval + time.Millisecond)
+			pass(2*defaultScanInterval + time.Millisecond)
 			require.False(t, isPreparedAt(server, abandoned.Attempt), "%d bytes", bytes)
 		})
 	}
@@ -120,7 +120,7 @@ func TestLimitOfWaitingForADeadClient(t *testing.T) {
 
 func TestRequestBytesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { o.UnderWayBytesMax = 64 << 10 })
+		c := newCluster(t, 1, 1, func(o *Options) { o.underWayBytesMax = 64 << 10 })
 		defer c.close()
 		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
 		member.hold(true, false)
@@ -150,7 +150,7 @@ func TestRequestBytesAreBounded(t *testing.T) {
 
 func TestWaitsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.WaitsMax = 3; o.TerminateEarlyAfter = -1; o.ReadWait = time.Hour })
+		c := newCluster(t, 2, 1, func(o *Options) { o.waitsMax = 3; o.terminateEarlyAfter = -1; o.readWait = time.Hour })
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
 		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
@@ -196,7 +196,7 @@ func TestInFlightIsBounded(t *testing.T) {
 
 func TestReplyBytesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { o.ReplyBytesMax = 10 })
+		c := newCluster(t, 1, 1, func(o *Options) { o.replyBytesMax = 10 })
 		defer c.close()
 		server, x, y, s := c.shards[1].primary(), c.key(1, 0), c.key(1, 1), &sequence{}
 		s.put(t, c, 1, x, "sixsix")
@@ -222,18 +222,18 @@ func TestOptionsAreChecked(t *testing.T) {
 		"version lag":   func(o *Options) { o.ThresholdLag, o.VersionHorizonLag = time.Minute, time.Second },
 		"record lag":    func(o *Options) { o.RecordHorizonLag = time.Second },
 		"in-doubt age":  func(o *Options) { o.InDoubtAge = -1 },
-		"read wait":     func(o *Options) { o.ReadWait = -1 },
-		"scan":          func(o *Options) { o.ScanInterval = -1 },
+		"read wait":     func(o *Options) { o.readWait = -1 },
+		"scan":          func(o *Options) { o.scanInterval = -1 },
 		"terminations":  func(o *Options) { o.TerminationsMax = -1 },
-		"bytes":         func(o *Options) { o.UnderWayBytesMax = -1 },
-		"waits":         func(o *Options) { o.WaitsMax = -1 },
+		"bytes":         func(o *Options) { o.underWayBytesMax = -1 },
+		"waits":         func(o *Options) { o.waitsMax = -1 },
 		"memory":        func(o *Options) { o.MemoryMax = -1 },
 		"history's own": func(o *Options) { o.PreparedMax = -1 },
 	} {
 		invalid := good
 		change(&invalid)
 		_, err := New(invalid)
-		require.ErrorIs(t, err, ErrOptions, name)
+		require.ErrorIs(t, err, errOptions, name)
 	}
 }
 

@@ -141,7 +141,7 @@ func BenchmarkSustainedPuts(b *testing.B) {
 			if i%perSecond == 0 {
 				ago := func(lag time.Duration) txn.Timestamp { return ts.Before(uint64(lag.Milliseconds())) }
 				advance := advanceOperation(history.Advance{
-					Lead: 1, Threshold: ago(DefaultThresholdLag), VersionHorizon: ago(DefaultVersionHorizonLag), RecordHorizon: ago(DefaultRecordHorizonLag),
+					Lead: 1, Threshold: ago(defaultThresholdLag), VersionHorizon: ago(DefaultVersionHorizonLag), RecordHorizon: ago(defaultRecordHorizonLag),
 				})
 				advance.Version = operationVersion
 				apply(advance)

@@ -223,7 +223,7 @@ func (l *lockCall) read() {
 		value := s.primary.Read(oid)
 		response.Values, size = append(response.Values, valueOf(value)), size+len(value.Value)
 	}
-	if limit := s.options.ReplyBytesMax; size > limit {
+	if limit := s.options.replyBytesMax; size > limit {
 		l.fail(&txn.LimitError{Name: wire.ResponseLimit, Limit: uint64(limit), Actual: uint64(size)})
 		return
 	}

@@ -18,26 +18,26 @@ import (
 
 // The defaults of Options.
 const (
-	DefaultInDoubtAge          = 2 * time.Second
-	DefaultReadWait            = 50 * time.Millisecond
-	DefaultHandBackAfter       = 250 * time.Millisecond
-	DefaultTerminateEarlyAfter = 10 * time.Millisecond
-	DefaultThresholdLag        = 60 * time.Second
+	defaultInDoubtAge          = 2 * time.Second
+	defaultReadWait            = 50 * time.Millisecond
+	defaultHandBackAfter       = 250 * time.Millisecond
+	defaultTerminateEarlyAfter = 10 * time.Millisecond
+	defaultThresholdLag        = 60 * time.Second
 	DefaultVersionHorizonLag   = 2 * time.Minute
-	DefaultRecordHorizonLag    = 10 * time.Minute
-	DefaultAdvanceInterval     = time.Second
-	DefaultScanInterval        = 100 * time.Millisecond
-	DefaultReportInterval      = time.Second
-	DefaultRedriveAge          = 10 * time.Second
-	DefaultCallTimeout         = 2 * time.Second
-	DefaultUnderWayBytesMax    = 256 << 20
-	DefaultReplyBytesMax       = 16 << 20
-	DefaultPageBytesMax        = 1 << 20
-	DefaultTerminationsMax     = 256
-	DefaultEarlyTerminations   = 20
-	DefaultWaitsMax            = 1 << 16
-	DefaultInFlightMax         = 1 << 16
-	DefaultHashVersionsMax     = 1 << 20
+	defaultRecordHorizonLag    = 10 * time.Minute
+	defaultAdvanceInterval     = time.Second
+	defaultScanInterval        = 100 * time.Millisecond
+	defaultReportInterval      = time.Second
+	defaultRedriveAge          = 10 * time.Second
+	defaultCallTimeout         = 2 * time.Second
+	defaultUnderWayBytesMax    = 256 << 20
+	defaultReplyBytesMax       = 16 << 20
+	defaultPageBytesMax        = 1 << 20
+	defaultTerminationsMax     = 256
+	defaultEarlyTerminations   = 20
+	defaultWaitsMax            = 1 << 16
+	defaultInFlightMax         = 1 << 16
+	defaultHashVersionsMax     = 1 << 20
 )
 
 // Options configure a Server. Shard, Replica and Router are required. For every other field, zero selects the default.
@@ -72,18 +72,18 @@ type Options struct {
 	// InDoubtAge is how long a transaction may stay prepared before the primary terminates it, measured from when this
 	// process first saw it. Large and retried transactions get more time, up to a minute. Default: 2 s.
 	InDoubtAge time.Duration
-	// ReadWait limits how long a read of an update transaction waits for undecided writers of its keys. For the
+	// readWait limits how long a read of an update transaction waits for undecided writers of its keys. For the
 	// replication of a decision, it waits as long as a read of the latest values. Default: 50 ms.
-	ReadWait time.Duration
+	readWait time.Duration
 	// HandBackAfter limits how long any other read waits for writers. The read then fails and the clerk retries it, so
 	// that reads blocked by one transaction do not exhaust the capacity for others. Reads of the latest values wait
 	// eight times as long. Default: 250 ms.
 	HandBackAfter time.Duration
-	// TerminateEarlyAfter is how long a prepared transaction may block a request before it is terminated early. Large
+	// terminateEarlyAfter is how long a prepared transaction may block a request before it is terminated early. Large
 	// and retried transactions get more time. A negative value disables early termination. Default: 10 ms.
-	TerminateEarlyAfter time.Duration
-	// EarlyTerminationsPerSecond limits the rate of early terminations. Default: 20.
-	EarlyTerminationsPerSecond int
+	terminateEarlyAfter time.Duration
+	// earlyTerminationsPerSecond limits the rate of early terminations. Default: 20.
+	earlyTerminationsPerSecond int
 	// TerminationsMax limits the concurrent terminations. At most half of them resend commits (see RedriveAge).
 	// Default: 256.
 	TerminationsMax int
@@ -112,47 +112,47 @@ type Options struct {
 	// not. MayRest must not block or call the Server.
 	MayRest func() bool
 
-	// ScanInterval is how often the terminator checks the prepared transactions. Default: 100 ms.
-	ScanInterval time.Duration
+	// scanInterval is how often the terminator checks the prepared transactions. Default: 100 ms.
+	scanInterval time.Duration
 	// AdvanceInterval is how often the primary considers raising the threshold and the horizons. Default: 1 s.
 	AdvanceInterval time.Duration
-	// ReportInterval is how often the primary reports itself to the coordinator. Default: 1 s.
-	ReportInterval time.Duration
+	// reportInterval is how often the primary reports itself to the coordinator. Default: 1 s.
+	reportInterval time.Duration
 	// CallTimeout limits one request to the coordinator or to another shard. Default: 2 s.
 	CallTimeout time.Duration
 
-	// UnderWayBytesMax limits the total size of the requests in progress. Requests that end transactions (CommitTxn,
+	// underWayBytesMax limits the total size of the requests in progress. Requests that end transactions (CommitTxn,
 	// AbortTxn, Fence, EndTxn) have a separate budget of the same size. Responses do not count: the caller of Handle
 	// must bound those that it queues. Default: 256 MiB.
-	UnderWayBytesMax int64
-	// ReplyBytesMax limits the values in the response to one read. Default: 16 MiB.
-	ReplyBytesMax int
+	underWayBytesMax int64
+	// replyBytesMax limits the values in the response to one read. Default: 16 MiB.
+	replyBytesMax int
 	// PageBytesMax limits the keys and values in one page of a scan, except for its last entry. Default: 1 MiB.
 	PageBytesMax int
-	// WaitsMax limits the requests that wait for transactions to be decided and, separately, each kind of request that
+	// waitsMax limits the requests that wait for transactions to be decided and, separately, each kind of request that
 	// waits for the coordinator. InFlightMax limits the transactions that are admitted but not yet applied. Default:
 	// 65,536 each.
-	WaitsMax    int
+	waitsMax    int
 	InFlightMax int
-	// PreparedBytesMax limits the total size of the prepared transactions; above it, the primary admits no more.
+	// preparedBytesMax limits the total size of the prepared transactions; above it, the primary admits no more.
 	// Default: 512 MiB.
-	PreparedBytesMax int
-	// HeldBackBytesMax limits the old versions that are kept only because a transaction is undecided. While another
+	preparedBytesMax int
+	// heldBackBytesMax limits the old versions that are kept only because a transaction is undecided. While another
 	// shard is unreachable, one such transaction can retain every old version of this shard. Above the limit, the shard
 	// refuses writes. Default: 4 GiB.
-	HeldBackBytesMax int64
+	heldBackBytesMax int64
 	// MemoryMax limits the memory for keys, versions and transactions, in bytes as history.Primary.Bytes estimates them.
 	// Above it, the primary shortens the history. It refuses a transaction only if live data alone would grow beyond
 	// the limit, and it cannot spill. Decision records do not count. Default: no limit.
 	MemoryMax int64
 	// Disk, if set, lets the replica keep its data on disk when they outgrow MemoryMax. Nodes set it.
 	Disk *rowfiles.Disk
-	// HashVersionsMax is the number of versions above which Describe omits the hash of the state. Default: 1,048,576.
-	HashVersionsMax int
+	// hashVersionsMax is the number of versions above which Describe omits the hash of the state. Default: 1,048,576.
+	hashVersionsMax int
 	// PreparedMax, DecisionsMax and ReadStampsMax limit the replicated state: prepared transactions, decision records
 	// and read timestamps. They must be the same on every replica of the shard. The defaults are those of package
 	// history. The transactions that involve any one other shard may use at most half of PreparedMax and of
-	// PreparedBytesMax.
+	// preparedBytesMax.
 	PreparedMax   int
 	DecisionsMax  int
 	ReadStampsMax int
@@ -161,14 +161,14 @@ type Options struct {
 	DecisionRunMax int
 }
 
-// ErrOptions matches every error of Validate.
-var ErrOptions = errors.New("shardserver: bad options")
+// errOptions matches every error of Validate.
+var errOptions = errors.New("shardserver: bad options")
 
 // Validate returns an error for the first invalid option, or nil.
 func (o Options) Validate() error {
 	o = o.withDefaults()
 	invalid := func(format string, arguments ...any) error {
-		return fmt.Errorf("%w: %s", ErrOptions, fmt.Sprintf(format, arguments...))
+		return fmt.Errorf("%w: %s", errOptions, fmt.Sprintf(format, arguments...))
 	}
 	switch {
 	case o.Shard == 0:
@@ -180,11 +180,11 @@ func (o Options) Validate() error {
 	case o.VersionHorizonLag < o.ThresholdLag, o.RecordHorizonLag < o.ThresholdLag:
 		return invalid("VersionHorizonLag %v and RecordHorizonLag %v may not be smaller than ThresholdLag %v",
 			o.VersionHorizonLag, o.RecordHorizonLag, o.ThresholdLag)
-	case o.UnderWayBytesMax < 1:
-		return invalid("UnderWayBytesMax is %d; it must be positive", o.UnderWayBytesMax)
+	case o.underWayBytesMax < 1:
+		return invalid("UnderWayBytesMax is %d; it must be positive", o.underWayBytesMax)
 	}
 	for _, field := range o.durations() {
-		if *field.value <= 0 && field.value != &o.TerminateEarlyAfter {
+		if *field.value <= 0 && field.value != &o.terminateEarlyAfter {
 			return invalid("%s is %v; it must be positive", field.name, *field.value)
 		}
 	}
@@ -220,7 +220,7 @@ func (o Options) withDefaults() Options {
 	for _, field := range o.numbers() {
 		*field.value = cmp.Or(*field.value, field.fallback)
 	}
-	o.UnderWayBytesMax = cmp.Or(o.UnderWayBytesMax, DefaultUnderWayBytesMax)
+	o.underWayBytesMax = cmp.Or(o.underWayBytesMax, defaultUnderWayBytesMax)
 	return o
 }
 
@@ -232,34 +232,34 @@ type optionField[T any] struct {
 }
 
 func (o *Options) durations() []optionField[time.Duration] {
-	thresholdLag := DefaultThresholdLag
+	thresholdLag := defaultThresholdLag
 	if o.VersionHorizonLag > 0 {
 		thresholdLag = min(thresholdLag, o.VersionHorizonLag/2)
 	}
 	return []optionField[time.Duration]{
-		{"InDoubtAge", &o.InDoubtAge, DefaultInDoubtAge},
-		{"ReadWait", &o.ReadWait, DefaultReadWait},
-		{"HandBackAfter", &o.HandBackAfter, DefaultHandBackAfter},
-		{"TerminateEarlyAfter", &o.TerminateEarlyAfter, DefaultTerminateEarlyAfter},
-		{"RedriveAge", &o.RedriveAge, DefaultRedriveAge},
+		{"InDoubtAge", &o.InDoubtAge, defaultInDoubtAge},
+		{"ReadWait", &o.readWait, defaultReadWait},
+		{"HandBackAfter", &o.HandBackAfter, defaultHandBackAfter},
+		{"TerminateEarlyAfter", &o.terminateEarlyAfter, defaultTerminateEarlyAfter},
+		{"RedriveAge", &o.RedriveAge, defaultRedriveAge},
 		{"ThresholdLag", &o.ThresholdLag, thresholdLag},
 		{"VersionHorizonLag", &o.VersionHorizonLag, max(DefaultVersionHorizonLag, o.ThresholdLag)},
-		{"RecordHorizonLag", &o.RecordHorizonLag, max(DefaultRecordHorizonLag, o.ThresholdLag)},
-		{"ScanInterval", &o.ScanInterval, DefaultScanInterval},
-		{"AdvanceInterval", &o.AdvanceInterval, DefaultAdvanceInterval},
-		{"ReportInterval", &o.ReportInterval, DefaultReportInterval},
-		{"CallTimeout", &o.CallTimeout, DefaultCallTimeout},
+		{"RecordHorizonLag", &o.RecordHorizonLag, max(defaultRecordHorizonLag, o.ThresholdLag)},
+		{"ScanInterval", &o.scanInterval, defaultScanInterval},
+		{"AdvanceInterval", &o.AdvanceInterval, defaultAdvanceInterval},
+		{"ReportInterval", &o.reportInterval, defaultReportInterval},
+		{"CallTimeout", &o.CallTimeout, defaultCallTimeout},
 	}
 }
 
 func (o *Options) numbers() []optionField[int] {
 	return []optionField[int]{
-		{"EarlyTerminationsPerSecond", &o.EarlyTerminationsPerSecond, DefaultEarlyTerminations},
-		{"TerminationsMax", &o.TerminationsMax, DefaultTerminationsMax},
-		{"ReplyBytesMax", &o.ReplyBytesMax, DefaultReplyBytesMax},
-		{"PageBytesMax", &o.PageBytesMax, DefaultPageBytesMax},
-		{"WaitsMax", &o.WaitsMax, DefaultWaitsMax},
-		{"InFlightMax", &o.InFlightMax, DefaultInFlightMax},
-		{"HashVersionsMax", &o.HashVersionsMax, DefaultHashVersionsMax},
+		{"EarlyTerminationsPerSecond", &o.earlyTerminationsPerSecond, defaultEarlyTerminations},
+		{"TerminationsMax", &o.TerminationsMax, defaultTerminationsMax},
+		{"ReplyBytesMax", &o.replyBytesMax, defaultReplyBytesMax},
+		{"PageBytesMax", &o.PageBytesMax, defaultPageBytesMax},
+		{"WaitsMax", &o.waitsMax, defaultWaitsMax},
+		{"InFlightMax", &o.InFlightMax, defaultInFlightMax},
+		{"HashVersionsMax", &o.hashVersionsMax, defaultHashVersionsMax},
 	}
 }

@@ -231,7 +231,7 @@ func (c *contender) giveUpTurn(blocker waitqueue.Blocker) {
 // mayWait reports whether a blocked request has time left, and the queues have room for it.
 func (c *contender) mayWait(timeout time.Duration) bool {
 	s := c.server
-	return s.loop.Now().Before(c.waitDeadline(timeout)) && len(s.queues.waiters) < s.options.WaitsMax
+	return s.loop.Now().Before(c.waitDeadline(timeout)) && len(s.queues.waiters) < s.options.waitsMax
 }
 
 // await suspends the request until its blocker changes or the timeout ends, and then calls resume. The caller has
@@ -267,7 +267,7 @@ func (c *contender) await(blocker waitqueue.Blocker, timeout time.Duration, resu
 func (c *contender) replyBlocked(response *pb.Response) {
 	s := c.server
 	switch {
-	case len(s.queues.waiters) >= s.options.WaitsMax:
+	case len(s.queues.waiters) >= s.options.waitsMax:
 		c.fail(s.tooManyWaitsError(waitReservation))
 	case c.owner.Kind != waitqueue.Declared:
 		s.counters.readsReturned++
@@ -578,7 +578,7 @@ func (p *prepareCall) awaitWriters(oids []string) {
 }
 
 func (p *prepareCall) writersTimeout() time.Duration {
-	return max(p.server.options.ReadWait, min(p.reservationTimeout()/2, 2*timeouts.Blocked))
+	return max(p.server.options.readWait, min(p.reservationTimeout()/2, 2*timeouts.Blocked))
 }
 
 // newest returns the current values of the keys that the transaction read, or nil if they are too large.

@@ -134,7 +134,7 @@ func contenders(t *testing.T, c *cluster, count int) []*run {
 func withCluster(t *testing.T, play func(t *testing.T, c *cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, func(o *Options) { o.InDoubtAge, o.TerminateEarlyAfter = time.Hour, -1 })
+		c := newCluster(t, 2, 3, func(o *Options) { o.InDoubtAge, o.terminateEarlyAfter = time.Hour, -1 })
 		defer c.close()
 		play(t, c)
 		pass(timeouts.PriorityWindow + time.Second)
@@ -568,7 +568,7 @@ func commitWithEarlyTimestamp(t *testing.T, c *cluster) (wrong string) {
 func TestFinishedRequestLeavesQueue(t *testing.T) {
 	for _, waits := range []int{1, 100} { // the wait budget is exhausted; the deadline passes
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter, o.InDoubtAge, o.WaitsMax = -1, time.Hour, waits })
+			c := newCluster(t, 2, 1, func(o *Options) { o.terminateEarlyAfter, o.InDoubtAge, o.waitsMax = -1, time.Hour, waits })
 			defer c.close()
 			server, runs := c.shards[1].primary(), contenders(t, c, 3)
 			doubt := prepared(t, c, runs[0].s, 0)

@@ -116,7 +116,7 @@ func TestReadResumesWhenDecisionIsApplied(t *testing.T) {
 // The wait is short, because validation detects a stale value.
 func TestUpdateReadWaitTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
+		c := newCluster(t, 2, 1, func(o *Options) { o.terminateEarlyAfter = -1 })
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
 		s.put(t, c, 1, x, "old")
@@ -125,14 +125,14 @@ func TestUpdateReadWaitTimesOut(t *testing.T) {
 		began := time.Now()
 		read := begin(server, readRequest(updateMode, x), time.Time{})
 		requireValue(t, "old", read.await(t))
-		require.Equal(t, DefaultReadWait, time.Since(began).Truncate(time.Millisecond))
+		require.Equal(t, defaultReadWait, time.Since(began).Truncate(time.Millisecond))
 	})
 }
 
 // The clerk reports a commit before the shard has replicated the decision, so the next read must outwait a slow disk.
 func TestUpdateReadWaitsForASlowDecision(t *testing.T) {
-	const limit = DefaultReadWait + latestTimeoutFactor*DefaultHandBackAfter
-	for want, delay := range map[string]time.Duration{"new": limit - DefaultReadWait, "old": limit + DefaultReadWait} {
+	const limit = defaultReadWait + latestTimeoutFactor*defaultHandBackAfter
+	for want, delay := range map[string]time.Duration{"new": limit - defaultReadWait, "old": limit + defaultReadWait} {
 		t.Run(want, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 2, 1, nil)
@@ -160,7 +160,7 @@ func TestUpdateReadWaitsForASlowDecision(t *testing.T) {
 // writer's clerk may already have reported the commit.
 func TestLatestReadConfirmsAndWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter, o.HandBackAfter = -1, time.Hour })
+		c := newCluster(t, 2, 1, func(o *Options) { o.terminateEarlyAfter, o.HandBackAfter = -1, time.Hour })
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
 		member := c.shards[1].group.members[0]
@@ -173,7 +173,7 @@ func TestLatestReadConfirmsAndWaits(t *testing.T) {
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(writer)))
 		member.release()
 		require.False(t, read.done(), "a writer is prepared")
-		pass(10 * DefaultReadWait)
+		pass(10 * defaultReadWait)
 		require.False(t, read.done(), "it is not decided yet, however long that takes")
 		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, server, abortRequest(writer.Attempt)))
 		requireValue(t, "old", read.await(t))
@@ -183,7 +183,7 @@ func TestLatestReadConfirmsAndWaits(t *testing.T) {
 // A snapshot read sees a transaction that is proposed but not yet applied.
 func TestSnapshotWaitsForInFlightWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
+		c := newCluster(t, 2, 1, func(o *Options) { o.terminateEarlyAfter = -1 })
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
 		member := c.shards[1].group.members[0]
@@ -208,7 +208,7 @@ func TestSnapshotWaitsForInFlightWriters(t *testing.T) {
 // read barrier.
 func TestSnapshotRecordsReadTimestampBeforeWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
+		c := newCluster(t, 2, 1, func(o *Options) { o.terminateEarlyAfter = -1 })
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
 		member := c.shards[1].group.members[0]
@@ -238,7 +238,7 @@ func TestSnapshotRecordsReadTimestampBeforeWaiting(t *testing.T) {
 
 func TestWaitEndsAtRequestDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
+		c := newCluster(t, 2, 1, func(o *Options) { o.terminateEarlyAfter = -1 })
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
 		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
@@ -369,7 +369,7 @@ type observedRead struct {
 
 func newStaleReadWorkload(t *testing.T, seed uint64, omitted omit.Set) *staleReadWorkload {
 	return &staleReadWorkload{t: t, random: rand.New(rand.NewPCG(seed, 1)), cluster: newCluster(t, 1, 3, func(o *Options) {
-		o.TerminateEarlyAfter, o.HandBackAfter = -1, time.Millisecond
+		o.terminateEarlyAfter, o.HandBackAfter = -1, time.Millisecond
 		omitted.Apply(o)
 		o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag, o.AdvanceInterval = 50*time.Millisecond, 200*time.Millisecond, 20*time.Second, 5*time.Millisecond
 	})}

@@ -89,7 +89,7 @@ func (t *turnSnapshot) awaitWriters() {
 	}
 	writers := s.primary.Uncommitted(s.primary.BlockersAt(t.keys, t.at))
 	if len(writers) > 0 { // rule: TurnAwaitsCommits
-		r.awaitBlockers(s.primary.WaitForNewest, writers, s.options.ReadWait, t.awaitWriters, t.decline)
+		r.awaitBlockers(s.primary.WaitForNewest, writers, s.options.readWait, t.awaitWriters, t.decline)
 		return
 	}
 	isOvertaken := slices.ContainsFunc(r.oids, func(oid string) bool { return s.primary.LastWrite(oid) > t.at })
@@ -109,7 +109,7 @@ func (t *turnSnapshot) response() *pb.ReadResponse {
 	for i, oid := range t.keys {
 		value, err := s.primary.ReadCommittedAt(oid, t.at)
 		size += len(value.Value)
-		if err != nil || size > s.options.ReplyBytesMax {
+		if err != nil || size > s.options.replyBytesMax {
 			return nil
 		}
 		if i < len(t.read.oids) {

@@ -79,7 +79,7 @@ func TestInDoubtTransactionsSurviveReconfiguration(t *testing.T) {
 			require.NoError(t, real.servers[i].Close())
 			require.NoError(t, real.replicas[i].Close())
 		}
-		pass(2 * DefaultInDoubtAge)
+		pass(2 * defaultInDoubtAge)
 		close(stop)
 		caller.Wait()
 		require.Greater(t, count, 50)

@@ -11,7 +11,7 @@ import (
 const (
 	// unendedScanMax limits the commits without an EndTxn that one step examines.
 	unendedScanMax = 1024
-	// redriveScanEvery is the time between two scans of these commits, in units of ScanInterval, as long as one scan
+	// redriveScanEvery is the time between two scans of these commits, in units of scanInterval, as long as one scan
 	// covers all of them.
 	redriveScanEvery = 10
 )
@@ -113,7 +113,7 @@ func (r *redriver) recordProbe(participants []txn.ShardID, now time.Time) {
 // scheduleRedrive schedules the next scan of the commits without an EndTxn.
 func (t *terminator) scheduleRedrive() {
 	if s := t.server; !t.redriver.timer.isSet() {
-		s.setTimer(&t.redriver.timer, s.loop.Now().Add(redriveScanEvery*s.options.ScanInterval))
+		s.setTimer(&t.redriver.timer, s.loop.Now().Add(redriveScanEvery*s.options.scanInterval))
 	}
 }
 
@@ -138,7 +138,7 @@ func (t *terminator) redrive() {
 		r.cursor = commit.Attempt
 	}
 	if r.more {
-		s.setTimer(&r.timer, now.Add(s.options.ScanInterval))
+		s.setTimer(&r.timer, now.Add(s.options.scanInterval))
 	} else if s.state.Counters().Unended > 0 {
 		t.scheduleRedrive()
 	}

@@ -52,7 +52,7 @@ func TestUnreachableShardDoesNotBlockOtherRedrives(t *testing.T) {
 				commitWithoutEnd(t, c, s, []txn.ShardID{1, 3}, stuck)
 				commitWithoutEnd(t, c, s, []txn.ShardID{1, 2}, 5)
 				require.Equal(t, stuck+5, sizesOf(server).Unended)
-				pass(DefaultRedriveAge + time.Minute)
+				pass(defaultRedriveAge + time.Minute)
 				require.Equal(t, stuck, sizesOf(server).Unended)
 				require.Zero(t, sizesOf(c.shards[2].primary()).Unended)
 				before := away.Load()

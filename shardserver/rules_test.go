@@ -61,7 +61,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 				}
 				synctest.Test(t, func(t *testing.T) {
 					c := newCluster(t, 2, 3, func(o *Options) {
-						o.TerminateEarlyAfter = -1
+						o.terminateEarlyAfter = -1
 						omitted.Apply(o)
 					})
 					defer c.close()

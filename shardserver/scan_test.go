@@ -73,7 +73,7 @@ func TestOldClientsAreRefused(t *testing.T) {
 // Later writes below the scan are refused, but only in the range that it has read.
 func TestScanSeesNoPhantom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
+		c := newCluster(t, 1, 1, func(o *Options) { o.terminateEarlyAfter = -1 })
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		s.put(t, c, 1, "b", "1")
@@ -180,7 +180,7 @@ func TestScansThatAreRefused(t *testing.T) {
 // A scan in an update transaction sees proposed writes, and waits briefly for transactions that may still abort.
 func TestScanForAnUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.InDoubtAge, o.TerminateEarlyAfter = time.Hour, -1 })
+		c := newCluster(t, 2, 1, func(o *Options) { o.InDoubtAge, o.terminateEarlyAfter = time.Hour, -1 })
 		defer c.close()
 		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
 		a, b := c.key(1, 0), c.key(1, 1)
@@ -197,7 +197,7 @@ func TestScanForAnUpdate(t *testing.T) {
 		began, read := time.Now(), begin(server, scan, time.Time{})
 		require.False(t, read.done())
 		requirePage(t, read.await(t), a)
-		require.Equal(t, DefaultReadWait, time.Since(began).Truncate(time.Millisecond))
+		require.Equal(t, defaultReadWait, time.Since(began).Truncate(time.Millisecond))
 		read = begin(server, scan, time.Time{})
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(writer.Attempt)))
 		requirePage(t, read.await(t), a, b)

@@ -41,7 +41,7 @@ func TestUndecidedTxns(t *testing.T) {
 		require.InDelta(t, 1000, seen.Txns[0].GetAgeMillis(), 100)
 		require.Empty(t, seen.Txns[0].GetWaitsFor(), "its clerk has not timed out")
 		for range 10 {
-			pass(DefaultInDoubtAge)
+			pass(defaultInDoubtAge)
 			require.Equal(t, []uint32{2}, server.UndecidedTxns().Txns[0].GetWaitsFor())
 		}
 		require.Nil(t, c.shards[1].servers[1].UndecidedTxns(), "a backup")
@@ -68,7 +68,7 @@ func TestUndecidedTxnsAreBounded(t *testing.T) {
 
 func TestDescribe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, func(o *Options) { o.HashVersionsMax = 4 })
+		c := newCluster(t, 2, 3, func(o *Options) { o.hashVersionsMax = 4 })
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		s.put(t, c, 1, c.key(1, 0), "value")
@@ -136,7 +136,7 @@ func TestOldestPreparedIsDescribed(t *testing.T) {
 		before := age()
 		pass(time.Second)
 		require.InDelta(t, before+1000, age(), 100)
-		pass(DefaultInDoubtAge + time.Second)
+		pass(defaultInDoubtAge + time.Second)
 		require.Zero(t, age())
 	})
 }

@@ -148,7 +148,7 @@ func TestWaitingReadsFailWhenTermEnds(t *testing.T) {
 	for name, end := range ends {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 2, 3, func(o *Options) { o.TerminateEarlyAfter = -1; o.ReadWait = time.Hour })
+				c := newCluster(t, 2, 3, func(o *Options) { o.terminateEarlyAfter = -1; o.readWait = time.Hour })
 				defer c.close()
 				s, x := &sequence{}, c.key(1, 0)
 				server := c.shards[1].servers[0]
@@ -173,7 +173,7 @@ func TestWaitingReadsFailWhenTermEnds(t *testing.T) {
 // its role since the read began.
 func TestReadFromEarlierTermFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, func(o *Options) { o.TerminateEarlyAfter = -1; o.InDoubtAge = time.Hour })
+		c := newCluster(t, 2, 3, func(o *Options) { o.terminateEarlyAfter = -1; o.InDoubtAge = time.Hour })
 		defer c.close()
 		s, x, group := &sequence{}, c.key(1, 0), c.shards[1].group
 		server := c.shards[1].servers[0]
@@ -241,7 +241,7 @@ func TestNewTermAssignsSlotsAndReports(t *testing.T) {
 		require.Contains(t, c.takeReports(), reportOf(1, 1, "shard-2.replica-1:1"))
 
 		c.takeReports()
-		pass(5*DefaultReportInterval + time.Millisecond)
+		pass(5*defaultReportInterval + time.Millisecond)
 		require.GreaterOrEqual(t, len(c.takeReports()), 8, "reports repeat, because the coordinator may lose them")
 
 		group.elect(group.members[1])
@@ -287,7 +287,7 @@ func TestNoServiceWithoutSlots(t *testing.T) {
 // lastReport returns the coordinator's last report, after a time in which there must be one.
 func lastReport(t *testing.T, c *cluster) (route.Primary, []route.Member) {
 	t.Helper()
-	pass(DefaultReportInterval + 2*DefaultScanInterval)
+	pass(defaultReportInterval + 2*defaultScanInterval)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	require.NotEmpty(t, c.reports)

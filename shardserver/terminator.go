@@ -26,7 +26,7 @@ const (
 	agePerMiB = 250 * time.Millisecond
 	// ageMax caps the in-doubt age of an attempt, unless InDoubtAge is longer.
 	ageMax = time.Minute
-	// earlyPerMiB is added to TerminateEarlyAfter for each MiB. It is the transfer time at 500 Mbit/s.
+	// earlyPerMiB is added to terminateEarlyAfter for each MiB. It is the transfer time at 500 Mbit/s.
 	earlyPerMiB = 16 * time.Millisecond
 	// earlyDoublingsMax caps the doubling of that timeout with each attempt.
 	earlyDoublingsMax = 16
@@ -36,7 +36,7 @@ const (
 // that are in doubt or that block a request, and runs a terminate.Machine for each.
 type terminator struct {
 	server *Server
-	// scanTimer calls scan every ScanInterval while transactions are prepared, and sooner after expedite.
+	// scanTimer calls scan every scanInterval while transactions are prepared, and sooner after expedite.
 	scanTimer timer
 	lastScan  time.Time
 	// prepared describes the currently prepared transactions. Backups maintain it too, so that a new primary knows
@@ -67,7 +67,7 @@ type prepareInfo struct {
 func newTerminator(s *Server) *terminator {
 	t := &terminator{
 		server: s, prepared: map[txn.Attempt]prepareInfo{}, hints: map[txn.Attempt]prepareInfo{}, running: map[txn.Attempt]*termination{},
-		perShard: map[txn.ShardID]int{}, expedited: map[txn.Attempt]time.Time{}, earlyLimit: rateLimiter{perSecond: s.options.EarlyTerminationsPerSecond},
+		perShard: map[txn.ShardID]int{}, expedited: map[txn.Attempt]time.Time{}, earlyLimit: rateLimiter{perSecond: s.options.earlyTerminationsPerSecond},
 		redriver: redriver{age: s.options.RedriveAge, max: (s.options.TerminationsMax + 1) / 2, unreachable: map[txn.ShardID]time.Time{}},
 	}
 	t.scanTimer.fire, t.redriver.timer.fire = t.scan, t.redrive
@@ -110,10 +110,10 @@ func (t *terminator) expedite(attempts []txn.Attempt) {
 	}
 }
 
-// scheduleScan schedules a scan for ScanInterval after the last one, unless one is scheduled.
+// scheduleScan schedules a scan for scanInterval after the last one, unless one is scheduled.
 func (t *terminator) scheduleScan() {
 	if !t.scanTimer.isSet() {
-		t.scheduleScanAt(t.lastScan.Add(t.server.options.ScanInterval))
+		t.scheduleScanAt(t.lastScan.Add(t.server.options.scanInterval))
 	}
 }
 
@@ -181,7 +181,7 @@ func (t *terminator) inDoubt(now time.Time, attempt txn.Attempt) bool {
 // mayTerminateEarly reports whether an attempt has blocked a request for long enough to be terminated early.
 func (t *terminator) mayTerminateEarly(now time.Time, attempt txn.Attempt) bool {
 	since, expedited := t.expedited[attempt]
-	waited := t.server.options.TerminateEarlyAfter // the request waited this long before it called expedite
+	waited := t.server.options.terminateEarlyAfter // the request waited this long before it called expedite
 	needs := (waited + perMiB(t.prepared[attempt].bytes, earlyPerMiB)) << min(attempt.Number-1, earlyDoublingsMax)
 	info := t.prepared[attempt]
 	hasArrived := now.Sub(info.firstSeen) >= info.transit

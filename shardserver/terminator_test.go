@@ -25,11 +25,11 @@ func TestClerkDiesAtEachMessage(t *testing.T) {
 			k := newClerk(c, 2, "new", dieAt)
 			lived = k.run()
 			synctest.Wait()
-			pass(DefaultInDoubtAge + time.Second)
+			pass(defaultInDoubtAge + time.Second)
 			for shard := range c.shards {
 				require.Zero(t, sizesOf(c.shards[shard].primary()).Prepared, "in doubt after the age, died at %d", dieAt)
 			}
-			pass(2 * DefaultRedriveAge)
+			pass(2 * defaultRedriveAge)
 			value := requireAllDecided(t, c)
 			if k.outcome != nil {
 				require.Equal(t, commit.Committed, k.outcome.Kind)
@@ -57,7 +57,7 @@ func TestTerminationTakesTwoRounds(t *testing.T) {
 			for shard := range c.shards {
 				c.shards[shard].group.members[0].hold(true, false)
 			}
-			pass(DefaultInDoubtAge + DefaultScanInterval)
+			pass(defaultInDoubtAge + defaultScanInterval)
 			rounds := 0
 			for ; preparedAnywhere(c) && rounds < 10; rounds++ {
 				for shard := range c.shards {
@@ -70,7 +70,7 @@ func TestTerminationTakesTwoRounds(t *testing.T) {
 			for shard := range c.shards {
 				c.shards[shard].group.members[0].release()
 			}
-			pass(2 * DefaultRedriveAge)
+			pass(2 * defaultRedriveAge)
 			requireAllDecided(t, c)
 		})
 	}
@@ -156,7 +156,7 @@ func TestWaitersStartTerminationEarly(t *testing.T) {
 		for _, read := range reads {
 			requireValue(t, "new", read.await(t))
 		}
-		require.Equal(t, DefaultTerminateEarlyAfter, time.Since(began).Truncate(time.Millisecond))
+		require.Equal(t, defaultTerminateEarlyAfter, time.Since(began).Truncate(time.Millisecond))
 		require.Equal(t, uint64(1), countersOf(c.shards[1].primary()).terminations, "one termination for all waiters")
 	})
 }
@@ -164,7 +164,7 @@ func TestWaitersStartTerminationEarly(t *testing.T) {
 func TestEarlyTerminationsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) {
-			o.EarlyTerminationsPerSecond, o.InDoubtAge, o.HandBackAfter = 2, time.Hour, time.Hour
+			o.earlyTerminationsPerSecond, o.InDoubtAge, o.HandBackAfter = 2, time.Hour, time.Hour
 		})
 		defer c.close()
 		s, server := &sequence{}, c.shards[1].primary()
@@ -193,7 +193,7 @@ func TestEarlyTerminationsAreLimited(t *testing.T) {
 // The number of attempts that wait for an early termination is limited; the others wait until their in-doubt age.
 func TestExpeditedAttemptsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.EarlyTerminationsPerSecond = 1; o.ScanInterval = time.Hour })
+		c := newCluster(t, 2, 1, func(o *Options) { o.earlyTerminationsPerSecond = 1; o.scanInterval = time.Hour })
 		defer c.close()
 		terminator := c.shards[1].primary().terminator
 		for round := range 3 {
@@ -237,7 +237,7 @@ func TestTerminationsAreBounded(t *testing.T) {
 		for i := range 7 {
 			prepared(t, c, s, i)
 		}
-		pass(DefaultInDoubtAge + time.Second)
+		pass(defaultInDoubtAge + time.Second)
 		require.Equal(t, uint64(2), countersOf(server).terminations, "half of the capacity for one shard")
 		c.setLose(nil)
 		pass(10 * time.Minute)
@@ -281,7 +281,7 @@ func TestTransactionsOfHealthyShardsAreTerminatedOnTime(t *testing.T) {
 			for round := range 3 { // all at once; when the shards are known to be unreachable; and after all were tried once
 				free := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "free", c.key(1, 1))
 				requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(free)))
-				pass(DefaultInDoubtAge + 2*DefaultScanInterval)
+				pass(defaultInDoubtAge + 2*defaultScanInterval)
 				require.False(t, isPreparedAt(server, free.Attempt), "behind %d others, in round %d", stuck, round)
 				pass(20 * time.Second)
 			}
@@ -302,13 +302,13 @@ func TestNewPrimaryTerminates(t *testing.T) {
 		s, group := &sequence{}, c.shards[1].group
 		c.setLose(func(txn.ShardID, *pb.Request) bool { return true })
 		transaction := prepared(t, c, s, 0)
-		pass(DefaultInDoubtAge + time.Second/2)
+		pass(defaultInDoubtAge + time.Second/2)
 		require.Equal(t, uint64(1), countersOf(c.shards[1].servers[0]).terminations, "running, but without a response")
 		c.setLose(nil)
 		c.shards[2].group.members[0].setRefuse(errUnreachable) // shard 2 does not respond
 		group.elect(group.members[1])
 		c.shards[2].group.members[0].setRefuse(nil)
-		pass(DefaultScanInterval)
+		pass(defaultScanInterval)
 		synctest.Wait()
 		require.Equal(t, uint64(1), countersOf(c.shards[1].servers[1]).terminations)
 		require.False(t, isPreparedAt(c.shards[1].servers[1], transaction.Attempt))
@@ -325,13 +325,13 @@ func TestDeposedPrimaryDropsItsTerminations(t *testing.T) {
 		transaction := prepared(t, c, &sequence{}, 0)
 		var sent atomic.Int64
 		c.setLose(func(txn.ShardID, *pb.Request) bool { sent.Add(1); return true })
-		pass(DefaultInDoubtAge + 5*time.Second)
+		pass(defaultInDoubtAge + 5*time.Second)
 		require.Greater(t, sent.Load(), int64(4), "both shards retry")
 		c.setCoordinatorErr(errUnreachable) // no replica can begin a term
 		for _, shard := range c.shards {
 			shard.group.elect(shard.group.members[1])
 		}
-		pass(DefaultScanInterval)
+		pass(defaultScanInterval)
 		before := sent.Load()
 		pass(time.Minute)
 		require.Equal(t, before, sent.Load())
@@ -348,9 +348,9 @@ func TestInDoubtTransactionThatNeverPreparedElsewhereAborts(t *testing.T) {
 		s, server := &sequence{}, c.shards[1].primary()
 		half := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", c.key(1, 0))
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(half)))
-		pass(DefaultInDoubtAge - 2*DefaultScanInterval)
+		pass(defaultInDoubtAge - 2*defaultScanInterval)
 		require.True(t, isPreparedAt(server, half.Attempt))
-		pass(4 * DefaultScanInterval)
+		pass(4 * defaultScanInterval)
 		require.False(t, isPreparedAt(server, half.Attempt))
 		requireAbsent(t, ask(t, server, readRequest(latestMode, c.key(1, 0))))
 		late := s.transaction(half.TS, []txn.ShardID{1, 2}, "new", c.key(2, 0))
@@ -374,9 +374,9 @@ func TestCommitsWithoutEndTxnAreResent(t *testing.T) {
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, c.shards[shard].primary(), commitRequest(transaction.Attempt)))
 			require.Equal(t, 1, sizesOf(c.shards[shard].primary()).Unended)
 		}
-		pass(DefaultRedriveAge - DefaultScanInterval)
+		pass(defaultRedriveAge - defaultScanInterval)
 		require.Equal(t, 1, sizesOf(c.shards[1].primary()).Unended, "its clerk may still send the END")
-		pass(2 * redriveScanEvery * DefaultScanInterval)
+		pass(2 * redriveScanEvery * defaultScanInterval)
 		require.Equal(t, "new", requireAllDecided(t, c))
 	})
 }

@@ -76,10 +76,10 @@ func TestRefusedAdvanceIsRepeated(t *testing.T) {
 		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
 		written := (&sequence{}).put(t, c, 1, c.key(1, 0), "value")
 		member.setRefuse(replication.ErrOverloaded)
-		pass(2 * DefaultThresholdLag)
+		pass(2 * defaultThresholdLag)
 		require.Less(t, inStep(server, server.state.Threshold), written)
 		member.setRefuse(nil)
-		pass(2 * DefaultAdvanceInterval)
+		pass(2 * defaultAdvanceInterval)
 		require.Greater(t, inStep(server, server.state.Threshold), written)
 	})
 }
@@ -103,8 +103,8 @@ func TestIdleShardRarelyAdvances(t *testing.T) {
 		require.LessOrEqual(t, member.submissions()-logged, 2*steps)
 		require.GreaterOrEqual(t, member.submissions()-logged, steps/2)
 		distance := time.Duration(c.newTimestamp().Millis()-inStep(server, server.state.Threshold).Millis()) * time.Millisecond
-		require.Less(t, distance, DefaultThresholdLag*(idleLagDivisor+2)/idleLagDivisor)
-		require.Greater(t, distance, DefaultThresholdLag)
+		require.Less(t, distance, defaultThresholdLag*(idleLagDivisor+2)/idleLagDivisor)
+		require.Greater(t, distance, defaultThresholdLag)
 	})
 }
 
@@ -161,7 +161,7 @@ func TestIdleShardRarelyWakes(t *testing.T) {
 		defer c.close()
 		s := &sequence{}
 		commitWithoutEnd(t, c, s, []txn.ShardID{1, 2}, 3) // some work, which ends
-		pass(3 * DefaultRedriveAge)
+		pass(3 * defaultRedriveAge)
 		set := func(server *Server) uint64 { return inStep(server, func() uint64 { return server.timersSet }) }
 		primary, backup := c.shards[1].servers[0], c.shards[1].servers[1]
 		atPrimary, atBackup := set(primary), set(backup)

@@ -46,7 +46,7 @@ type timestamps struct {
 	bounds  batcher[boundWaiter]
 	commits batcher[commitWaiter]
 	reads   batcher[*readCall]
-	// waiting counts the waiters of each reason against Options.WaitsMax. The batch in flight is not counted.
+	// waiting counts the waiters of each reason against Options.waitsMax. The batch in flight is not counted.
 	waiting [waitReasonCount]int
 
 	block      timestampBlock
@@ -113,7 +113,7 @@ func (t *timestamps) fetch(done func(txn.Timestamp, error)) {
 
 // charge counts a waiter against the budget of its reason, or returns an error if that is exhausted.
 func (t *timestamps) charge(reason waitReason) error {
-	if t.waiting[reason] >= t.server.options.WaitsMax {
+	if t.waiting[reason] >= t.server.options.waitsMax {
 		return t.server.tooManyWaitsError(reason)
 	}
 	t.waiting[reason]++
@@ -280,7 +280,7 @@ func (t *timestamps) finishCommon(w commitWaiter, ts txn.Timestamp, err error) {
 
 // assignRead fetches the timestamp of a snapshot read, unless too many reads wait for one.
 func (t *timestamps) assignRead(r *readCall) {
-	if len(t.reads.queue) >= t.server.options.WaitsMax {
+	if len(t.reads.queue) >= t.server.options.waitsMax {
 		r.resumeCurrent(0)
 		return
 	}
@@ -337,7 +337,7 @@ func (t *timestamps) prefetch() {
 // at once.
 func (t *timestamps) awaitPrefetch(resume func()) {
 	s := t.server
-	if t.prefetches == 0 || len(t.prefetchWaits) >= s.options.WaitsMax {
+	if t.prefetches == 0 || len(t.prefetchWaits) >= s.options.waitsMax {
 		resume()
 		return
 	}

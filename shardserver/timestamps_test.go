@@ -50,7 +50,7 @@ func TestShardAssignsCommitTimestamp(t *testing.T) {
 func TestShardAssignedCommitFailsWithoutCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
-			o.WaitsMax = 2
+			o.waitsMax = 2
 		})
 		defer c.close()
 		server, s, oid := c.shards[1].primary(), &sequence{}, c.key(1, 0)
@@ -112,7 +112,7 @@ func TestPrepareIsRejectedWithoutCommonTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) {
 			o.InDoubtAge = time.Hour
-			o.WaitsMax = 2
+			o.waitsMax = 2
 		})
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
@@ -273,7 +273,7 @@ func TestCurrentReadIsASnapshot(t *testing.T) {
 
 func TestCurrentReadIsDeclinedWithoutCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { o.WaitsMax = 1 })
+		c := newCluster(t, 1, 1, func(o *Options) { o.waitsMax = 1 })
 		defer c.close()
 		server, oid := c.shards[1].primary(), c.key(1, 0)
 		requireDeclined := func() {

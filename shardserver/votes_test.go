@@ -192,7 +192,7 @@ func failOverWhileAVoteWaits(t *testing.T, c *cluster) string {
 	links := beginChain(t, c, 2)
 	group.elect(group.members[1])
 	code := links[1].vote.await(t).GetError().GetCode()
-	pass(3 * DefaultInDoubtAge)
+	pass(3 * defaultInDoubtAge)
 	requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, c.shards[1].primary(), fenceRequest(links[1].Attempt)))
 	if code != pb.Code_CODE_OUTCOME_UNKNOWN {
 		return "a transaction committed although its request failed with " + code.String()

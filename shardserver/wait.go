@@ -70,9 +70,9 @@ func (w *waiter) wake() {
 	w.resume()
 }
 
-// tooManyWaitsError means that the budget of a reason, Options.WaitsMax, is exhausted.
+// tooManyWaitsError means that the budget of a reason, Options.waitsMax, is exhausted.
 func (s *Server) tooManyWaitsError(reason waitReason) error {
-	return errorf(pb.Code_CODE_OVERLOADED, "%d requests wait for %v", s.options.WaitsMax, reason)
+	return errorf(pb.Code_CODE_OVERLOADED, "%d requests wait for %v", s.options.waitsMax, reason)
 }
 
 // awaitDecisions suspends a request until the blockers are decided, and then calls resume. After the timeout it calls
@@ -88,7 +88,7 @@ func (c *call) awaitNewest(blockers []txn.Attempt, timeout time.Duration, resume
 }
 
 // awaitBlockers registers a waiter with history.Primary, which indexes waiters by blocker and enforces their budget.
-// After Options.TerminateEarlyAfter, the waiter asks for the early termination of its blockers.
+// After Options.terminateEarlyAfter, the waiter asks for the early termination of its blockers.
 func (c *call) awaitBlockers(
 	register func(uint64, []txn.Attempt) bool, blockers []txn.Attempt, timeout time.Duration, resume, timedOut func(),
 ) {
@@ -115,8 +115,8 @@ func (c *call) awaitBlockers(
 		w.resume = timedOut
 		w.wake()
 	}
-	early := s.loop.Now().Add(s.options.TerminateEarlyAfter)
-	if s.options.TerminateEarlyAfter > 0 && early.Before(w.until) {
+	early := s.loop.Now().Add(s.options.terminateEarlyAfter)
+	if s.options.terminateEarlyAfter > 0 && early.Before(w.until) {
 		w.cancelAt(early)
 	} else {
 		w.cancelAt(w.until)
@@ -137,5 +137,5 @@ func (s *Server) resumeUnblocked() {
 
 // congested reports whether waiting requests use half of the available capacity.
 func (s *Server) congested() bool {
-	return s.primary.Waiting() >= s.options.WaitsMax/2 || s.requestBytes >= s.options.UnderWayBytesMax/2
+	return s.primary.Waiting() >= s.options.waitsMax/2 || s.requestBytes >= s.options.underWayBytesMax/2
 }

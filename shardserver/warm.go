@@ -19,7 +19,7 @@ const (
 	warmReadersMax = 64
 	warmQueueMax   = 1 << 14
 	// warmBytesMax ends the warming of a request whose values would evict each other from the cache.
-	warmBytesMax = DefaultReplyBytesMax
+	warmBytesMax = defaultReplyBytesMax
 	// applyReadersMax limits the concurrent reads for one call of Apply.
 	applyReadersMax = 8
 	// newestVersion is the timestamp of a read of the newest version.

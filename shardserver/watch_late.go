@@ -12,7 +12,7 @@ const (
 	// A late writer is remembered for a second plus lateMemoryFactor times its age, up to lateMemoryMax. Writers like it
 	// thus lose about one attempt in that many.
 	lateMemoryFactor = 100
-	lateMemoryMax    = 2 * DefaultThresholdLag
+	lateMemoryMax    = 2 * defaultThresholdLag
 	// lateWritersMax and lateBytesMax limit the number of writers whose keys are listed, and the size of those keys.
 	lateWritersMax = 64
 	lateBytesMax   = txn.TxnBytesMax

@@ -23,15 +23,15 @@ func Insert(document []byte, sweeps []Sweep) ([]byte, error) {
 			return nil, fmt.Errorf("%w: %s: no run has completed yet", ErrNothing, s.Name)
 		}
 		var err error
-		if document, err = InsertText(document, s.Name, markdownOf(s)); err != nil {
+		if document, err = insertText(document, s.Name, markdownOf(s)); err != nil {
 			return nil, err
 		}
 	}
 	return document, nil
 }
 
-// InsertText is Insert for arbitrary text.
-func InsertText(document []byte, name, lines string) ([]byte, error) {
+// insertText is Insert for arbitrary text.
+func insertText(document []byte, name, lines string) ([]byte, error) {
 	document, err := runner.ReplaceBlock(document, name, lines)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDocument, err)

@@ -21,8 +21,8 @@ const (
 
 // Reading is a set of clock readings.
 type Reading struct {
-	// Steady is a monotonic time with any origin; changes of the machine's clock do not affect it.
-	Steady int64
+	// steady is a monotonic time with any origin; changes of the machine's clock do not affect it.
+	steady int64
 	// Own is the machine's clock: microseconds since the Unix epoch.
 	Own int64
 	// Earliest and Latest are confirmed by a majority of the members' clocks: a majority has reached Earliest, and a
@@ -33,7 +33,7 @@ type Reading struct {
 // Read returns the Reading for a group with this number of members. others are the other members' clocks, as far as
 // they are known.
 func Read(steady, own int64, others []int64, members int) Reading {
-	r := Reading{Steady: steady, Own: own, Earliest: math.MinInt64, Latest: math.MaxInt64}
+	r := Reading{steady: steady, Own: own, Earliest: math.MinInt64, Latest: math.MaxInt64}
 	clocks := append([]int64{own}, others...)
 	majority := max(members, len(clocks))/2 + 1
 	if len(clocks) >= majority {
@@ -54,29 +54,29 @@ type Time struct {
 // Begin starts from the inherited high-water mark, or from the clocks if there is none yet.
 func (t *Time) Begin(mark txn.Timestamp, r Reading) {
 	clock := max(min(max(r.Own, r.Earliest), r.Latest), 0)
-	t.now, t.steady = int64(mark.Millis())*1000, r.Steady
+	t.now, t.steady = int64(mark.Millis())*1000, r.steady
 	if mark == 0 {
 		t.now = clock
 	}
-	t.markReachedAt = r.Steady + min(t.now-clock, headroomMillisMax*1000)
+	t.markReachedAt = r.steady + min(t.now-clock, headroomMillisMax*1000)
 	t.advance(0, r)
 }
 
 // Resume is Begin from a timestamp that has been issued. Continuing there expires no key early, so it needs no wait.
 func (t *Time) Resume(last txn.Timestamp, r Reading) {
 	t.Begin(last, r)
-	t.markReachedAt = r.Steady
+	t.markReachedAt = r.steady
 }
 
 // MicrosToMark returns the microseconds until the clock reaches the inherited high-water mark. Until then the primary must
 // neither issue a timestamp, which would expire keys early, nor raise the mark, which would lengthen its successor's
 // wait. The wait is capped at the largest headroom: a mark further ahead comes from a wrong clock.
-func (t *Time) MicrosToMark(r Reading) int64 { return max(t.markReachedAt-r.Steady, 0) }
+func (t *Time) MicrosToMark(r Reading) int64 { return max(t.markReachedAt-r.steady, 0) }
 
 // Millis returns the time in milliseconds since the Unix epoch.
 func (t *Time) Millis(r Reading) uint64 {
-	if elapsed := r.Steady - t.steady; elapsed >= stepMicrosMin {
-		t.steady = r.Steady
+	if elapsed := r.steady - t.steady; elapsed >= stepMicrosMin {
+		t.steady = r.steady
 		t.advance(elapsed, r)
 	}
 	return uint64(t.now) / 1000

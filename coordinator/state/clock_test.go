@@ -53,7 +53,7 @@ func (m *machines) reading() Reading {
 // elect makes a replica primary.
 func (m *machines) elect(leader int) {
 	m.leader, m.oracle = leader, NewOracle()
-	m.oracle.Lead(m.state.Mark())
+	m.oracle.lead(m.state.Mark())
 	m.time.Begin(m.state.Mark(), m.reading())
 }
 
@@ -188,6 +188,6 @@ func TestRead(t *testing.T) {
 		{100, []int64{1, 2, 3}, 1, 2, 3}, // former members still report their clocks
 	} {
 		r := Read(7, c.own, c.others, c.members)
-		require.Equal(t, Reading{Steady: 7, Own: c.own, Earliest: c.earliest, Latest: c.latest}, r, "%+v", c)
+		require.Equal(t, Reading{steady: 7, Own: c.own, Earliest: c.earliest, Latest: c.latest}, r, "%+v", c)
 	}
 }

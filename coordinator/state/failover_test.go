@@ -41,7 +41,7 @@ func (f *failovers) change(t *rapid.T) {
 		f.replicas[f.deposed].StepDown()
 		f.deposed = -1
 	}
-	f.replicas[f.leader].Lead(f.state.Mark())
+	f.replicas[f.leader].lead(f.state.Mark())
 }
 
 // apply applies the oldest operation on all replicas.
@@ -92,7 +92,7 @@ func TestTimestampsOverFailovers(t *testing.T) {
 			f.replicas[i] = NewOracle()
 			f.clocks[i] = rapid.Uint64Range(0, 20_000).Draw(t, "clock")
 		}
-		f.replicas[f.leader].Lead(f.state.Mark())
+		f.replicas[f.leader].lead(f.state.Mark())
 		for range rapid.IntRange(1, 200).Draw(t, "steps") {
 			switch rapid.IntRange(0, 9).Draw(t, "what") {
 			case 0:

@@ -11,8 +11,8 @@ import (
 
 // The limits of a layout. They keep a map within one message, and a group within the limits of replication.
 const (
-	MembersMax      = 63
-	AddressBytesMax = 255
+	membersMax      = 63
+	addressBytesMax = 255
 )
 
 // Technique is the way in which keys are assigned to shards.
@@ -133,8 +133,8 @@ func (m *Map) withGroup(group Group) *Map {
 
 // Validate returns an error for the first problem of the group, or nil. Every error is an ErrLayout.
 func (g *Group) Validate() error {
-	if len(g.Members) == 0 || len(g.Members) > MembersMax {
-		return malformed("group %d has %d members instead of 1 to %d", g.ID, len(g.Members), MembersMax)
+	if len(g.Members) == 0 || len(g.Members) > membersMax {
+		return malformed("group %d has %d members instead of 1 to %d", g.ID, len(g.Members), membersMax)
 	}
 	last, serving := uint32(0), false
 	for _, member := range g.Members {
@@ -143,7 +143,7 @@ func (g *Group) Validate() error {
 			return malformed("the members of group %d are not ascending from 1: %d after %d", g.ID, member.Replica, last)
 		}
 		last = member.Replica
-		if member.Address == "" || len(member.Address) > AddressBytesMax {
+		if member.Address == "" || len(member.Address) > addressBytesMax {
 			return malformed("replica %d of group %d has an address of %d bytes", member.Replica, g.ID, len(member.Address))
 		}
 	}

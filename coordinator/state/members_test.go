@@ -27,7 +27,7 @@ func TestChangeGroup(t *testing.T) {
 		"a member without address":      {nil, Group{ID: 1, Epoch: 1, Members: []Member{{Replica: 4}}}, nil},
 		"members that do not ascend":    {nil, epoch(1, 1, 5, 4), nil},
 		"witnesses alone":               {nil, Group{ID: 1, Epoch: 1, Members: []Member{{Replica: 4, Address: "d:1", Witness: true}}}, nil},
-		"more members than the limit":   {nil, Group{ID: 1, Epoch: 1, Members: make([]Member, MembersMax+1)}, nil},
+		"more members than the limit":   {nil, Group{ID: 1, Epoch: 1, Members: make([]Member, membersMax+1)}, nil},
 		"an epoch beside another group": {[]Group{epoch(2, 5, 4)}, epoch(1, 1, 4), func(m *Map) { m.Shards[0] = epoch(1, 1, 4) }},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -107,9 +107,9 @@ func TestCheckOfAReport(t *testing.T) {
 		"of a later epoch":                 {of(2, 4, "d:1"), &later, true, nil},
 		"of a later epoch, and no members": {of(2, 4, "d:1"), nil, false, ErrEpoch},
 		"of an earlier epoch":              {of(0, 1, "a:1"), nil, false, ErrEpoch},
-		"a former member":                  {of(2, 1, "a:1"), &later, false, ErrNotMember},
-		"at another address":               {of(2, 4, "e:1"), &later, false, ErrNotMember},
-		"a witness":                        {of(2, 4, "d:1"), &witnessed, false, ErrNotMember},
+		"a former member":                  {of(2, 1, "a:1"), &later, false, errNotMember},
+		"at another address":               {of(2, 4, "e:1"), &later, false, errNotMember},
+		"a witness":                        {of(2, 4, "d:1"), &witnessed, false, errNotMember},
 		"of another epoch than its group":  {of(3, 4, "d:1"), &later, false, ErrLayout},
 		"of another group":                 {of(2, 4, "d:1"), &Group{ID: 2, Epoch: 2, Members: later.Members}, false, ErrLayout},
 		"malformed":                        {of(2, 4, "d:1"), &Group{ID: 1, Epoch: 2}, false, ErrLayout},

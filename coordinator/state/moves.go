@@ -239,24 +239,6 @@ func (s *State) hasShard(id uint32) bool {
 	return id != 0 && (s.current.Group(id) != nil || added && !group.Removed)
 }
 
-// IsAbandoned reports whether the operator has given up a shard that can never respond again: it has no slots, is being
-// removed, and has no majority outside of removed nodes.
-//
-// Deprecated: The coordinator asks its planner, which also knows of dead nodes and failed replicas.
-func (s *State) IsAbandoned(shard uint32) bool {
-	group, left := s.current.Group(shard), 0
-	if group == nil || !slices.Contains(s.Moves().Removing, shard) || slices.Contains(s.current.Slots[:], shard) {
-		return false
-	}
-	for _, member := range group.Members {
-		assignment, _ := s.Roster().Assignment(shard, member.Replica)
-		if node, _ := s.Roster().Node(assignment.Node); !node.Removed {
-			left++
-		}
-	}
-	return left <= len(group.Members)/2
-}
-
 // PlannedShards returns the shards that were added and are not in the map yet, ascending.
 func (s *State) PlannedShards() (ids []uint32) {
 	for _, group := range s.Roster().Groups {

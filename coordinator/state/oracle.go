@@ -10,14 +10,14 @@ import (
 
 // Errors of Oracle.Allocate. In all cases no timestamp was issued.
 var (
-	// ErrNotLeading means that the replica is not the primary.
-	ErrNotLeading = errors.New("coordinator/state: not leading")
+	// errNotLeading means that the replica is not the primary.
+	errNotLeading = errors.New("coordinator/state: not leading")
 	// ErrMark means that the high-water mark must be raised before the caller retries.
 	ErrMark = errors.New("coordinator/state: the high-water mark is too low")
-	// ErrExhausted means that there are no larger timestamps.
-	ErrExhausted = errors.New("coordinator/state: timestamps are exhausted")
-	// ErrCount means that the number of timestamps is zero or too large.
-	ErrCount = errors.New("coordinator/state: a request is for 1 to 65536 timestamps")
+	// errExhausted means that there are no larger timestamps.
+	errExhausted = errors.New("coordinator/state: timestamps are exhausted")
+	// errCount means that the number of timestamps is zero or too large.
+	errCount = errors.New("coordinator/state: a request is for 1 to 65536 timestamps")
 )
 
 // The headroom is how far the high-water mark is set ahead of the clock. The mark is raised again when half of it is
@@ -53,9 +53,9 @@ type Oracle struct {
 // NewOracle returns an oracle that issues nothing until Lead.
 func NewOracle() *Oracle { return &Oracle{} }
 
-// Lead starts a term. mark is the replicated high-water mark after all inherited operations are applied: earlier
+// lead starts a term. mark is the replicated high-water mark after all inherited operations are applied: earlier
 // primaries may have issued every timestamp up to it, and none above it.
-func (o *Oracle) Lead(mark txn.Timestamp) {
+func (o *Oracle) lead(mark txn.Timestamp) {
 	o.leading, o.mark, o.applied, o.handoverUntil = true, mark, mark, 0
 	o.last = max(o.last, mark) // rule: AboveInherited
 }
@@ -74,7 +74,7 @@ func (o *Oracle) Resume(mark txn.Timestamp, left Unissued) (last txn.Timestamp) 
 	if left.Mark != mark { // rule: UnissuedAtMark
 		last = mark
 	}
-	o.Lead(last)
+	o.lead(last)
 	o.applied = mark
 	return last
 }
@@ -122,10 +122,10 @@ func (o *Oracle) millisToMark(nowMillis uint64) uint64 {
 // ahead of the clock.
 func (o *Oracle) Allocate(nowMillis uint64, count uint32) (first txn.Timestamp, err error) {
 	if !o.leading { // rule: OwnTerm
-		return 0, ErrNotLeading
+		return 0, errNotLeading
 	}
 	if count == 0 || count > txn.TimestampsMax { // rule: Count
-		return 0, ErrCount
+		return 0, errCount
 	}
 	first = timestampAt(nowMillis)
 	if first <= o.last { // rule: Increasing
@@ -133,7 +133,7 @@ func (o *Oracle) Allocate(nowMillis uint64, count uint32) (first txn.Timestamp, 
 	}
 	last := first + txn.Timestamp(count) - 1
 	if first == 0 || last < first { // rule: Range
-		return 0, ErrExhausted
+		return 0, errExhausted
 	}
 	if last > o.mark { // rule: BelowMark
 		return 0, ErrMark

@@ -7,8 +7,8 @@ import (
 
 // Errors for a report that is rejected.
 var (
-	// ErrNotMember means that the reporter's number and address match no member of the group that can be primary.
-	ErrNotMember = errors.New("coordinator/state: not a member of that group")
+	// errNotMember means that the reporter's number and address match no member of the group that can be primary.
+	errNotMember = errors.New("coordinator/state: not a member of that group")
 	// ErrEpoch means that the reporter's epoch differs from the map's.
 	ErrEpoch = errors.New("coordinator/state: not the group's current epoch")
 )
@@ -40,16 +40,16 @@ type Primaries struct {
 func NewPrimaries() Primaries { return Primaries{} }
 
 // Check validates a primary's report about itself and, unless members is nil, about its group's members. If the map
-// must change before Report can accept the report, Check returns that change. Errors are ErrNotMember, ErrEpoch and
+// must change before Report can accept the report, Check returns that change. Errors are errNotMember, ErrEpoch and
 // ErrLayout.
 func (p *Primaries) Check(current *Map, primary Primary, members *Group) (*ChangeGroup, error) {
 	if current == nil {
-		return nil, ErrNotMember
+		return nil, errNotMember
 	}
 	known := current.Group(primary.Group)
 	switch {
 	case known == nil:
-		return nil, ErrNotMember
+		return nil, errNotMember
 	case primary.Epoch < known.Epoch:
 		return nil, ErrEpoch
 	case primary.Epoch == known.Epoch:
@@ -74,7 +74,7 @@ func (p *Primaries) Check(current *Map, primary Primary, members *Group) (*Chang
 func (p *Primaries) checkReporter(group *Group, primary Primary) error {
 	member, found := group.Member(primary.Replica)
 	if !found || member.Address != primary.Address || member.Witness { // rule: ReporterIsMember
-		return ErrNotMember
+		return errNotMember
 	}
 	return nil
 }

@@ -57,10 +57,10 @@ func TestPrimariesAcceptOnlyMembers(t *testing.T) {
 		"a witness":       {Group: 1, Replica: 4, Address: "d:1"},
 	} {
 		_, err := p.Report(layout(), outsider)
-		require.ErrorIs(t, err, ErrNotMember, name)
+		require.ErrorIs(t, err, errNotMember, name)
 	}
 	_, err := p.Report(nil, Primary{Group: 1, Replica: 1, Address: "a:1"})
-	require.ErrorIs(t, err, ErrNotMember)
+	require.ErrorIs(t, err, errNotMember)
 	require.Empty(t, p.All())
 	for _, group := range []uint32{2, 0, 1} {
 		_, err := p.Report(layout(), Primary{Group: group, Replica: 1, Address: "a:1"})

@@ -22,7 +22,7 @@ func TestTimestampsRiseOverResumedRuns(t *testing.T) {
 			p := &primary{state: s, oracle: NewOracle()}
 			record := records[max(len(records)-1-random.IntN(3), 0)]
 			if random.IntN(5) == 0 {
-				p.oracle.Lead(s.Mark())
+				p.oracle.lead(s.Mark())
 			} else if p.oracle.Resume(s.Mark(), record) < s.Mark() {
 				resumed++
 			}

@@ -34,7 +34,7 @@ func (p *primary) commonOf(omitted omit.Set, sequence uint64, earlier txn.Timest
 
 func newPrimary(omitted omit.Set, state *State) *primary {
 	p := &primary{state: state, oracle: omit.In(omitted, NewOracle()), inherited: state.Mark()}
-	p.oracle.Lead(state.Mark())
+	p.oracle.lead(state.Mark())
 	return p
 }
 
@@ -167,7 +167,7 @@ var scenarios = map[omit.Rule]func(omit.Set) error{
 		p := newPrimary(omitted, omit.In(omitted, New()))
 		p.raise(1000)
 		p.oracle.StepDown()
-		if _, err := p.oracle.Allocate(1000, 1); !errors.Is(err, ErrNotLeading) {
+		if _, err := p.oracle.Allocate(1000, 1); !errors.Is(err, errNotLeading) {
 			return errors.Join(errors.New("a replica that is not the primary issued a timestamp"), err)
 		}
 		return nil
@@ -176,7 +176,7 @@ var scenarios = map[omit.Rule]func(omit.Set) error{
 		p := newPrimary(omitted, omit.In(omitted, New()))
 		p.raise(1000)
 		for _, count := range []uint32{0, txn.TimestampsMax + 1, math.MaxUint32} {
-			if _, err := p.oracle.Allocate(1000, count); !errors.Is(err, ErrCount) {
+			if _, err := p.oracle.Allocate(1000, count); !errors.Is(err, errCount) {
 				return errors.Join(fmt.Errorf("a request for %d timestamps was not rejected as invalid", count), err)
 			}
 		}
@@ -197,7 +197,7 @@ var scenarios = map[omit.Rule]func(omit.Set) error{
 		if _, err := p.next(1000, 5); err != nil {
 			return fmt.Errorf("the last five: %w", err)
 		}
-		if first, err := p.next(1000, 1); !errors.Is(err, ErrExhausted) {
+		if first, err := p.next(1000, 1); !errors.Is(err, errExhausted) {
 			return errors.Join(fmt.Errorf("timestamps start again from %d", first), err)
 		}
 		return nil
@@ -222,7 +222,7 @@ var scenarios = map[omit.Rule]func(omit.Set) error{
 		p, s := omit.In(omitted, NewPrimaries()), changed(omitted)
 		named := epoch(1, 1, 2, 3)
 		change, err := p.Check(s.Map(), Primary{Group: 1, Epoch: 1, View: 7, Replica: 9, Address: "nine:1"}, &named)
-		if !errors.Is(err, ErrNotMember) || change != nil {
+		if !errors.Is(err, errNotMember) || change != nil {
 			return errors.Join(errors.New("a non-member changed the members of a group"), err)
 		}
 		return nil

@@ -47,7 +47,7 @@ func TestMalformedLayouts(t *testing.T) {
 		"a shard twice":          func(m *Map) { m.Shards[1].ID = 1 },
 		"descending shards":      func(m *Map) { m.Shards[0].ID = 3 },
 		"a shard without member": func(m *Map) { m.Shards[0].Members = nil },
-		"too many members":       func(m *Map) { m.Shards[0].Members = make([]Member, MembersMax+1) },
+		"too many members":       func(m *Map) { m.Shards[0].Members = make([]Member, membersMax+1) },
 		"replica 0":              func(m *Map) { m.Shards[0].Members = []Member{{Replica: 0, Address: "a:1"}} },
 		"descending members": func(m *Map) {
 			m.Shards[0].Members = []Member{{Replica: 2, Address: "a:1"}, {Replica: 1, Address: "b:1"}}

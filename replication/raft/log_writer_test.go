@@ -112,7 +112,7 @@ func (l *stallableLeader) waitsForDisk(change func()) bool {
 	defer l.logs.stall()()
 	before := l.raft.CommitIndex()
 	change()
-	time.Sleep(3 * CommitIntervalDefault)
+	time.Sleep(3 * commitIntervalDefault)
 	return l.raft.CommitIndex() == before && l.peers.commit.Load() <= before && len(l.applied.all())+len(l.results) == 0
 }
 

@@ -17,22 +17,22 @@ import (
 // Defaults for fields of Options that are 0.
 const (
 	ViewChangeTimeoutDefault  = 300 * time.Millisecond
-	CommitIntervalDefault     = 50 * time.Millisecond
-	RequestTimeoutDefault     = time.Second
-	FetchTimeoutDefault       = 5 * time.Second
-	CheckpointEveryDefault    = 1 << 16
-	CheckpointBytesDefault    = 64 << 20
-	OperationBytesMaxDefault  = 20 << 20
-	QueueMaxDefault           = 1 << 16
-	QueueBytesMaxDefault      = 64 << 20
-	ReadsMaxDefault           = 1 << 16
-	MessagesMaxDefault        = 1 << 10
-	MessagesBytesMaxDefault   = 64 << 20
-	BatchEntriesMaxDefault    = 512
-	BatchBytesMaxDefault      = 1 << 20
-	InFlightMaxDefault        = 4
-	EntryCacheBytesMaxDefault = 16 << 20
-	RetainedBytesMaxDefault   = 1 << 30
+	commitIntervalDefault     = 50 * time.Millisecond
+	requestTimeoutDefault     = time.Second
+	fetchTimeoutDefault       = 5 * time.Second
+	checkpointEveryDefault    = 1 << 16
+	checkpointBytesDefault    = 64 << 20
+	operationBytesMaxDefault  = 20 << 20
+	queueMaxDefault           = 1 << 16
+	queueBytesMaxDefault      = 64 << 20
+	readsMaxDefault           = 1 << 16
+	messagesMaxDefault        = 1 << 10
+	messagesBytesMaxDefault   = 64 << 20
+	batchEntriesMaxDefault    = 512
+	batchBytesMaxDefault      = 1 << 20
+	inFlightMaxDefault        = 4
+	entryCacheBytesMaxDefault = 16 << 20
+	retainedBytesMaxDefault   = 1 << 30
 )
 
 const (
@@ -95,16 +95,16 @@ type Options struct {
 	// replica that ran with leases must stay down for its previous ViewChangeTimeout before it starts with a shorter
 	// one, or with a release that has no leases.
 	Leases bool
-	// CommitInterval is how soon an idle leader sends its commit index to the followers.
+	// CommitInterval is how soon an idle leader sends its commit index to the followers. The default is 50 ms.
 	CommitInterval time.Duration
 	// RequestTimeout is how long a call to another replica may take. Entries may take longer on a slow link: after
-	// this time, the leader checks whether they were lost.
+	// this time, the leader checks whether they were lost. The default is 1 s.
 	RequestTimeout time.Duration
-	// FetchTimeout is how long the fetch of a snapshot may make no progress.
+	// FetchTimeout is how long the fetch of a snapshot may make no progress. The default is 5 s.
 	FetchTimeout time.Duration
 
 	// A snapshot is written after CheckpointEvery operations or CheckpointBytes bytes of operations, whichever comes
-	// first. The log is kept back to the snapshot before the newest.
+	// first. The log is kept back to the snapshot before the newest. The defaults are 65,536 and 64 MiB.
 	CheckpointEvery uint64
 	CheckpointBytes int
 	// CheckpointEveryMax replaces CheckpointEvery while the operations since the last snapshot are smaller than that
@@ -114,24 +114,27 @@ type Options struct {
 	// RetainedBytesMax bounds the extra log that a leader retains, on disk or in memory, so that a follower that
 	// restores a snapshot does not need another snapshot afterwards. If the group writes more than this during a
 	// restore, the follower never catches up under that load. The counter log_retained_bytes in Status has the current
-	// amount.
+	// amount. The default is 1 GiB.
 	RetainedBytesMax int
 
 	// OperationBytesMax is the largest operation; larger ones are refused with replication.ErrTooLarge.
+	// The default is 20 MiB.
 	OperationBytesMax int
 	// QueueMax and QueueBytesMax bound the pending operations; more are rejected with replication.ErrOverloaded.
-	// QueueBytesMax is at least OperationBytesMax.
+	// QueueBytesMax is at least OperationBytesMax. The defaults are 65,536 and 64 MiB.
 	QueueMax, QueueBytesMax int
-	// ReadsMax bounds the waiting read barriers.
+	// ReadsMax bounds the waiting read barriers. The default is 65,536.
 	ReadsMax int
 	// MessagesMax and MessagesBytesMax bound the queue of incoming messages; more are dropped.
+	// The defaults are 1,024 and 64 MiB.
 	MessagesMax, MessagesBytesMax int
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message, except that a single entry may be larger.
 	// InFlightMax, at least 2, bounds the AppendEntries requests in flight to one follower. BatchEntriesMax is at most
 	// 1,024. A leader writes up to BatchEntriesMax + 1 operations to its log at once; only QueueBytesMax bounds their
-	// size.
+	// size. The defaults are 512, 1 MiB and 4.
 	BatchEntriesMax, BatchBytesMax, InFlightMax int
 	// EntryCacheBytesMax bounds the newest entries that are also kept in memory, for sending and applying them.
+	// The default is 16 MiB.
 	EntryCacheBytesMax int
 }
 
@@ -187,22 +190,22 @@ func (o Options) self() peer { return peer{o.Self, o.Incarnation} }
 
 func (o Options) withDefaults() Options {
 	o.ViewChangeTimeout = cmp.Or(o.ViewChangeTimeout, ViewChangeTimeoutDefault)
-	o.CommitInterval = cmp.Or(o.CommitInterval, CommitIntervalDefault)
-	o.RequestTimeout = cmp.Or(o.RequestTimeout, RequestTimeoutDefault)
-	o.FetchTimeout = cmp.Or(o.FetchTimeout, FetchTimeoutDefault)
-	o.CheckpointEvery = cmp.Or(o.CheckpointEvery, CheckpointEveryDefault)
-	o.CheckpointBytes = cmp.Or(o.CheckpointBytes, CheckpointBytesDefault)
-	o.RetainedBytesMax = cmp.Or(o.RetainedBytesMax, RetainedBytesMaxDefault)
-	o.OperationBytesMax = cmp.Or(o.OperationBytesMax, OperationBytesMaxDefault)
-	o.QueueMax = cmp.Or(o.QueueMax, QueueMaxDefault)
-	o.QueueBytesMax = cmp.Or(o.QueueBytesMax, max(QueueBytesMaxDefault, o.OperationBytesMax))
-	o.ReadsMax = cmp.Or(o.ReadsMax, ReadsMaxDefault)
-	o.MessagesMax = cmp.Or(o.MessagesMax, MessagesMaxDefault)
-	o.MessagesBytesMax = cmp.Or(o.MessagesBytesMax, MessagesBytesMaxDefault)
-	o.BatchEntriesMax = cmp.Or(o.BatchEntriesMax, BatchEntriesMaxDefault)
-	o.BatchBytesMax = cmp.Or(o.BatchBytesMax, BatchBytesMaxDefault)
-	o.InFlightMax = cmp.Or(o.InFlightMax, InFlightMaxDefault)
-	o.EntryCacheBytesMax = cmp.Or(o.EntryCacheBytesMax, EntryCacheBytesMaxDefault)
+	o.CommitInterval = cmp.Or(o.CommitInterval, commitIntervalDefault)
+	o.RequestTimeout = cmp.Or(o.RequestTimeout, requestTimeoutDefault)
+	o.FetchTimeout = cmp.Or(o.FetchTimeout, fetchTimeoutDefault)
+	o.CheckpointEvery = cmp.Or(o.CheckpointEvery, checkpointEveryDefault)
+	o.CheckpointBytes = cmp.Or(o.CheckpointBytes, checkpointBytesDefault)
+	o.RetainedBytesMax = cmp.Or(o.RetainedBytesMax, retainedBytesMaxDefault)
+	o.OperationBytesMax = cmp.Or(o.OperationBytesMax, operationBytesMaxDefault)
+	o.QueueMax = cmp.Or(o.QueueMax, queueMaxDefault)
+	o.QueueBytesMax = cmp.Or(o.QueueBytesMax, max(queueBytesMaxDefault, o.OperationBytesMax))
+	o.ReadsMax = cmp.Or(o.ReadsMax, readsMaxDefault)
+	o.MessagesMax = cmp.Or(o.MessagesMax, messagesMaxDefault)
+	o.MessagesBytesMax = cmp.Or(o.MessagesBytesMax, messagesBytesMaxDefault)
+	o.BatchEntriesMax = cmp.Or(o.BatchEntriesMax, batchEntriesMaxDefault)
+	o.BatchBytesMax = cmp.Or(o.BatchBytesMax, batchBytesMaxDefault)
+	o.InFlightMax = cmp.Or(o.InFlightMax, inFlightMaxDefault)
+	o.EntryCacheBytesMax = cmp.Or(o.EntryCacheBytesMax, entryCacheBytesMaxDefault)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

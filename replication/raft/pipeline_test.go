@@ -45,13 +45,13 @@ func TestPipelineDoesNotBlockAfterRejection(t *testing.T) {
 func TestLargeBatchDoesNotWaitForCommitInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newStallableLeader(t, 3, "")
-		start, operation := time.Now(), make([]byte, BatchBytesMaxDefault/2)
+		start, operation := time.Now(), make([]byte, batchBytesMaxDefault/2)
 		for range 8 {
 			l.Submit(l.view, operation, func(result replication.Result) { l.results <- result })
 		}
 		for range 8 {
 			require.NoError(t, (<-l.results).Err)
 		}
-		require.Less(t, time.Since(start), CommitIntervalDefault)
+		require.Less(t, time.Since(start), commitIntervalDefault)
 	})
 }

@@ -38,13 +38,13 @@ func TestASnapshotFetchIsThrottled(t *testing.T) {
 	for write, pause := range map[time.Duration]time.Duration{
 		0:                     0,
 		10 * time.Millisecond: 40 * time.Millisecond,
-		time.Second:           FetchTimeoutDefault / pausesPerTimeout,
+		time.Second:           fetchTimeoutDefault / pausesPerTimeout,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			rpcs := &rpc{ctx: t.Context(), counters: &counters{}}
 			snapshot := &offer{data: bytes.NewReader(make([]byte, chunks))}
 			reader := &offerReader{rpc: rpcs, offer: snapshot, buffer: make([]byte, 1)}
-			rpcs.options = Options{FetchTimeout: FetchTimeoutDefault, Transport: offeringTransport{chunks: reader}}
+			rpcs.options = Options{FetchTimeout: fetchTimeoutDefault, Transport: offeringTransport{chunks: reader}}
 			fetch, err := rpcs.fetch(1, &pb.RaftMessage{})
 			require.NoError(t, err)
 			defer fetch.close()

@@ -48,9 +48,9 @@ func (o Options) table() table.Options {
 
 // Defaults for fields of ClientOptions that are 0.
 const (
-	InFlightDefault   = 32
-	BackoffMinDefault = 5 * time.Millisecond
-	BackoffMaxDefault = 500 * time.Millisecond
+	inFlightDefault   = 32
+	backoffMinDefault = 5 * time.Millisecond
+	backoffMaxDefault = 500 * time.Millisecond
 )
 
 const backoffLimit = time.Hour
@@ -58,10 +58,10 @@ const backoffLimit = time.Hour
 // ClientOptions are the options of a Client.
 type ClientOptions struct {
 	// InFlightMax is how many requests are in flight at once, up to 1,024; more wait. The window of the group's
-	// table bounds it too.
+	// table bounds it too. The default is 32.
 	InFlightMax int
 	// The backoff after a failed attempt starts at BackoffMin and doubles up to BackoffMax, at most an hour. Jitter
-	// shortens each delay by up to half.
+	// shortens each delay by up to half. The defaults are 5 ms and 500 ms.
 	BackoffMin, BackoffMax time.Duration
 	// Rand is the source of nonces and jitter; it must be safe for concurrent use. nil: math/rand/v2.
 	Rand func() uint64
@@ -82,9 +82,9 @@ func (o ClientOptions) Validate() error {
 }
 
 func (o ClientOptions) withDefaults() ClientOptions {
-	o.InFlightMax = cmp.Or(o.InFlightMax, InFlightDefault)
-	o.BackoffMin = cmp.Or(o.BackoffMin, BackoffMinDefault)
-	o.BackoffMax = cmp.Or(o.BackoffMax, max(BackoffMaxDefault, o.BackoffMin))
+	o.InFlightMax = cmp.Or(o.InFlightMax, inFlightDefault)
+	o.BackoffMin = cmp.Or(o.BackoffMin, backoffMinDefault)
+	o.BackoffMax = cmp.Or(o.BackoffMax, max(backoffMaxDefault, o.BackoffMin))
 	if o.Rand == nil {
 		o.Rand = rand.Uint64
 	}

@@ -19,18 +19,18 @@ const Version = 2
 const (
 	// PayloadBytesMaxDefault allows an operation of 20 MiB, plus 64 KiB for the backend's encoding.
 	PayloadBytesMaxDefault = 20<<20 + 64<<10
-	QueueFramesMaxDefault  = 1 << 14
-	QueueBytesMaxDefault   = 64 << 20
-	ConnectTimeoutDefault  = 2 * time.Second
-	// HandshakeTimeoutDefault is long enough for a peer whose process is paused for a while just after it has opened
+	queueFramesMaxDefault  = 1 << 14
+	queueBytesMaxDefault   = 64 << 20
+	connectTimeoutDefault  = 2 * time.Second
+	// handshakeTimeoutDefault is long enough for a peer whose process is paused for a while just after it has opened
 	// a stream.
-	HandshakeTimeoutDefault = 10 * time.Second
-	// CheckpointTimeoutDefault gives a member time for its slowest work between two chunks.
-	CheckpointTimeoutDefault = 30 * time.Second
-	BackoffMinDefault        = 25 * time.Millisecond
-	BackoffMaxDefault        = time.Second
-	StreamsMaxDefault        = 256
-	CheckpointsMaxDefault    = 4
+	handshakeTimeoutDefault = 10 * time.Second
+	// checkpointTimeoutDefault gives a member time for its slowest work between two chunks.
+	checkpointTimeoutDefault = 30 * time.Second
+	backoffMinDefault        = 25 * time.Millisecond
+	backoffMaxDefault        = time.Second
+	streamsMaxDefault        = 256
+	checkpointsMaxDefault    = 4
 )
 
 // MessageOverhead is the maximum number of bytes that framing adds to a payload. A server with the PeerService must
@@ -81,23 +81,27 @@ type Options struct {
 	// Logger receives warnings for the operator, each at most once a minute. nil: nothing is logged.
 	Logger *slog.Logger
 	// QueueFramesMax and QueueBytesMax bound the queue for one peer address; more is dropped.
+	// The defaults are 16,384 and 64 MiB.
 	QueueFramesMax int
 	QueueBytesMax  int
 	// PayloadBytesMax is the largest payload, in bytes; both sides drop larger ones.
 	PayloadBytesMax int
 	// ConnectTimeout is how long one attempt to reach a peer may take. The lookup of its name gets 8 s more.
+	// The default is 2 s.
 	ConnectTimeout time.Duration
-	// HandshakeTimeout is how long an incoming stream may stay open without a handshake.
+	// HandshakeTimeout is how long an incoming stream may stay open without a handshake. The default is 10 s.
 	HandshakeTimeout time.Duration
 	// CheckpointTimeout is how long a member may take to receive the next chunk (256 KiB) of a checkpoint.
+	// The default is 30 s.
 	CheckpointTimeout time.Duration
 	// BackoffMin and BackoffMax bound the exponential backoff between connection attempts. Up to half of each delay is
-	// jitter.
+	// jitter. The defaults are 25 ms and 1 s.
 	BackoffMin time.Duration
 	BackoffMax time.Duration
-	// StreamsMax bounds the concurrent incoming streams of frames; more are refused.
+	// StreamsMax bounds the concurrent incoming streams of frames; more are refused. The default is 256.
 	StreamsMax int
 	// CheckpointsMax bounds the checkpoints that are being sent concurrently; more requests are refused.
+	// The default is 4.
 	CheckpointsMax int
 	// Pass injects partitions in tests: it reports whether traffic may pass from one replica of a group to another.
 	// Both sides call it concurrently, for frames and for checkpoint chunks. nil allows all traffic.
@@ -127,16 +131,16 @@ func (o Options) Validate() error {
 }
 
 func (o Options) withDefaults() Options {
-	o.QueueFramesMax = cmp.Or(o.QueueFramesMax, QueueFramesMaxDefault)
-	o.QueueBytesMax = cmp.Or(o.QueueBytesMax, QueueBytesMaxDefault)
+	o.QueueFramesMax = cmp.Or(o.QueueFramesMax, queueFramesMaxDefault)
+	o.QueueBytesMax = cmp.Or(o.QueueBytesMax, queueBytesMaxDefault)
 	o.PayloadBytesMax = cmp.Or(o.PayloadBytesMax, PayloadBytesMaxDefault)
-	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, ConnectTimeoutDefault)
-	o.HandshakeTimeout = cmp.Or(o.HandshakeTimeout, HandshakeTimeoutDefault)
-	o.CheckpointTimeout = cmp.Or(o.CheckpointTimeout, CheckpointTimeoutDefault)
-	o.BackoffMin = cmp.Or(o.BackoffMin, BackoffMinDefault)
-	o.BackoffMax = cmp.Or(o.BackoffMax, BackoffMaxDefault)
-	o.StreamsMax = cmp.Or(o.StreamsMax, StreamsMaxDefault)
-	o.CheckpointsMax = cmp.Or(o.CheckpointsMax, CheckpointsMaxDefault)
+	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, connectTimeoutDefault)
+	o.HandshakeTimeout = cmp.Or(o.HandshakeTimeout, handshakeTimeoutDefault)
+	o.CheckpointTimeout = cmp.Or(o.CheckpointTimeout, checkpointTimeoutDefault)
+	o.BackoffMin = cmp.Or(o.BackoffMin, backoffMinDefault)
+	o.BackoffMax = cmp.Or(o.BackoffMax, backoffMaxDefault)
+	o.StreamsMax = cmp.Or(o.StreamsMax, streamsMaxDefault)
+	o.CheckpointsMax = cmp.Or(o.CheckpointsMax, checkpointsMaxDefault)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -19,19 +19,19 @@ const (
 	HeartbeatIntervalDefault    = 50 * time.Millisecond
 	ViewChangeTimeoutMinDefault = 300 * time.Millisecond
 	ViewChangeTimeoutMaxDefault = 600 * time.Millisecond
-	LeaseMarginPercentDefault   = 10
-	ResendIntervalDefault       = 100 * time.Millisecond
+	leaseMarginPercentDefault   = 10
+	resendIntervalDefault       = 100 * time.Millisecond
 	FetchTimeoutDefault         = 5 * time.Second
 	HoldTimeoutDefault          = 30 * time.Second
-	FetchDutyPercentDefault     = 20
+	fetchDutyPercentDefault     = 20
 	CheckpointEveryDefault      = 1 << 16
-	CheckpointBytesDefault      = 64 << 20
-	OperationBytesMaxDefault    = 20 << 20
-	QueueMaxDefault             = 1 << 16
-	QueueBytesMaxDefault        = 64 << 20
-	ReadsMaxDefault             = 1 << 16
-	MessagesMaxDefault          = 1 << 14
-	MessagesBytesMaxDefault     = 64 << 20
+	checkpointBytesDefault      = 64 << 20
+	operationBytesMaxDefault    = 20 << 20
+	queueMaxDefault             = 1 << 16
+	queueBytesMaxDefault        = 64 << 20
+	readsMaxDefault             = 1 << 16
+	messagesMaxDefault          = 1 << 14
+	messagesBytesMaxDefault     = 64 << 20
 )
 
 // holdCheckpointsMax is the default of Options.HoldCheckpointsMax.
@@ -99,7 +99,7 @@ type Options struct {
 	// LeaseMarginPercent is the largest clock drift between replicas. The primary shortens each lease by this margin,
 	// and the ages of stale reads include it, with or without leases. The default is 10, the maximum 90.
 	LeaseMarginPercent int
-	// ResendInterval is how long to wait for a response before resending a message.
+	// ResendInterval is how long to wait for a response before resending a message. The default is 100 ms.
 	ResendInterval time.Duration
 	// FetchTimeout is how long a checkpoint fetch may stall before it is retried from where it stopped.
 	FetchTimeout time.Duration
@@ -120,7 +120,7 @@ type Options struct {
 	ServeBytesPerSecond int
 
 	// A checkpoint is written after CheckpointEvery operations or CheckpointBytes bytes of operations, whichever comes
-	// first. The log is kept back to the second newest checkpoint.
+	// first. The log is kept back to the second newest checkpoint. The default of CheckpointBytes is 64 MiB.
 	CheckpointEvery uint64
 	CheckpointBytes int
 	// CheckpointEveryMax replaces CheckpointEvery while the operations since the last checkpoint are smaller than that
@@ -129,13 +129,15 @@ type Options struct {
 	CheckpointEveryMax uint64
 
 	// OperationBytesMax is the largest operation; larger ones are refused with replication.ErrTooLarge.
+	// The default is 20 MiB.
 	OperationBytesMax int
 	// QueueMax and QueueBytesMax bound the pending operations; more are refused with replication.ErrOverloaded.
-	// QueueBytesMax is at least OperationBytesMax.
+	// QueueBytesMax is at least OperationBytesMax. The defaults are 65,536 and 64 MiB.
 	QueueMax, QueueBytesMax int
-	// ReadsMax bounds the waiting read barriers, and also the waiting stale reads.
+	// ReadsMax bounds the waiting read barriers, and also the waiting stale reads. The default is 65,536.
 	ReadsMax int
 	// MessagesMax and MessagesBytesMax bound the received messages that are not handled yet; more are dropped.
+	// The defaults are 16,384 and 64 MiB.
 	MessagesMax, MessagesBytesMax int
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message, InFlightMax the PREPAREs that a backup has
 	// not acknowledged. 0: the core's defaults.
@@ -188,20 +190,20 @@ func (o Options) withDefaults() Options {
 	o.ViewChangeTimeoutMin = cmp.Or(o.ViewChangeTimeoutMin, ViewChangeTimeoutMinDefault)
 	o.ViewChangeTimeoutMax = cmp.Or(o.ViewChangeTimeoutMax, max(ViewChangeTimeoutMaxDefault, 2*o.ViewChangeTimeoutMin))
 	o.LeaseDuration = cmp.Or(o.LeaseDuration, o.ViewChangeTimeoutMin*2/3)
-	o.LeaseMarginPercent = cmp.Or(o.LeaseMarginPercent, LeaseMarginPercentDefault)
-	o.ResendInterval = cmp.Or(o.ResendInterval, ResendIntervalDefault)
+	o.LeaseMarginPercent = cmp.Or(o.LeaseMarginPercent, leaseMarginPercentDefault)
+	o.ResendInterval = cmp.Or(o.ResendInterval, resendIntervalDefault)
 	o.FetchTimeout = cmp.Or(o.FetchTimeout, FetchTimeoutDefault)
-	o.FetchDutyPercent = cmp.Or(o.FetchDutyPercent, FetchDutyPercentDefault)
+	o.FetchDutyPercent = cmp.Or(o.FetchDutyPercent, fetchDutyPercentDefault)
 	o.HoldTimeout = cmp.Or(o.HoldTimeout, HoldTimeoutDefault)
 	o.HoldCheckpointsMax = cmp.Or(o.HoldCheckpointsMax, holdCheckpointsMax)
 	o.CheckpointEvery = cmp.Or(o.CheckpointEvery, CheckpointEveryDefault)
-	o.CheckpointBytes = cmp.Or(o.CheckpointBytes, CheckpointBytesDefault)
-	o.OperationBytesMax = cmp.Or(o.OperationBytesMax, OperationBytesMaxDefault)
-	o.QueueMax = cmp.Or(o.QueueMax, QueueMaxDefault)
-	o.QueueBytesMax = cmp.Or(o.QueueBytesMax, max(QueueBytesMaxDefault, o.OperationBytesMax))
-	o.ReadsMax = cmp.Or(o.ReadsMax, ReadsMaxDefault)
-	o.MessagesMax = cmp.Or(o.MessagesMax, MessagesMaxDefault)
-	o.MessagesBytesMax = cmp.Or(o.MessagesBytesMax, MessagesBytesMaxDefault)
+	o.CheckpointBytes = cmp.Or(o.CheckpointBytes, checkpointBytesDefault)
+	o.OperationBytesMax = cmp.Or(o.OperationBytesMax, operationBytesMaxDefault)
+	o.QueueMax = cmp.Or(o.QueueMax, queueMaxDefault)
+	o.QueueBytesMax = cmp.Or(o.QueueBytesMax, max(queueBytesMaxDefault, o.OperationBytesMax))
+	o.ReadsMax = cmp.Or(o.ReadsMax, readsMaxDefault)
+	o.MessagesMax = cmp.Or(o.MessagesMax, messagesMaxDefault)
+	o.MessagesBytesMax = cmp.Or(o.MessagesBytesMax, messagesBytesMaxDefault)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -52,7 +52,7 @@ type Machine struct {
 }
 
 // New returns the machine for one transaction. The home shard in its id must be one of the parts' shards. Parts
-// must be ascending by shard; they are kept and must not be changed. Errors are ErrOptions and ErrParts.
+// must be ascending by shard; they are kept and must not be changed. Errors are errOptions and errParts.
 func New(options Options, id txn.TxnID, parts []Part, mapVersion uint64) (*Machine, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (m *Machine) send(kind Kind, shard txn.ShardID, attempt txn.Attempt, part *
 
 // afterBackoff schedules do, with the backoff for this number of tries.
 func (m *Machine) afterBackoff(tries int, do func()) {
-	millis := delivery.BackoffMillis(tries, m.options.BackoffMillisMin, m.options.BackoffMillisMax)
+	millis := delivery.BackoffMillis(tries, m.options.backoffMillisMin, m.options.backoffMillisMax)
 	if m.timers == nil {
 		m.timers = map[uint64]func(){} // most transactions need none
 	}

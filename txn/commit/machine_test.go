@@ -277,15 +277,15 @@ func TestNewRejectsInvalidArguments(t *testing.T) {
 		parts   []Part
 		want    error
 	}{
-		{"no participants", Options{}, nil, ErrParts},
-		{"too many", Options{}, make([]Part, txn.ParticipantsMax+1), ErrParts},
-		{"no home", Options{}, []Part{{Shard: 2}}, ErrParts},
-		{"twice", Options{}, []Part{{Shard: 1}, {Shard: 1}}, ErrParts},
-		{"descending", Options{}, []Part{{Shard: 2}, {Shard: 1}}, ErrParts},
-		{"attempts", Options{AttemptsMax: -1}, []Part{{Shard: 1}}, ErrOptions},
-		{"copies", Options{CopiesMax: 9}, []Part{{Shard: 1}}, ErrOptions},
-		{"tries", Options{TriesMax: -1}, []Part{{Shard: 1}}, ErrOptions},
-		{"backoff", Options{BackoffMillisMin: 2000, BackoffMillisMax: 1000}, []Part{{Shard: 1}}, ErrOptions},
+		{"no participants", Options{}, nil, errParts},
+		{"too many", Options{}, make([]Part, txn.ParticipantsMax+1), errParts},
+		{"no home", Options{}, []Part{{Shard: 2}}, errParts},
+		{"twice", Options{}, []Part{{Shard: 1}, {Shard: 1}}, errParts},
+		{"descending", Options{}, []Part{{Shard: 2}, {Shard: 1}}, errParts},
+		{"attempts", Options{AttemptsMax: -1}, []Part{{Shard: 1}}, errOptions},
+		{"copies", Options{CopiesMax: 9}, []Part{{Shard: 1}}, errOptions},
+		{"tries", Options{TriesMax: -1}, []Part{{Shard: 1}}, errOptions},
+		{"backoff", Options{backoffMillisMin: 2000, backoffMillisMax: 1000}, []Part{{Shard: 1}}, errOptions},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := New(test.options, id, test.parts, 1)

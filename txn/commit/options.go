@@ -11,8 +11,8 @@ import (
 // The defaults of Options.
 const (
 	DefaultAttemptsMax      = 8
-	DefaultCopiesMax        = 1
-	DefaultTriesMax         = 20
+	defaultCopiesMax        = 1
+	defaultTriesMax         = 20
 	DefaultBackoffMillisMin = 10
 	DefaultBackoffMillisMax = 1000
 )
@@ -32,27 +32,27 @@ type Options struct {
 	// TriesMax limits the tries of each CommitTxn and AbortTxn, and of each fence once the caller has its answer; the
 	// terminators finish the rest. Until then a fence is retried without limit. 0 means 20.
 	TriesMax int
-	// BackoffMillisMin and BackoffMillisMax bound the backoff before a retry, which doubles each time. 0 means 10 and
+	// backoffMillisMin and backoffMillisMax bound the backoff before a retry, which doubles each time. 0 means 10 and
 	// 1000.
-	BackoffMillisMin uint32
-	BackoffMillisMax uint32
+	backoffMillisMin uint32
+	backoffMillisMax uint32
 }
 
-// ErrOptions matches every error of Validate.
-var ErrOptions = errors.New("commit: bad options")
+// errOptions matches every error of Validate.
+var errOptions = errors.New("commit: bad options")
 
-// Validate reports the first field that is out of range, as an ErrOptions.
+// Validate reports the first field that is out of range, as an errOptions.
 func (o Options) Validate() error {
 	o = o.withDefaults()
 	switch {
 	case o.AttemptsMax < 1:
-		return fmt.Errorf("%w: AttemptsMax is %d, at least 1 is needed", ErrOptions, o.AttemptsMax)
+		return fmt.Errorf("%w: AttemptsMax is %d, at least 1 is needed", errOptions, o.AttemptsMax)
 	case o.CopiesMax < 1 || o.CopiesMax > 8:
-		return fmt.Errorf("%w: CopiesMax is %d, it must be 1 to 8", ErrOptions, o.CopiesMax)
+		return fmt.Errorf("%w: CopiesMax is %d, it must be 1 to 8", errOptions, o.CopiesMax)
 	case o.TriesMax < 1:
-		return fmt.Errorf("%w: TriesMax is %d, at least 1 is needed", ErrOptions, o.TriesMax)
-	case o.BackoffMillisMin > o.BackoffMillisMax:
-		return fmt.Errorf("%w: BackoffMillisMin %d is above BackoffMillisMax %d", ErrOptions, o.BackoffMillisMin, o.BackoffMillisMax)
+		return fmt.Errorf("%w: TriesMax is %d, at least 1 is needed", errOptions, o.TriesMax)
+	case o.backoffMillisMin > o.backoffMillisMax:
+		return fmt.Errorf("%w: BackoffMillisMin %d is above BackoffMillisMax %d", errOptions, o.backoffMillisMin, o.backoffMillisMax)
 	default:
 		return nil
 	}
@@ -61,10 +61,10 @@ func (o Options) Validate() error {
 func (o Options) withDefaults() Options {
 	o.AttemptsMax = cmp.Or(o.AttemptsMax, DefaultAttemptsMax)
 	o.AttemptSpan = cmp.Or(o.AttemptSpan, txn.AttemptSpan)
-	o.CopiesMax = cmp.Or(o.CopiesMax, DefaultCopiesMax)
-	o.TriesMax = cmp.Or(o.TriesMax, DefaultTriesMax)
-	o.BackoffMillisMin = cmp.Or(o.BackoffMillisMin, DefaultBackoffMillisMin)
-	o.BackoffMillisMax = cmp.Or(o.BackoffMillisMax, max(DefaultBackoffMillisMax, o.BackoffMillisMin))
+	o.CopiesMax = cmp.Or(o.CopiesMax, defaultCopiesMax)
+	o.TriesMax = cmp.Or(o.TriesMax, defaultTriesMax)
+	o.backoffMillisMin = cmp.Or(o.backoffMillisMin, DefaultBackoffMillisMin)
+	o.backoffMillisMax = cmp.Or(o.backoffMillisMax, max(DefaultBackoffMillisMax, o.backoffMillisMin))
 	return o
 }
 
@@ -78,24 +78,24 @@ type Part struct {
 	Conditions []txn.Condition
 }
 
-// ErrParts means that the participants are not valid for a transaction.
-var ErrParts = errors.New("commit: bad participants")
+// errParts means that the participants are not valid for a transaction.
+var errParts = errors.New("commit: bad participants")
 
 // checkParts checks that the participants ascend and include the home shard. The home shard's record determines the
 // transaction's outcome, so it takes part in every attempt even if it has nothing to read or write.
 func checkParts(home txn.ShardID, parts []Part) error {
 	if len(parts) == 0 || len(parts) > txn.ParticipantsMax {
-		return fmt.Errorf("%w: there are %d, 1 to %d are allowed", ErrParts, len(parts), txn.ParticipantsMax)
+		return fmt.Errorf("%w: there are %d, 1 to %d are allowed", errParts, len(parts), txn.ParticipantsMax)
 	}
 	homeTakesPart := false
 	for i, part := range parts {
 		if i > 0 && parts[i-1].Shard >= part.Shard {
-			return fmt.Errorf("%w: shard %d after shard %d", ErrParts, part.Shard, parts[i-1].Shard)
+			return fmt.Errorf("%w: shard %d after shard %d", errParts, part.Shard, parts[i-1].Shard)
 		}
 		homeTakesPart = homeTakesPart || part.Shard == home
 	}
 	if !homeTakesPart {
-		return fmt.Errorf("%w: the home shard %d is not among them", ErrParts, home)
+		return fmt.Errorf("%w: the home shard %d is not among them", errParts, home)
 	}
 	return nil
 }

@@ -164,10 +164,10 @@ func (s *State) applyAdvance(o Advance) {
 func (s *State) recordHorizonMax() txn.Timestamp { return s.recordHorizonMaxAt(s.threshold) }
 
 func (s *State) recordHorizonMaxAt(threshold txn.Timestamp) txn.Timestamp {
-	if s.options.AttemptSpan == AttemptSpanNone { // rule: AttemptSpan (true)
+	if s.options.attemptSpan == attemptSpanNone { // rule: AttemptSpan (true)
 		return threshold
 	}
-	return threshold - min(threshold, s.options.AttemptSpan)
+	return threshold - min(threshold, s.options.attemptSpan)
 }
 
 // verdict returns a verdict that was logged at op.

@@ -12,7 +12,7 @@ import (
 // because a write with a lower timestamp changes its result. The primary keeps them in memory, like read timestamps. A
 // new primary needs none of them, because nothing prepares below its floor.
 
-// boundsMax limits the bounded adds that a primary remembers. So does PrimaryOptions.SnapStampsMax.
+// boundsMax limits the bounded adds that a primary remembers. So does PrimaryOptions.snapStampsMax.
 const boundsMax = 1 << 14
 
 // boundsTable holds the bounds of the adds that the primary has admitted, whether or not they have committed.
@@ -67,7 +67,7 @@ func (p *Primary) rememberBounds(t *txn.Transaction) {
 			table.keys = append(table.keys, w.OID)
 		}
 	}
-	for len(table.keys) > min(boundsMax, p.options.SnapStampsMax) {
+	for len(table.keys) > min(boundsMax, p.options.snapStampsMax) {
 		oid, ts := table.evict()
 		p.keyReads.raise(oid, ts) // rule: EvictedBoundsAreRead
 	}

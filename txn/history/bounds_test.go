@@ -92,7 +92,7 @@ func lateWriteRules() []ruleTest {
 	}, {
 		rule: "history.RuleEvictedBoundsAreRead", name: "a debit below one whose bounds are evicted",
 		run: func(s *shard) string {
-			s.primary.options.SnapStampsMax = 0
+			s.primary.options.snapStampsMax = 0
 			return lateDebit(s)
 		},
 		with: late, without: oversold,
@@ -311,7 +311,7 @@ func TestBoundsHoldWhicheverTransactionsCommit(t *testing.T) {
 		s.kinds = append(slices.Repeat([]txn.WriteKind{txn.Add}, 12), others[:random.IntN(len(others)+1)]...)
 		s.offset = []int64{0, 0, 0, -5, math.MinInt64, math.MaxInt64 - 10}[random.IntN(6)]
 		if random.IntN(4) == 0 {
-			s.primary.options.SnapStampsMax = 2
+			s.primary.options.snapStampsMax = 2
 		}
 		first := txn.WriteEntry{OID: "x", Kind: txn.Put, Value: fmt.Append(nil, s.offset+5), Lasts: seed % 2 * 12}
 		s.committed = append(s.committed, s.commit(s.txn(1, s.tick()).write(first)))

@@ -13,10 +13,10 @@ import (
 )
 
 // Limits of one Object record. A key with more versions takes several consecutive records. A single version may exceed
-// ObjectRecordBytesMax.
+// objectRecordBytesMax.
 const (
-	ObjectRecordVersionsMax = 256
-	ObjectRecordBytesMax    = 1 << 20
+	objectRecordVersionsMax = 256
+	objectRecordBytesMax    = 1 << 20
 )
 
 // Record is one element of a checkpoint. A checkpoint has one Header, then Object records ascending by OID, Prepared
@@ -217,7 +217,7 @@ func (d *snapshotData) eachRecord(o keyView, buffer []Version, fn func(Record) e
 	next, size := Object{OID: o.oid, Versions: buffer}, 0
 	add := func(v *version) bool {
 		w := v.write()
-		if len(next.Versions) >= ObjectRecordVersionsMax || size+len(w.Value) > ObjectRecordBytesMax && len(next.Versions) > 0 {
+		if len(next.Versions) >= objectRecordVersionsMax || size+len(w.Value) > objectRecordBytesMax && len(next.Versions) > 0 {
 			err = fn(next)
 			next.Versions, size = next.Versions[:0], 0
 		}
@@ -276,7 +276,7 @@ func (r *recordEntry) decision(ownShard []txn.ShardID) (Decision, bool) {
 }
 
 // Restore builds a state from the records of a Snapshot. next returns them in order, and then io.EOF. Errors are
-// ErrCheckpoint, ErrOptions and those of next. Data that the records point to must not be changed later.
+// ErrCheckpoint, errOptions and those of next. Data that the records point to must not be changed later.
 func Restore(options Options, next func() (Record, error)) (*State, error) {
 	return restoreRecords(options, next, nil)
 }

@@ -310,5 +310,5 @@ func testRestoreRejectsMalformedCheckpoints(t *testing.T, format uint32) {
 	_, err := Restore(s.options, func() (Record, error) { return nil, broken })
 	require.ErrorIs(t, err, broken)
 	_, err = Restore(Options{}, recordReader(all))
-	require.ErrorIs(t, err, ErrOptions)
+	require.ErrorIs(t, err, errOptions)
 }

@@ -56,7 +56,7 @@ func newChainModel(t testing.TB, seed uint64, counts map[string]int, omitted ...
 		parts: map[txn.TxnID][]commit.Part{}, reported: map[txn.TxnID][]bool{},
 	}
 	for i, key := range []string{"x", "y"} {
-		options := omit.In(omit.Of(omitted...), Options{Shard: txn.ShardID(i + 1), SlotOf: slotOf, AttemptSpan: chainAttemptSpan})
+		options := omit.In(omit.Of(omitted...), Options{Shard: txn.ShardID(i + 1), SlotOf: slotOf, attemptSpan: chainAttemptSpan})
 		m.shards[i] = &chainShard{shard: newShardWith(t, options).inNextTerm(m.clock), key: key}
 	}
 	return m

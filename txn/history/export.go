@@ -13,8 +13,8 @@ import (
 var (
 	// ErrNotSource means that this state is not that of the move's source before or during the move.
 	ErrNotSource = errors.New("history: the shard does not have the keys of this move")
-	// ErrBehindCopy means that the replica has not resolved what the copy already contains.
-	ErrBehindCopy = errors.New("history: the replica is behind the copy")
+	// errBehindCopy means that the replica has not resolved what the copy already contains.
+	errBehindCopy = errors.New("history: the replica is behind the copy")
 )
 
 // Export is a request for the page that follows a position of a move's copy.
@@ -45,12 +45,12 @@ type exporter struct {
 // It returns ErrSnapshotTooOld if the changes since the last page are no longer retained.
 func (s *State) Export(request Export) (Import, error) {
 	// A replica that lags may not have the part yet.
-	if !s.InMove(request.Move, MoveReleased) && (!s.MayBeginMove(request.Move) || s.share != request.Share) { // rule: ExportOwnKeys
+	if !s.InMove(request.Move, MoveReleased) && (!s.mayBeginMove(request.Move) || s.share != request.Share) { // rule: ExportOwnKeys
 		return Import{}, ErrNotSource
 	}
 	from, upTo := request.From, s.Resolved() // rule: ExportResolved
 	if upTo < from.UpTo || upTo == 0 {
-		return Import{}, ErrBehindCopy
+		return Import{}, errBehindCopy
 	}
 	if request.Within == nil {
 		request.Within = []placement.KeyRange{{}}

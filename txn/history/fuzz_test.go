@@ -206,7 +206,7 @@ func (s *source) decides(state *State, t *txn.Transaction) bool {
 
 // tinyOptions returns options with limits that are reached constantly.
 func tinyOptions() Options {
-	return Options{Shard: 1, SlotOf: slotOf, ReadStampsMax: 2, DecisionsMax: 8, DecisionRunMax: 2, PreparedMax: 4, AttemptSpan: 3}
+	return Options{Shard: 1, SlotOf: slotOf, ReadStampsMax: 2, DecisionsMax: 8, DecisionRunMax: 2, PreparedMax: 4, attemptSpan: 3}
 }
 
 // runFuzzInput applies the operations encoded in the bytes to two states, restores a third from a checkpoint in the

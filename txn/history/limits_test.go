@@ -274,7 +274,7 @@ func TestMemoryIsFlatWhileKeysAreOverwritten(t *testing.T) {
 func overwriteForAWeek(t *testing.T, keep uint64) (firstDay, rest, heap int64) {
 	const step, day, begin = 20_000, 24 * 60 * 60_000, 1 << 40 // milliseconds
 	random := rand.New(rand.NewPCG(7, 7))
-	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, AttemptSpan: txn.AttemptSpan})
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, attemptSpan: txn.AttemptSpan})
 	apply := func(o Operation) txn.Verdict { return s.Apply(s.Applied()+1, o).Verdict }
 	for at, number := uint64(0), 1; at < 7*day; at, number = at+step, number+1 {
 		now := txn.TimestampAt(begin + at)
@@ -365,13 +365,13 @@ func TestOptionsAreValidated(t *testing.T) {
 		"negative history line":    {Shard: 1, SlotOf: slotOf, PreparedMax: -1},
 	} {
 		_, err := New(options)
-		require.ErrorIs(t, err, ErrOptions, name)
+		require.ErrorIs(t, err, errOptions, name)
 	}
 	s, err := New(Options{Shard: 1, SlotOf: slotOf})
 	require.NoError(t, err)
-	for _, options := range []PrimaryOptions{{InFlightMax: -1}, {SnapStampsMax: -1}, {WaitsMax: -1}} {
+	for _, options := range []PrimaryOptions{{InFlightMax: -1}, {snapStampsMax: -1}, {WaitsMax: -1}} {
 		_, err := NewPrimary(s, options)
-		require.ErrorIs(t, err, ErrOptions)
+		require.ErrorIs(t, err, errOptions)
 	}
 }
 

@@ -117,9 +117,9 @@ func (s *State) isHidden(oid string) bool {
 	return s.move.Phase != MoveSettled && !s.Owns(oid) // rule: HideUnserved
 }
 
-// MayBeginMove reports whether the shard can take part in a move that it does not know yet. Operations of earlier moves
+// mayBeginMove reports whether the shard can take part in a move that it does not know yet. Operations of earlier moves
 // may still arrive, from a replaced coordinator.
-func (s *State) MayBeginMove(number uint64) bool {
+func (s *State) mayBeginMove(number uint64) bool {
 	if number <= s.move.Number { // rule: MoveNumber
 		return false
 	}
@@ -139,7 +139,7 @@ func (s *State) MayReassign(r *Reassignment) bool {
 	case r.Final:
 		return s.InMove(r.Move, MoveReleased) || s.InMove(r.Move, MoveImporting) && s.move.Position.AllKeys
 	default:
-		return s.MayBeginMove(r.Move)
+		return s.mayBeginMove(r.Move)
 	}
 }
 
@@ -175,7 +175,7 @@ func (s *State) CopyPosition(number uint64) (CopyPosition, bool) {
 	if s.InMove(number, MoveImporting) {
 		return s.move.Position, true
 	}
-	return CopyPosition{}, s.MayBeginMove(number)
+	return CopyPosition{}, s.mayBeginMove(number)
 }
 
 func (s *State) applyImport(op txn.OpNumber, o *Import) {
@@ -296,7 +296,7 @@ func (s *State) NextDrop(number uint64, steps int) Drop {
 }
 
 func (s *State) applyDrop(op txn.OpNumber, o *Drop) {
-	if (s.move.Number != o.Move || s.move.Phase == MoveSettled) && !s.MayBeginMove(o.Move) {
+	if (s.move.Number != o.Move || s.move.Phase == MoveSettled) && !s.mayBeginMove(o.Move) {
 		return
 	}
 	if o.Phase != s.move.Phase { // rule: DropInPhase

@@ -33,7 +33,7 @@ func movable(t testing.TB, options Options, slots []uint16) *shard {
 
 func movableWith(t testing.TB, options Options, slots []uint16, plan placement.Plan) *shard {
 	t.Helper()
-	options.AttemptSpan = AttemptSpanNone
+	options.attemptSpan = attemptSpanNone
 	state, err := New(options)
 	require.NoError(t, err)
 	primary, err := NewPrimary(state, omit.In(omit.From(&options), PrimaryOptions{}))
@@ -392,7 +392,7 @@ func (m *moveModel) advanceMove() {
 		move.source.dropAll(move.number)
 		m.done++
 	default:
-		if move.target.move.Position.AllKeys && move.source.MayBeginMove(move.number) {
+		if move.target.move.Position.AllKeys && move.source.mayBeginMove(move.number) {
 			move.release(m.fresh())
 		}
 		return

@@ -110,7 +110,7 @@ func TestInFlightIsBounded(t *testing.T) {
 
 func TestPrimaryReadTimestampsAreBounded(t *testing.T) {
 	s := newShard(t)
-	primary, err := NewPrimary(s.State, PrimaryOptions{SnapStampsMax: 2})
+	primary, err := NewPrimary(s.State, PrimaryOptions{snapStampsMax: 2})
 	require.NoError(t, err)
 	s.primary = primary
 	require.True(t, primary.StartServing(1))

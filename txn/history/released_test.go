@@ -61,7 +61,7 @@ func runRandomLog(t *testing.T, format uint32, seed uint64, runRows int, states,
 	}
 	options := Options{
 		Shard: 1, SlotOf: slotOf, ReadStampsMax: 1 + random.IntN(100), DecisionsMax: 20 + random.IntN(400),
-		PreparedMax: 1 + random.IntN(30), AttemptSpan: txn.Timestamp(g.stride * random.IntN(20)), DecisionRunMax: runRows,
+		PreparedMax: 1 + random.IntN(30), attemptSpan: txn.Timestamp(g.stride * random.IntN(20)), DecisionRunMax: runRows,
 	}
 	state, err := New(options)
 	require.NoError(t, err)
@@ -78,7 +78,7 @@ func runRandomLog(t *testing.T, format uint32, seed uint64, runRows int, states,
 
 // serve continues with this state.
 func (g *logGenerator) serve(state *State) {
-	primary, err := NewPrimary(state, PrimaryOptions{SnapStampsMax: 1 + g.random.IntN(20), HeldBackBytesMax: 1 << 14})
+	primary, err := NewPrimary(state, PrimaryOptions{snapStampsMax: 1 + g.random.IntN(20), HeldBackBytesMax: 1 << 14})
 	require.NoError(g.t, err)
 	g.state, g.primary = state, primary
 	primary.StartServing(state.Term())

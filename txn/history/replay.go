@@ -33,7 +33,7 @@ const (
 	formatAtomicOps = 4
 	// formatTags allows hash tags in a Plan.
 	formatTags = 5
-	// formatManyDecisions keeps up to ManyDecisionsMaxDefault records.
+	// formatManyDecisions keeps up to manyDecisionsMaxDefault records.
 	formatManyDecisions = 5
 	// FormatFiles allows a checkpoint to be a head and immutable files, instead of one stream.
 	FormatFiles = 5
@@ -86,7 +86,7 @@ type recordLimits struct{ before, from int }
 
 func recordLimitsOf(o Options) recordLimits {
 	return recordLimits{
-		before: cmp.Or(o.DecisionsMax, DecisionsMaxDefault), from: cmp.Or(o.DecisionsMax, ManyDecisionsMaxDefault),
+		before: cmp.Or(o.DecisionsMax, decisionsMaxDefault), from: cmp.Or(o.DecisionsMax, manyDecisionsMaxDefault),
 	}
 }
 

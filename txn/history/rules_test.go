@@ -443,7 +443,7 @@ func spanRules() []ruleTest {
 	}, {
 		rule: "history.RuleAttemptSpan", name: "a later attempt of a transaction that a fence has closed",
 		run: func(s *shard) string {
-			s = newShardInWith(s.t, s.Format(), omit.In(omit.From(&s.options), Options{Shard: 1, SlotOf: slotOf, AttemptSpan: 20}))
+			s = newShardInWith(s.t, s.Format(), omit.In(omit.From(&s.options), Options{Shard: 1, SlotOf: slotOf, attemptSpan: 20}))
 			t := s.txn(1, 10).put("x", "1")
 			outcome := s.apply(Fence{Attempt: t.Attempt, EveryLater: true}).Verdict
 			s.advance(25, 0, 25)

@@ -61,8 +61,8 @@ func newShardIn(t testing.TB, format uint32, omitted ...omit.Rule) *shard {
 
 func newShardInWith(t testing.TB, format uint32, options Options) *shard {
 	t.Helper()
-	if options.AttemptSpan == 0 {
-		options.AttemptSpan = AttemptSpanNone // tests use small timestamps
+	if options.attemptSpan == 0 {
+		options.attemptSpan = attemptSpanNone // tests use small timestamps
 	}
 	state, err := New(options)
 	require.NoError(t, err)

@@ -32,7 +32,7 @@ type steadyLoad struct {
 }
 
 func newSteadyLoad(t *testing.T, format uint32, rate, clerks, keys int) *steadyLoad {
-	s := newShardInWith(t, format, Options{Shard: 1, SlotOf: slotOf, AttemptSpan: txn.AttemptSpan})
+	s := newShardInWith(t, format, Options{Shard: 1, SlotOf: slotOf, attemptSpan: txn.AttemptSpan})
 	return &steadyLoad{shard: s, rate: rate, clerks: clerks, keys: keys, random: rand.New(rand.NewPCG(1, 2))}
 }
 

@@ -51,7 +51,7 @@ type participant struct {
 }
 
 // New returns a terminator for an attempt that the shard self has prepared. Participants are those named in its
-// PrepareTxn, including self. Errors are ErrOptions and ErrParticipants.
+// PrepareTxn, including self. Errors are errOptions and errParticipants.
 func New(options Options, self txn.ShardID, attempt txn.Attempt, participants []txn.ShardID) (*Machine, error) {
 	if err := checkParticipants(self, participants); err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func New(options Options, self txn.ShardID, attempt txn.Attempt, participants []
 }
 
 // NewRedrive returns a machine for a commit whose EndTxn the shard self has not received. It delivers the commit to all
-// participants again, and then sends EndTxn. Errors are ErrOptions and ErrParticipants.
+// participants again, and then sends EndTxn. Errors are errOptions and errParticipants.
 func NewRedrive(options Options, self txn.ShardID, attempt txn.Attempt, participants []txn.ShardID) (*Machine, error) {
 	m, err := New(options, self, attempt, participants)
 	if err != nil {
@@ -77,7 +77,7 @@ func NewRedrive(options Options, self txn.ShardID, attempt txn.Attempt, particip
 }
 
 // NewOutcome returns a machine that finds out the outcome of an attempt for a clerk. If the attempt is undecided,
-// the machine decides it, so that the answer is final. The only error is ErrOptions.
+// the machine decides it, so that the answer is final. The only error is errOptions.
 func NewOutcome(options Options, attempt txn.Attempt) (*Machine, error) {
 	m, err := newMachine(options, 0, attempt)
 	if err != nil {
@@ -207,7 +207,7 @@ func (m *Machine) onFailed(send Send) {
 func (m *Machine) startBackoff(shard txn.ShardID, tries int) {
 	m.tokens++
 	m.timers[m.tokens] = shard
-	millis := delivery.BackoffMillis(tries, m.options.BackoffMillisMin, m.options.BackoffMillisMax)
+	millis := delivery.BackoffMillis(tries, m.options.backoffMillisMin, m.options.backoffMillisMax)
 	m.out = append(m.out, WantTimer{Millis: millis, Token: m.tokens})
 }
 

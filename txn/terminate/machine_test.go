@@ -180,12 +180,12 @@ func TestNewRejectsInvalidArguments(t *testing.T) {
 		participants []txn.ShardID
 		want         error
 	}{
-		{"no participants", Options{}, nil, ErrParticipants},
-		{"too many", Options{}, make([]txn.ShardID, txn.ParticipantsMax+1), ErrParticipants},
-		{"not itself", Options{}, []txn.ShardID{2}, ErrParticipants},
-		{"twice", Options{}, []txn.ShardID{1, 1}, ErrParticipants},
-		{"tries", Options{TriesMax: -1}, []txn.ShardID{1}, ErrOptions},
-		{"backoff", Options{BackoffMillisMin: 2000, BackoffMillisMax: 1000}, []txn.ShardID{1}, ErrOptions},
+		{"no participants", Options{}, nil, errParticipants},
+		{"too many", Options{}, make([]txn.ShardID, txn.ParticipantsMax+1), errParticipants},
+		{"not itself", Options{}, []txn.ShardID{2}, errParticipants},
+		{"twice", Options{}, []txn.ShardID{1, 1}, errParticipants},
+		{"tries", Options{TriesMax: -1}, []txn.ShardID{1}, errOptions},
+		{"backoff", Options{backoffMillisMin: 2000, backoffMillisMax: 1000}, []txn.ShardID{1}, errOptions},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := New(test.options, 1, asked, test.participants)
@@ -195,5 +195,5 @@ func TestNewRejectsInvalidArguments(t *testing.T) {
 		})
 	}
 	_, err := NewOutcome(Options{TriesMax: -1}, asked)
-	require.ErrorIs(t, err, ErrOptions)
+	require.ErrorIs(t, err, errOptions)
 }

@@ -67,19 +67,19 @@ type Config struct {
 	BufferBytesMax int
 	// ProposalsBytesMax bounds the payloads that are proposed but not committed. Default 64 MiB.
 	ProposalsBytesMax int
-	// RetainedBytesMax bounds the payloads in the log of a group with a witness, which keeps its log for the active
+	// retainedBytesMax bounds the payloads in the log of a group with a witness, which keeps its log for the active
 	// member with the oldest checkpoint. Above the limit, proposals are refused. Default 1 GiB.
-	RetainedBytesMax int
-	// DeferredMax and DeferredBytesMax bound the deferred Readies that are not durable yet. At either limit, the
+	retainedBytesMax int
+	// DeferredMax and deferredBytesMax bound the deferred Readies that are not durable yet. At either limit, the
 	// primary waits for its disk. Defaults 64 and 8 MiB; a negative value disables deferral.
-	DeferredMax, DeferredBytesMax int
+	DeferredMax, deferredBytesMax int
 	// ReadsMax bounds the waiting read barriers. Default 65536.
 	ReadsMax int
 	// NoteTicks is the idle time after which a new commit-number is persisted on its own. With 0 it waits for the next
 	// write.
 	NoteTicks int
 
-	// Lease times are in nanoseconds, the unit of SetTime, and have no defaults.
+	// Lease times are in nanoseconds, the unit of setTime, and have no defaults.
 	//
 	// LeaseDuration is the length of the leases that this replica requests as primary. With 0 it requests none, and
 	// every read takes a round. The primary shortens each lease by LeaseMargin, which must cover the drift between two
@@ -90,7 +90,7 @@ type Config struct {
 	Now uint64
 	// ClockMargin bounds the clock drift between replicas, for the age of stale reads. At most 900.
 	ClockMargin ClockMargin
-	// Clock identifies the clock that SetTime reports. The clock of a restarted process is unrelated to the previous
+	// Clock identifies the clock that setTime reports. The clock of a restarted process is unrelated to the previous
 	// one, so it needs a different number.
 	Clock uint64
 
@@ -117,9 +117,9 @@ func (c Config) withDefaults() Config {
 		{&c.BufferBytesMax, 8 << 20},
 		{&c.ProposalsBytesMax, 64 << 20},
 		{&c.DeferredMax, 64},
-		{&c.DeferredBytesMax, 8 << 20},
+		{&c.deferredBytesMax, 8 << 20},
 		{&c.ReadsMax, 65536},
-		{&c.RetainedBytesMax, 1 << 30},
+		{&c.retainedBytesMax, 1 << 30},
 	} {
 		if *field.value == 0 {
 			*field.value = field.fallback
@@ -163,7 +163,7 @@ func (c Config) Validate() error {
 			c.HeartbeatTicks, c.ViewChangeTicksMin, c.ViewChangeTicksMax)
 	}
 	if c.ResendTicks < 1 || c.InFlightMax < 1 || c.BatchEntriesMax < 1 || c.BatchBytesMax < 1 ||
-		c.ProposalsBytesMax < 1 || c.ReadsMax < 1 || c.RetainedBytesMax < 1 || c.BufferBytesMax < 1 {
+		c.ProposalsBytesMax < 1 || c.ReadsMax < 1 || c.retainedBytesMax < 1 || c.BufferBytesMax < 1 {
 		return fmt.Errorf("%w: ResendTicks and all limits must be at least 1", ErrConfig)
 	}
 	if c.LeaseDuration > c.LeaseLongest || c.LeaseDuration > 0 && c.LeaseMargin >= c.LeaseDuration || c.LeaseLongest > leaseMax {

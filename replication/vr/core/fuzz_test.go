@@ -83,9 +83,9 @@ func fuzzAct(b *harness, script []byte) {
 	case 8:
 		_ = b.ReadBarrier(b.Status().View, uint64(script[9]))
 	case 11:
-		b.SetTime(b.now + uint64(script[9]))
+		b.setTime(b.now + uint64(script[9]))
 		_ = b.ReadStale(b.now<<8, uint64(script[8]))
-		b.SetTime(b.now + 1) // keeps the tokens distinct
+		b.setTime(b.now + 1) // keeps the tokens distinct
 	case 9:
 		_, _ = b.Reconfigure(membersOf([][]ReplicaID{{1, 2}, {1, 3}, {2}, {1, 2, 3, 4}, {1, 3, 4}}[script[9]%5]...), false)
 	case 10:

@@ -108,13 +108,13 @@ func (l *primaryLease) valid(view ViewNumber, now uint64) bool {
 	return view > 0 && l.view == view && now < l.until
 }
 
-// SetTime reports the host's clock reading, in nanoseconds. The driver must read the clock after the arrival of the
+// setTime reports the host's clock reading, in nanoseconds. The driver must read the clock after the arrival of the
 // input that it is about to pass on: Step grants leases from that time, and ReadBarrier checks the lease at that time.
 // The clock need not agree with other replicas' clocks, but must be monotonic and keep running while the process is
 // paused.
-func (r *Replica) SetTime(now uint64) {
+func (r *Replica) setTime(now uint64) {
 	r.now = max(r.now, now) // rule: LeaseClock
 }
 
-// HoldsLease reports whether this replica may serve reads of its view alone, at the last time given to SetTime.
+// HoldsLease reports whether this replica may serve reads of its view alone, at the last time given to setTime.
 func (r *Replica) HoldsLease() bool { return r.lease.valid(r.view, r.now) }

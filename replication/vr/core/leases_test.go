@@ -24,8 +24,8 @@ func leased(t *testing.T, self ReplicaID, members int, rules ...omit.Rule) *harn
 func leasedPrimary(t *testing.T, rules ...omit.Rule) *harness {
 	t.Helper()
 	b := leased(t, 2, 3, rules...)
-	b.SetTime(4000)
-	b.SetTime(5000)
+	b.setTime(4000)
+	b.setTime(5000)
 	b.step(Message{Kind: KindStartViewChange, From: 1, View: 1})
 	b.step(Message{Kind: KindDoViewChange, From: 1, View: 1, First: 1})
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1})
@@ -37,8 +37,8 @@ func leasedPrimary(t *testing.T, rules ...omit.Rule) *harness {
 func leasedBackup(t *testing.T, rules ...omit.Rule) *harness {
 	t.Helper()
 	b := leased(t, 1, 3, rules...)
-	b.SetTime(4000)
-	b.SetTime(5000)
+	b.setTime(4000)
+	b.setTime(5000)
 	b.step(Message{Kind: KindStartView, From: 2, View: 1, First: 1})
 	require.Equal(t, StatusNormal, b.Status().Status)
 	return b
@@ -76,11 +76,11 @@ func TestLeaseIsCountedFromSending(t *testing.T) {
 		asked := b.heartbeat()
 		require.EqualValues(t, 1000, asked.Lease)
 		require.False(t, b.read(), "no backup has granted the lease")
-		b.SetTime(5300)
+		b.setTime(5300)
 		b.grantLease(asked)
-		b.SetTime(5899)
+		b.setTime(5899)
 		last = b.read()
-		b.SetTime(5900)
+		b.setTime(5900)
 		return last, b.read()
 	}
 	last, over := reads()
@@ -99,20 +99,20 @@ func TestLeaseIsRenewed(t *testing.T) {
 	b := leasedPrimary(t)
 	b.grantLease(b.heartbeat())
 	for now := uint64(5200); now < 20_000; now += 200 {
-		b.SetTime(now)
+		b.setTime(now)
 		require.True(t, b.read(), "at %d", now)
 		if asked := b.heartbeat(); now/200%3 == 0 {
 			b.grantLease(asked)
 		}
 	}
-	b.SetTime(25_000)
+	b.setTime(25_000)
 	require.False(t, b.read())
 	require.False(t, b.HoldsLease())
 	asked := b.heartbeat()
-	b.SetTime(25_200)
+	b.setTime(25_200)
 	b.grantLease(asked)
 	require.True(t, b.HoldsLease())
-	b.SetTime(25_899)
+	b.setTime(25_899)
 	require.True(t, b.read(), "a round that was open for longer than a lease does not count")
 }
 
@@ -140,7 +140,7 @@ func TestShorterGrantGivesNoLease(t *testing.T) {
 func TestLeaseNeedsAQuorum(t *testing.T) {
 	reads := func(rules ...omit.Rule) (one, two bool) {
 		b := leased(t, 2, 5, rules...)
-		b.SetTime(5000)
+		b.setTime(5000)
 		for _, kind := range []Kind{KindStartViewChange, KindDoViewChange, KindPrepareOK} {
 			for _, from := range []ReplicaID{1, 3} {
 				b.step(Message{Kind: kind, From: from, View: 1, First: 1})
@@ -166,7 +166,7 @@ func TestLeaseNeedsAQuorum(t *testing.T) {
 func TestLeaseOnlyWhenLeading(t *testing.T) {
 	reads := func(rules ...omit.Rule) bool {
 		b := leased(t, 2, 3, rules...)
-		b.SetTime(5000)
+		b.setTime(5000)
 		inherited := entries("a", 1, 1)
 		b.step(Message{Kind: KindStartViewChange, From: 1, View: 4})
 		b.step(Message{
@@ -225,10 +225,10 @@ func TestLeaseIsDropped(t *testing.T) {
 func TestClockIsReadAfterTheRequest(t *testing.T) {
 	reads := func(rules ...omit.Rule) bool {
 		b := leasedPrimary(t, rules...)
-		b.SetTime(5100)
+		b.setTime(5100)
 		b.grantLease(b.heartbeat())
 		require.True(t, b.read())
-		b.SetTime(60_000)
+		b.setTime(60_000)
 		return b.read()
 	}
 	require.False(t, reads())
@@ -238,8 +238,8 @@ func TestClockIsReadAfterTheRequest(t *testing.T) {
 
 	b := leasedPrimary(t)
 	b.grantLease(b.heartbeat())
-	b.SetTime(60_000)
-	b.SetTime(5000)
+	b.setTime(60_000)
+	b.setTime(5000)
 	require.False(t, b.read(), "a clock never goes back")
 }
 
@@ -265,13 +265,13 @@ func TestGrantDelaysViewChanges(t *testing.T) {
 			b := granted()
 			require.Empty(t, b.step(leave))
 			require.EqualValues(t, 3, b.Status().Awaited)
-			b.SetTime(5500)
+			b.setTime(5500)
 			response := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 2, Lease: 1000}), KindCommitOK)
 			require.Zero(t, response[0].Lease, "no lease is granted while a view change waits")
-			b.SetTime(5999)
+			b.setTime(5999)
 			b.ticks(1)
 			require.EqualValues(t, 1, b.Status().View)
-			b.SetTime(6000)
+			b.setTime(6000)
 			require.NotEmpty(t, ofKind(b.ticks(1), KindStartViewChange), "it joins the view change as soon as the grant expires")
 			require.EqualValues(t, 3, b.Status().View)
 			require.Zero(t, b.Status().Awaited)
@@ -299,7 +299,7 @@ func TestGrantDelaysProbes(t *testing.T) {
 	require.Empty(t, ofKind(sent, KindProbe))
 	response := ofKind(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 5}), KindProbeOK)
 	require.False(t, response[0].Agree)
-	b.SetTime(6000)
+	b.setTime(6000)
 	response = ofKind(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 6}), KindProbeOK)
 	require.True(t, response[0].Agree)
 	require.NotEmpty(t, ofKind(b.ticks(1), KindProbe))
@@ -328,10 +328,10 @@ func TestNoViewChangeForALeaseAfterAStart(t *testing.T) {
 		leave.From = 3
 		b, _ := started(backup)
 		b.step(leave)
-		b.SetTime(7999)
+		b.setTime(7999)
 		b.ticks(1)
 		require.EqualValues(t, 1, b.Status().View)
-		b.SetTime(8000)
+		b.setTime(8000)
 		b.ticks(1)
 		require.EqualValues(t, 3, b.Status().View)
 
@@ -394,7 +394,7 @@ func TestGrantsEndWithTheirEpoch(t *testing.T) {
 	b.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 3, Commit: 3})
 	require.Equal(t, m.Epoch, b.Status().Epoch)
 	require.Zero(t, b.Status().Awaited)
-	b.SetTime(9000)
+	b.setTime(9000)
 	b.ticks(1)
 	require.Equal(t, m.View, b.Status().View)
 	require.NotEmpty(t, ofKind(b.step(Message{Kind: KindStartViewChange, Epoch: 1, From: 4, View: 3}), KindStartViewChange))

@@ -11,8 +11,8 @@ import (
 // EpochNumber is the paper's epoch-number; the first epoch is 0.
 type EpochNumber uint64
 
-// AddressBytesMax bounds a member's address.
-const AddressBytesMax = 255
+// addressBytesMax bounds a member's address.
+const addressBytesMax = 255
 
 // Member is one replica of an epoch.
 type Member struct {

@@ -38,7 +38,7 @@ func (c *membershipChange) validate() error {
 	for _, member := range c.next.Members {
 		was, known := c.current.Member(member.ID)
 		switch {
-		case len(member.Address) > AddressBytesMax:
+		case len(member.Address) > addressBytesMax:
 			return fmt.Errorf("%w: an address of %d bytes", ErrMembership, len(member.Address))
 		case !utf8.ValidString(member.Address):
 			return fmt.Errorf("%w: address %q is not valid UTF-8", ErrMembership, member.Address)

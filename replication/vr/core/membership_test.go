@@ -68,7 +68,7 @@ func TestMembershipEncodingRoundTrips(t *testing.T) {
 func TestMembershipsAreBounded(t *testing.T) {
 	m := Membership{Epoch: 1, Op: 1, View: 1, LargestID: math.MaxUint32}
 	for i := range ReplicaID(MembersMax) {
-		m.Members = append(m.Members, Member{ID: math.MaxUint32 - MembersMax + i + 1, Incarnation: incarnationMax, Address: strings.Repeat("a", AddressBytesMax)})
+		m.Members = append(m.Members, Member{ID: math.MaxUint32 - MembersMax + i + 1, Incarnation: incarnationMax, Address: strings.Repeat("a", addressBytesMax)})
 		m.Previous = append(m.Previous, i+1)
 	}
 	back, err := m.Encode().Decode()

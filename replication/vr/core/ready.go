@@ -22,7 +22,7 @@ type Read struct {
 	// acknowledged before the call is in Committed of this Ready or an earlier one. Otherwise the replica has stopped
 	// leading.
 	OK bool
-	// Lease means that the read was served under a lease, at the last time given to SetTime before the call.
+	// Lease means that the read was served under a lease, at the last time given to setTime before the call.
 	Lease bool
 }
 
@@ -131,7 +131,7 @@ func (r *Ready) Empty() bool {
 
 // In is the input that has arrived since the last call of Process.
 type In struct {
-	// Now is the host's clock reading, as for SetTime. 0 keeps the previous reading.
+	// Now is the host's clock reading, as for setTime. 0 keeps the previous reading.
 	Now uint64
 	// Written is the total number of deferred Readies that have become durable.
 	Written uint64
@@ -169,7 +169,7 @@ func (r *Replica) Process(in *In, out *Ready) bool {
 	}
 	r.Durable(in.Written)
 	if in.Now > 0 {
-		r.SetTime(in.Now)
+		r.setTime(in.Now)
 	}
 	for i := range in.Messages {
 		before := r.ProtocolState()
@@ -356,7 +356,7 @@ func (r *Replica) deferrable(ready *Ready, promised bool) bool {
 	if r.primary == nil || !ready.MustSync || promised || len(ready.Entries) == 0 || ready.Truncate || ready.TruncateBelow > 0 || ready.Replace != nil {
 		return false
 	}
-	return !hasPromise(ready.Messages) && len(r.deferred) < r.config.DeferredMax && r.DeferredBytes() < r.config.DeferredBytesMax
+	return !hasPromise(ready.Messages) && len(r.deferred) < r.config.DeferredMax && r.DeferredBytes() < r.config.deferredBytesMax
 }
 
 // hasPromise reports whether one of the messages has to wait for the disk.

@@ -58,7 +58,7 @@ func TestProcessHandlesMessagesThenTickThenCalls(t *testing.T) {
 func TestDeferredWritesAreBounded(t *testing.T) {
 	for name, limit := range map[string]func(c *Config){
 		"Readies": func(c *Config) { c.DeferredMax = 2 },
-		"bytes":   func(c *Config) { c.DeferredBytesMax = 2 },
+		"bytes":   func(c *Config) { c.deferredBytesMax = 2 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := primary2(t)

@@ -50,7 +50,7 @@ type Replica struct {
 	primary    *primaryState // while this replica is primary and status is normal
 	handover   *handoverState
 
-	now       uint64 // the clock reading of the last SetTime
+	now       uint64 // the clock reading of the last setTime
 	lease     primaryLease
 	grant     leaseGrant
 	staleness stalenessTracker

@@ -329,7 +329,7 @@ func (s *scriptedGroup) time(shows string) {
 	require.NoError(s, err)
 	for _, r := range s.replicas {
 		if r.Replica != nil {
-			r.SetTime(now)
+			r.setTime(now)
 		}
 	}
 }

@@ -37,7 +37,7 @@ type StaleRead struct {
 	// OK means that every operation acknowledged more than Age before the call had been applied when this Ready was
 	// made. Otherwise the read was cancelled, and Age is the age of the state at that time.
 	OK bool
-	// Age is in the unit of SetTime, as measured by the fastest clock of the group. math.MaxUint64 means unknown.
+	// Age is in the unit of setTime, as measured by the fastest clock of the group. math.MaxUint64 means unknown.
 	Age uint64
 }
 
@@ -53,15 +53,15 @@ func (m ClockMargin) Longest(elapsed uint64) uint64 {
 	return elapsed/slow*1000 + (elapsed%slow*1000+slow-1)/slow
 }
 
-// Shortest returns the longest time on one clock that no other clock measures as more than elapsed.
-func (m ClockMargin) Shortest(elapsed uint64) uint64 {
+// shortest returns the longest time on one clock that no other clock measures as more than elapsed.
+func (m ClockMargin) shortest(elapsed uint64) uint64 {
 	slow := 1000 - uint64(m)
 	return elapsed/1000*slow + elapsed%1000*slow/1000
 }
 
 // Within reports whether a time that this replica's clock measures as elapsed is less than atMost by every clock of
 // the group.
-func (m ClockMargin) Within(elapsed, atMost uint64) bool { return elapsed < m.Shortest(atMost) }
+func (m ClockMargin) Within(elapsed, atMost uint64) bool { return elapsed < m.shortest(atMost) }
 
 // ReadStale requests a StaleRead with this token, which must be larger than all earlier tokens. The read is OK as soon
 // as this replica has applied every operation acknowledged more than atMost before the call. A backup contacts the
@@ -206,7 +206,7 @@ func (s *stalenessTracker) full(limit int) bool {
 // add completes a read if the state is fresh enough, and otherwise queues it. current means that the caller has just
 // recorded a bound for the time now, which satisfies the read once it is applied.
 func (s *stalenessTracker) add(token, atMost, now uint64, current bool) (waits bool) {
-	read := staleRead{token: token, called: now, after: now - min(now, s.margin.Shortest(atMost))} // rule: StaleMargin
+	read := staleRead{token: token, called: now, after: now - min(now, s.margin.shortest(atMost))} // rule: StaleMargin
 	if current {
 		read.after = min(read.after, ordinaryReading(now))
 	}

@@ -48,7 +48,7 @@ func TestAgeIsMeasuredFromTheClockReading(t *testing.T) {
 		answer := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 1}), KindCommitOK)[0]
 		require.EqualValues(t, 4999, answer.Stamp)
 		require.EqualValues(t, clockNumber, answer.Clock)
-		b.SetTime(5899)
+		b.setTime(5899)
 		b.step(echo(answer.Stamp, 0))
 		asOf, known := b.AsOf()
 		require.True(t, known)
@@ -80,7 +80,7 @@ func TestAgesAreThoseOfTheFastestClock(t *testing.T) {
 	}
 	for margin := ClockMargin(0); margin <= clockMarginMax; margin += 45 {
 		for _, bound := range []uint64{0, 1, 7, 999, 1000, 12_345_678, math.MaxInt64} {
-			within := margin.Shortest(bound)
+			within := margin.shortest(bound)
 			require.LessOrEqual(t, margin.Longest(within), bound)
 			require.Greater(t, margin.Longest(within+1), bound, "no more than that is left out")
 		}
@@ -90,7 +90,7 @@ func TestAgesAreThoseOfTheFastestClock(t *testing.T) {
 // A late or duplicate COMMIT does not change the age of the state.
 func TestLateAndDuplicateEchoesAreHarmless(t *testing.T) {
 	b := withClock(leasedBackup(t))
-	b.SetTime(6000)
+	b.setTime(6000)
 	for _, stamp := range []uint64{5100, 5300, 5200, 5300, 0} {
 		b.step(echo(stamp, 0))
 	}
@@ -128,7 +128,7 @@ func TestFreshnessDependsOnAppliedEntries(t *testing.T) {
 		b := withClock(leasedBackup(t, rules...))
 		log := entries("a", 1, 1)
 		b.step(suffix(KindPrepare, 2, 1, log[:1], 1))
-		b.SetTime(5100)
+		b.setTime(5100)
 		b.step(echo(5050, 2))
 		_, answer := b.readStale(1, 500)
 		before = answer != nil
@@ -147,7 +147,7 @@ func TestFreshnessDependsOnAppliedEntries(t *testing.T) {
 // Each echo takes effect when its commit-number is applied.
 func TestEchoesTakeEffectInOrder(t *testing.T) {
 	b := withClock(leasedBackup(t))
-	b.SetTime(6000)
+	b.setTime(6000)
 	log := entries("a", 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1)
 	for op := OpNumber(1); op <= 20; op++ {
 		b.step(echo(5000+uint64(op), op))
@@ -223,7 +223,7 @@ func primaryOfFive(t *testing.T, rules ...omit.Rule) *harness {
 	t.Helper()
 	b := leased(t, 2, 5, rules...)
 	b.lease.duration = 0
-	b.SetTime(5000)
+	b.setTime(5000)
 	for _, kind := range []Kind{KindStartViewChange, KindDoViewChange, KindPrepareOK} {
 		for _, from := range []ReplicaID{1, 3} {
 			b.step(Message{Kind: kind, From: from, View: 1, First: 1})
@@ -237,7 +237,7 @@ func primaryOfFive(t *testing.T, rules ...omit.Rule) *harness {
 func TestLeaseConfirmsReadings(t *testing.T) {
 	b := withClock(leasedPrimary(t))
 	asked := b.heartbeat()
-	b.SetTime(5100)
+	b.setTime(5100)
 	b.grantLease(asked)
 	require.True(t, b.HoldsLease())
 	b.step(commitOKWithReading(3, 0, 900))
@@ -249,7 +249,7 @@ func TestLeaseConfirmsReadings(t *testing.T) {
 	require.EqualValues(t, 3, sent[0].To)
 	require.EqualValues(t, 950, sent[0].Stamp)
 	require.Len(t, b.step(ask), 1, "the answer may have been lost")
-	b.SetTime(9000)
+	b.setTime(9000)
 	b.step(commitOKWithReading(3, 0, 960))
 	require.EqualValues(t, 950, b.echoFor(3), "the lease is over")
 }
@@ -284,7 +284,7 @@ func TestOnlyALeadingPrimaryConfirmsReadings(t *testing.T) {
 	confirmed := func(rules ...omit.Rule) uint64 {
 		b := leased(t, 2, 3, rules...)
 		b.lease.duration = 0
-		b.SetTime(5000)
+		b.setTime(5000)
 		inherited := entries("a", 1, 1)
 		b.step(Message{Kind: KindStartViewChange, From: 1, View: 4})
 		b.step(Message{
@@ -379,7 +379,7 @@ func TestBackupBatchesAndRetriesEchoRequests(t *testing.T) {
 	require.Nil(t, answer)
 	require.Len(t, sent, 1)
 	require.Equal(t, Message{Kind: KindCommitOK, From: 1, To: 2, View: 1, Stamp: 5000, Clock: clockNumber, Agree: true, Past: DurableState{View: 1}}, sent[0].Message)
-	b.SetTime(5001)
+	b.setTime(5001)
 	sent, answer = b.readStale(2, 0)
 	require.Nil(t, answer)
 	require.Empty(t, sent, "a request is in flight")
@@ -391,7 +391,7 @@ func TestBackupBatchesAndRetriesEchoRequests(t *testing.T) {
 	require.EqualValues(t, 5001, asks[1].Stamp)
 	require.True(t, asks[1].Agree)
 	require.Empty(t, b.ticks(b.config.withDefaults().ResendTicks-1))
-	b.SetTime(5050)
+	b.setTime(5050)
 	again := ofKind(b.ticks(1), KindCommitOK)
 	require.Len(t, again, 1)
 	require.EqualValues(t, 5050, again[0].Stamp)
@@ -413,7 +413,7 @@ func TestStaleReadIsCancelled(t *testing.T) {
 	b.CancelReadStale(3)
 	b.drain()
 	require.Equal(t, []StaleRead{{Token: 3, Age: math.MaxUint64}}, b.stale, "no echo has arrived")
-	b.SetTime(5090)
+	b.setTime(5090)
 	b.step(echo(4900, 0))
 	b.CancelReadStale(5)
 	b.drain()
@@ -441,19 +441,19 @@ func TestAPrimaryAnswersStaleReads(t *testing.T) {
 	b := withClock(leasedPrimary(t))
 	asked := b.heartbeat()
 	b.grantLease(asked)
-	b.SetTime(5100)
+	b.setTime(5100)
 	sent, answer := b.readStale(1, 0)
 	require.Empty(t, sent)
 	require.Equal(t, &StaleRead{Token: 1, OK: true}, answer)
 
-	b.SetTime(9000)
+	b.setTime(9000)
 	sent, answer = b.readStale(2, 1000)
 	require.Nil(t, answer)
 	require.Len(t, sent, 2)
-	b.SetTime(9100)
+	b.setTime(9100)
 	b.step(commitOKWithReading(1, ofKind(sent, KindCommit)[0].Round, 5))
 	require.Equal(t, &StaleRead{Token: 2, OK: true}, b.staleResult(2))
-	b.SetTime(9500)
+	b.setTime(9500)
 	_, answer = b.readStale(3, 1000)
 	require.Equal(t, &StaleRead{Token: 3, OK: true, Age: 556}, answer, "500 since the round was sent")
 }
@@ -462,7 +462,7 @@ func TestAGroupOfOneAnswersStaleReads(t *testing.T) {
 	b := newHarness(t, 1, Restored{})
 	b.config.Members = []ReplicaID{1}
 	b.restart(Restored{})
-	b.SetTime(100)
+	b.setTime(100)
 	b.drain()
 	require.True(t, b.leads)
 	_, answer := b.readStale(1, 0)
@@ -484,7 +484,7 @@ func TestARestartKnowsNoAge(t *testing.T) {
 // While the clock does not advance, a reading never satisfies a read that started after the reading was sent.
 func TestStaleReadsWithAStoppedClock(t *testing.T) {
 	b := withClock(leasedBackup(t))
-	b.SetTime(5100)
+	b.setTime(5100)
 	common := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 1}), KindCommitOK)[0]
 	sent, _ := b.readStale(1, 0)
 	own := ofKind(sent, KindCommitOK)[0]
@@ -497,7 +497,7 @@ func TestStaleReadsWithAStoppedClock(t *testing.T) {
 	require.Empty(t, sent, "there is no unused reading for another request")
 	_, answer := b.readStale(3, 0)
 	require.Nil(t, answer)
-	b.SetTime(5101)
+	b.setTime(5101)
 	asks := echoRequests(b.ticks(1))
 	require.Len(t, asks, 1)
 	b.step(echo(asks[0].Message.Stamp, 0))
@@ -520,7 +520,7 @@ func TestStaleReadsWithAStoppedClock(t *testing.T) {
 	require.Nil(t, p.staleResult(2))
 	confirm(second)
 	require.Nil(t, p.staleResult(2), "its round has no reserved reading")
-	p.SetTime(5001)
+	p.setTime(5001)
 	confirm(p.heartbeat().Round)
 	require.NotNil(t, p.staleResult(2))
 }

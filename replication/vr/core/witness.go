@@ -176,7 +176,7 @@ func (r *Replica) checkpointFor(m *Message) (CheckpointMeta, bool) {
 
 // checkRetainedBytes refuses proposals while too much of the log is retained for a stalled active member.
 func (r *Replica) checkRetainedBytes() error {
-	if !r.active.hasWitness || r.log.bytes <= r.config.RetainedBytesMax {
+	if !r.active.hasWitness || r.log.bytes <= r.config.retainedBytesMax {
 		return nil
 	}
 	behind, at := r.config.Self, r.checkpoint.Op

@@ -285,7 +285,7 @@ func chainOf(count int, view ViewNumber) (log []Entry) {
 // The log is retained for a stalled active member, and bounded by refusing proposals.
 func TestRetainedLogIsBounded(t *testing.T) {
 	b := primaryWithWitness(t)
-	b.Replica.config.RetainedBytesMax = 3
+	b.Replica.config.retainedBytesMax = 3
 	b.commitOps(4)
 	_, err := b.Propose(1, [][]byte{[]byte("a")})
 	require.ErrorIs(t, err, ErrOverloaded)
@@ -294,7 +294,7 @@ func TestRetainedLogIsBounded(t *testing.T) {
 	b.checkpoint(4)
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 4, Kept: 4})
 	b.ticks(5)
-	b.Replica.config.RetainedBytesMax = 4
+	b.Replica.config.retainedBytesMax = 4
 	b.commitOps(1)
 	b.checkpoint(5)
 	require.Equal(t, 1, b.Replica.log.bytes)

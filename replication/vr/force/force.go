@@ -22,12 +22,12 @@ type DiskState struct {
 	Whole     bool
 	HardState core.HardState
 	// Checkpoint is the newest intact checkpoint. Op is the last intact operation, in the entries or the checkpoint,
-	// and LastView its view. Hashes are those of the operations from Base to Op.
+	// and lastView its view. hashes are those of the operations from base to Op.
 	Checkpoint core.CheckpointMeta
 	Op         core.OpNumber
-	LastView   core.ViewNumber
-	Base       core.OpNumber
-	Hashes     []core.Hash
+	lastView   core.ViewNumber
+	base       core.OpNumber
+	hashes     []core.Hash
 	// Known is the last operation known to have been stored or committed.
 	Known core.OpNumber
 }
@@ -40,17 +40,17 @@ func UnreadableDisk(replica uint32, incarnation uint64) DiskState {
 // SetLog records the intact part of the log, as a starting replica would load it.
 func (s *DiskState) SetLog(checkpoint core.CheckpointMeta, entries []core.Entry) {
 	s.Checkpoint = checkpoint
-	s.Op, s.LastView, s.Base, s.Hashes = checkpoint.Op, checkpoint.View, checkpoint.Op, []core.Hash{checkpoint.Hash}
+	s.Op, s.lastView, s.base, s.hashes = checkpoint.Op, checkpoint.View, checkpoint.Op, []core.Hash{checkpoint.Hash}
 	last := len(entries) - 1
 	if last < 0 || entries[last].Op <= checkpoint.Op {
 		return
 	}
-	s.Op, s.LastView = entries[last].Op, entries[last].View
+	s.Op, s.lastView = entries[last].Op, entries[last].View
 	if entries[0].Op != checkpoint.Op+1 {
-		s.Base, s.Hashes = entries[0].Op, nil
+		s.base, s.hashes = entries[0].Op, nil
 	}
 	for i := range entries {
-		s.Hashes = append(s.Hashes, entries[i].Hash)
+		s.hashes = append(s.hashes, entries[i].Hash)
 	}
 }
 
@@ -59,18 +59,18 @@ func (s *DiskState) LogView() core.ViewNumber {
 	if s.Whole { // rule: LogView
 		return s.HardState.LastNormalView
 	}
-	return s.LastView
+	return s.lastView
 }
 
 // reaches reports whether an active replica's surviving log reaches the start of a witness's log, and matches it there.
 func (s *DiskState) reaches(witness *DiskState) bool {
-	if s.Checkpoint.Op >= witness.Base {
+	if s.Checkpoint.Op >= witness.base {
 		return true
 	}
-	if witness.Base < s.Base || witness.Base > s.Op || len(witness.Hashes) == 0 {
+	if witness.base < s.base || witness.base > s.Op || len(witness.hashes) == 0 {
 		return false
 	}
-	return s.Hashes[witness.Base-s.Base] == witness.Hashes[0]
+	return s.hashes[witness.base-s.base] == witness.hashes[0]
 }
 
 // Plan is the plan of a force.

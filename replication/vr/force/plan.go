@@ -15,7 +15,7 @@ func NewPlan(first core.Membership, found []DiskState) Plan {
 	for i := range found {
 		r := &found[i]
 		p.Standings = append(p.Standings, r.relationTo(&p.Members))
-		highest := max(r.HardState.View, r.LastView) // a fetched checkpoint may be of a later view than the promise
+		highest := max(r.HardState.View, r.lastView) // a fetched checkpoint may be of a later view than the promise
 		p.View = max(p.View, core.ViewNumber(era.ForcedView(uint64(highest))))
 		p.Known = max(p.Known, r.HardState.Commit)
 		if p.Standings[i].counts() {
@@ -144,7 +144,7 @@ func (p *Plan) logView(i int) core.ViewNumber {
 	case i == p.Discarded:
 		return 0
 	case p.Standings[i] == Behind: // rule: Behind
-		return p.disks[i].LastView
+		return p.disks[i].lastView
 	default:
 		return p.disks[i].LogView()
 	}
@@ -165,5 +165,5 @@ func (p *Plan) moveEpochStart() {
 		return
 	}
 	best := &p.disks[p.Best]
-	p.Members.Op, p.Members.Hash = p.Op, best.Hashes[p.Op-best.Base]
+	p.Members.Op, p.Members.Hash = p.Op, best.hashes[p.Op-best.base]
 }

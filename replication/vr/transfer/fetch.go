@@ -6,9 +6,9 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// AttemptsMax is the number of consecutive attempts without progress after which a fetch gives up. The received part is
+// attemptsMax is the number of consecutive attempts without progress after which a fetch gives up. The received part is
 // kept, so that the next fetch can resume it from another member.
-const AttemptsMax = 3
+const attemptsMax = 3
 
 // Fetch decides which replica to ask for a checkpoint, and for which part.
 type Fetch struct {
@@ -122,7 +122,7 @@ func (f *Fetch) Failed(gone bool, before, chunks uint64) Next {
 	default:
 		f.failures++
 	}
-	if chunks == 0 || f.failures == AttemptsMax {
+	if chunks == 0 || f.failures == attemptsMax {
 		return NextGiveUp
 	}
 	return NextRetry

@@ -8,13 +8,13 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// HeldMax is how many different checkpoints other replicas may fetch from one replica at the same time.
-const HeldMax = 2
+// heldMax is how many different checkpoints other replicas may fetch from one replica at the same time.
+const heldMax = 2
 
 // Reasons for refusing a request for a checkpoint.
 var (
-	// ErrBusy: HeldMax other checkpoints are being fetched.
-	ErrBusy = errors.New("vr: other checkpoints are being fetched here")
+	// errBusy: heldMax other checkpoints are being fetched.
+	errBusy = errors.New("vr: other checkpoints are being fetched here")
 	// ErrGone: this replica does not have the checkpoint to be resumed.
 	ErrGone = errors.New("vr: the checkpoint is no longer available")
 	// ErrTooOld: the newest checkpoint is not new enough.
@@ -70,19 +70,19 @@ func (h *HoldSet) CheckRequest(request *Request, newest *Identity) error {
 
 // Add holds a checkpoint for a reader and returns its number. again means that it was already held. At the limit, the
 // oldest checkpoint without readers is evicted, and release is its number; otherwise release is 0. The error is
-// ErrBusy.
+// errBusy.
 func (h *HoldSet) Add(identity Identity) (number, release uint64, again bool, err error) {
 	if number = h.Resume(identity); number > 0 {
 		return number, 0, true, nil
 	}
-	if len(h.held) == HeldMax {
+	if len(h.held) == heldMax {
 		if at := slices.IndexFunc(h.held, func(held hold) bool { return held.readers == 0 }); at >= 0 {
 			release = h.held[at].number
 			h.held = slices.Delete(h.held, at, at+1)
 		}
 	}
-	if h.closed || len(h.held) == HeldMax {
-		return 0, release, false, ErrBusy
+	if h.closed || len(h.held) == heldMax {
+		return 0, release, false, errBusy
 	}
 	h.last++
 	h.held = append(h.held, hold{number: h.last, identity: identity, readers: 1})

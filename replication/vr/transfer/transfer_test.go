@@ -185,7 +185,7 @@ func TestHoldSetIsBounded(t *testing.T) {
 	second, _, _, err := h.Add(identity(20))
 	require.NoError(t, err)
 	_, release, _, err := h.Add(identity(30))
-	require.ErrorIs(t, err, ErrBusy)
+	require.ErrorIs(t, err, errBusy)
 	require.Zero(t, release)
 	require.False(t, h.Leave(first), "one reader is left")
 	require.True(t, h.Leave(first))
@@ -207,7 +207,7 @@ func TestHoldSetIsBounded(t *testing.T) {
 	require.True(t, h.Holds(renewed))
 	require.Equal(t, []uint64{renewed}, h.Close())
 	_, _, _, err = h.Add(identity(40))
-	require.ErrorIs(t, err, ErrBusy)
+	require.ErrorIs(t, err, errBusy)
 }
 
 func TestCheckRequest(t *testing.T) {
