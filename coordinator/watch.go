@@ -72,8 +72,7 @@ func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStr
 }
 
 // checkPlacementSupport refuses a watcher that has not declared support for this cluster's placement technique. A clerk
-// of an older release would treat the map as corrupt and retry forever; this error stops it. A newer clerk retries and
-// declares its support, so it need not declare it to other clusters.
+// of an older release would treat the map as corrupt and retry forever; this error stops it.
 func (s *Server) checkPlacementSupport(request *pb.WatchMapRequest) error {
 	var technique state.Technique
 	s.run.Step(func() {

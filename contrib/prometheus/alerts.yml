@@ -4,8 +4,7 @@ groups:
   - name: viewline
     rules:
       # The groups that should exist, and their sizes. A replica of the coordinator that is not ready may have an
-      # outdated map. While none is ready, the map cannot change, so the last result stays. Releases up to 1.1.0 do not
-      # export the map; the alerts then rely on the replicas that they see.
+      # outdated map. While none is ready, the map cannot change, so the last result stays.
       - record: viewline:map_members
         expr: |
           max by (cluster, group) (label_replace(
@@ -197,7 +196,7 @@ groups:
           summary: "The clock of {{ $labels.instance }} differs from the other nodes by {{ $value | humanizeDuration }}."
           description: "Synchronize the clock. Meanwhile, the cluster uses the time of the majority of its coordinator replicas."
 
-      # In the last quarter of a certificate's lifetime, and for 30 days at most. Nodes of older releases do not export the lifetime.
+      # In the last quarter of a certificate's lifetime, and for 30 days at most.
       - alert: ViewlineCertificateEnds
         expr: |
           viewline_node_certificate_ends_seconds - time() < 30 * 86400

@@ -155,8 +155,7 @@ func assessGroup(replicas []Replica) GroupHealth {
 	return g
 }
 
-// formatsOf returns the format of a group's log, and the newest format that all its nodes support. Older releases report none,
-// and support only format 1.
+// formatsOf returns the format of a group's log, and the newest format that all its nodes support.
 func formatsOf(replicas []Replica) (format, newest uint32) {
 	for i := range replicas {
 		r := &replicas[i]
@@ -166,8 +165,8 @@ func formatsOf(replicas []Replica) (format, newest uint32) {
 		if !r.Witness {
 			format = max(format, r.Format, 1)
 		}
-		if known := max(r.NewestFormat, 1); newest == 0 || known < newest {
-			newest = known
+		if newest == 0 || r.NewestFormat < newest {
+			newest = r.NewestFormat
 		}
 	}
 	return format, newest

@@ -105,10 +105,6 @@ func FetchMembership(ctx context.Context, group uint32, address string, dial ...
 		Durability: response.GetDurability(), Log: response.GetLog(), Leases: response.GetLeases(), Fenced: response.GetFenced(),
 	}
 	m.Format, m.MovesEnabled = wire.ParseFormat(response.GetDirectoryFormat(), response.GetActualDirectoryFormat())
-	m.Format = max(m.Format, 1)
-	if m.Backend == "raft" {
-		m.Leases = response.GetRaftLeases()
-	}
 	for _, member := range response.GetMembers() {
 		m.Members = append(m.Members, readMember(member))
 	}

@@ -83,8 +83,7 @@ type Replica struct {
 	// CPUSeconds is the CPU time that the replica's process has used so far.
 	CPUSeconds float64 `json:"cpu_seconds"`
 	// Format is the format of the group's log, as far as the replica has applied it. DirectoryFormat is the newest format that
-	// its data directory may contain, and NewestFormat the newest that its release supports. Older releases, which support only
-	// format 1, report 0. So does a witness for Format.
+	// its data directory may contain, and NewestFormat the newest that its release supports. A witness has no Format.
 	Format          uint32 `json:"format"`
 	DirectoryFormat uint32 `json:"directory_format"`
 	NewestFormat    uint32 `json:"newest_format"`

@@ -14,7 +14,6 @@ import (
 	"github.com/viewline/viewline/internal/base/sys/platform"
 	"github.com/viewline/viewline/internal/node/datadir"
 	"github.com/viewline/viewline/internal/parts/health/local"
-	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -34,8 +33,7 @@ func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusReques
 	}
 	response := &pb.NodeStatusResponse{
 		Cluster: n.options.Cluster[:], Version: n.options.Version, CpuSeconds: used.Seconds(), Counters: n.Counters(),
-		Clock: time.Now().UnixMicro(), NewestFormat: wire.ShardFormat(datadir.FormatNewest, false),
-		SupportsMoves: true, Migrates: true, Restoring: n.restoring.Load(),
+		Clock: time.Now().UnixMicro(), SupportsMoves: true, Migrates: true, Restoring: n.restoring.Load(),
 		Restored: !n.restoring.Load() && (n.options.Restored || n.options.EndRestore != nil),
 	}
 	n.addUsage(response.GetCounters())

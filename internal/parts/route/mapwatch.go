@@ -31,10 +31,6 @@ func (r *Router) watchMap() {
 		if certs.HasCause(err, certs.ErrPeerAddress) && r.mayBeAlias(address) {
 			moved, err = r.subscribe(w, address, true)
 		}
-		if !w.placement && requiresPlacement(err) {
-			w.placement = true
-			continue
-		}
 		if !moved && r.ctx.Err() == nil {
 			r.options.Logger.Debug("map subscription ended", "node", address, "error", err)
 			if !r.recordProbe(address, err) {
@@ -99,7 +95,7 @@ func (r *Router) subscribe(w *mapWatcher, address string, alias bool) (moved boo
 	w.clock = streamClock{opened: r.env.Now()}
 	silence := r.env.AfterFunc(timeout, func() { cancel(errStalled) })
 	defer silence.Stop()
-	request := &pb.WatchMapRequest{Version: version, Cluster: r.clusterBytes(), Placement: w.placement, Tags: w.placement}
+	request := &pb.WatchMapRequest{Version: version, Cluster: r.clusterBytes(), Placement: true, Tags: true}
 	stream, err := pb.NewMapServiceClient(connection).WatchMap(ctx, request)
 	for err == nil {
 		var update *pb.WatchMapResponse
@@ -152,15 +148,6 @@ func (s *subscription) endIfSilent(address string, since int64) {
 	if s.address == address && s.heard <= since {
 		s.end(errStalled)
 	}
-}
-
-// requiresPlacement reports whether a coordinator rejects clients that do not declare support for its
-// placement technique.
-func requiresPlacement(err error) bool {
-	return slices.ContainsFunc(status.Convert(err).Details(), func(detail any) bool {
-		refusal, is := detail.(*pb.Error)
-		return is && refusal.GetCode() == pb.Code_CODE_VERSION
-	})
 }
 
 // coordinatorPrimary returns the most recent information about the coordinator's primary. A primary that was
@@ -329,10 +316,8 @@ type mapWatcher struct {
 	noPrimary      bool
 	// failures counts consecutive streams without any update, and moves those that only named another primary.
 	failures, moves int
-	// placement is set if the cluster uses splits, pins or hash tags, and so requires clients to declare support.
-	placement bool
-	takeover  takeover
-	clock     streamClock // of the current stream
+	takeover        takeover
+	clock           streamClock // of the current stream
 }
 
 // next returns the address to subscribe to.

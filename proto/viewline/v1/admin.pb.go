@@ -208,7 +208,7 @@ func (x *ResetHistoryResponse) GetStart() uint64 {
 type NodeStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StateHash     bool                   `protobuf:"varint,1,opt,name=state_hash,json=stateHash,proto3" json:"state_hash,omitempty"` // include each replica's state hash, which requires reading its whole state
-	Groups        []uint32               `protobuf:"varint,2,rep,packed,name=groups,proto3" json:"groups,omitempty"`                 // unless empty, only their replicas are needed; an older release describes all
+	Groups        []uint32               `protobuf:"varint,2,rep,packed,name=groups,proto3" json:"groups,omitempty"`                 // unless empty, only their replicas are needed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -278,18 +278,16 @@ type ReplicaStatus struct {
 	StateHash       []byte                 `protobuf:"bytes,17,opt,name=state_hash,json=stateHash,proto3" json:"state_hash,omitempty"`                                                         // of the state machine at `applied`, if it supports hashing
 	Reason          string                 `protobuf:"bytes,18,opt,name=reason,proto3" json:"reason,omitempty"`                                                                                // why it is recovering, if it is
 	Log             string                 `protobuf:"bytes,19,opt,name=log,proto3" json:"log,omitempty"`                                                                                      // kind of its log: bbolt, wal
-	Format          uint32                 `protobuf:"varint,20,opt,name=format,proto3" json:"format,omitempty"`                                                                               // the log format that the replica has applied; 0: a witness, or an older release
-	DirectoryFormat uint32                 `protobuf:"varint,21,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"`                                      // the newest format that its data directory may contain; 0: an older release, which supports only 1
-	// The newest format of this group's log that the program supports. Older releases report 0 for a shard (see
-	// NodeStatusResponse.newest_format), and for a coordinator whose format they cannot raise.
-	NewestFormat uint32            `protobuf:"varint,22,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
-	Settings     map[string]string `protobuf:"bytes,23,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // effective values of the node.toml settings that members should share; none from an older release
-	Problem      string            `protobuf:"bytes,24,opt,name=problem,proto3" json:"problem,omitempty"`                                                                             // why it is not healthy, as /readyz says it; empty from an older release
-	// Older releases take any shard format from 7 on to mean that moves are enabled. So format and directory_format stay
+	Format          uint32                 `protobuf:"varint,20,opt,name=format,proto3" json:"format,omitempty"`                                                                               // the log format that the replica has applied; 0: a witness
+	DirectoryFormat uint32                 `protobuf:"varint,21,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"`                                      // the newest format that its data directory may contain
+	NewestFormat    uint32                 `protobuf:"varint,22,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`                                               // the newest format of this group's log that the program supports
+	Settings        map[string]string      `protobuf:"bytes,23,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`  // effective values of the node.toml settings that members should share
+	Problem         string                 `protobuf:"bytes,24,opt,name=problem,proto3" json:"problem,omitempty"`                                                                              // why it is not healthy, as /readyz says it
+	// For 1.4.0: it takes any shard format from 7 on to mean that moves are enabled. So format and directory_format stay
 	// at 6 until they are, and these fields have the actual values. 0: see those fields.
 	ActualFormat          uint32   `protobuf:"varint,25,opt,name=actual_format,json=actualFormat,proto3" json:"actual_format,omitempty"`
 	ActualDirectoryFormat uint32   `protobuf:"varint,26,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"`
-	Cause                 string   `protobuf:"bytes,27,opt,name=cause,proto3" json:"cause,omitempty"`                                  // classifies problem, such as disk_stalled; empty from an older release
+	Cause                 string   `protobuf:"bytes,27,opt,name=cause,proto3" json:"cause,omitempty"`                                  // classifies problem, such as disk_stalled
 	WellPeers             []uint32 `protobuf:"varint,28,rep,packed,name=well_peers,json=wellPeers,proto3" json:"well_peers,omitempty"` // the other members that had no fault when this node last polled them
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
@@ -529,7 +527,6 @@ type NodeStatusResponse struct {
 	CpuSeconds      float64                `protobuf:"fixed64,4,opt,name=cpu_seconds,json=cpuSeconds,proto3" json:"cpu_seconds,omitempty"`                                                    // CPU time used by the process
 	Counters        map[string]uint64      `protobuf:"bytes,5,rep,name=counters,proto3" json:"counters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // of the node: sessions, refusals, frames to and from peers, drops ...
 	Clock           int64                  `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`                                                                                 // the machine's clock: microseconds since the Unix epoch; 0: not reported
-	NewestFormat    uint32                 `protobuf:"varint,7,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`                                               // the newest shard log format up to 6 that the program supports; 0: an older release, which supports only 1
 	Restoring       bool                   `protobuf:"varint,8,opt,name=restoring,proto3" json:"restoring,omitempty"`                                                                         // the node is in restore mode, and serves only the restore
 	CertificateEnds int64                  `protobuf:"varint,9,opt,name=certificate_ends,json=certificateEnds,proto3" json:"certificate_ends,omitempty"`                                      // expiry of the node's certificate, in seconds since the Unix epoch; 0: no TLS
 	Restored        bool                   `protobuf:"varint,10,opt,name=restored,proto3" json:"restored,omitempty"`                                                                          // the node was in restore mode, and the restore has ended
@@ -608,13 +605,6 @@ func (x *NodeStatusResponse) GetCounters() map[string]uint64 {
 func (x *NodeStatusResponse) GetClock() int64 {
 	if x != nil {
 		return x.Clock
-	}
-	return 0
-}
-
-func (x *NodeStatusResponse) GetNewestFormat() uint32 {
-	if x != nil {
-		return x.NewestFormat
 	}
 	return 0
 }
@@ -906,7 +896,7 @@ type MembershipResponse struct {
 	Leases          bool         `protobuf:"varint,10,opt,name=leases,proto3" json:"leases,omitempty"`
 	Self            *GroupMember `protobuf:"bytes,11,opt,name=self,proto3" json:"self,omitempty"`                                               // the responding replica, which need not be a member
 	DirectoryFormat uint32       `protobuf:"varint,12,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"` // the format of the responding replica's data directory; 0 means 1
-	// Replaces leases for the Raft backend, because releases whose Raft backend has no leases report that as true.
+	// For 1.4.0: it reads this field instead of leases for the Raft backend.
 	RaftLeases            bool   `protobuf:"varint,13,opt,name=raft_leases,json=raftLeases,proto3" json:"raft_leases,omitempty"`
 	ActualDirectoryFormat uint32 `protobuf:"varint,14,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"` // as in ReplicaStatus
 	Fenced                bool   `protobuf:"varint,15,opt,name=fenced,proto3" json:"fenced,omitempty"`                                                              // the responding replica refuses peers of 1.4.0 and older, and so must a new member
@@ -1815,7 +1805,7 @@ type HotObject struct {
 	Oid      []byte                 `protobuf:"bytes,1,opt,name=oid,proto3" json:"oid,omitempty"`
 	Refusals uint64                 `protobuf:"varint,2,opt,name=refusals,proto3" json:"refusals,omitempty"` // rejected transactions
 	Waits    uint64                 `protobuf:"varint,3,opt,name=waits,proto3" json:"waits,omitempty"`       // transactions and reads that waited for another transaction
-	// The waits in the key's queue that have ended: their number, total time and longest time. Older servers send none.
+	// The waits in the key's queue that have ended: their number, total time and longest time.
 	QueueWaits         uint64 `protobuf:"varint,4,opt,name=queue_waits,json=queueWaits,proto3" json:"queue_waits,omitempty"`
 	QueueWaitMicros    uint64 `protobuf:"varint,5,opt,name=queue_wait_micros,json=queueWaitMicros,proto3" json:"queue_wait_micros,omitempty"`
 	QueueWaitMaxMicros uint64 `protobuf:"varint,6,opt,name=queue_wait_max_micros,json=queueWaitMaxMicros,proto3" json:"queue_wait_max_micros,omitempty"`
@@ -2034,7 +2024,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x04\n" +
 	"\x12NodeStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x126\n" +
@@ -2042,8 +2032,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\vcpu_seconds\x18\x04 \x01(\x01R\n" +
 	"cpuSeconds\x12I\n" +
 	"\bcounters\x18\x05 \x03(\v2-.viewline.v1.NodeStatusResponse.CountersEntryR\bcounters\x12\x14\n" +
-	"\x05clock\x18\x06 \x01(\x03R\x05clock\x12#\n" +
-	"\rnewest_format\x18\a \x01(\rR\fnewestFormat\x12\x1c\n" +
+	"\x05clock\x18\x06 \x01(\x03R\x05clock\x12\x1c\n" +
 	"\trestoring\x18\b \x01(\bR\trestoring\x12)\n" +
 	"\x10certificate_ends\x18\t \x01(\x03R\x0fcertificateEnds\x12\x1a\n" +
 	"\brestored\x18\n" +
@@ -2053,7 +2042,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\bmigrates\x18\x16 \x01(\bR\bmigrates\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\">\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01J\x04\b\a\x10\bR\rnewest_format\">\n" +
 	"\x16TransferPrimaryRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\rR\x02to\"q\n" +

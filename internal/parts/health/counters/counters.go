@@ -17,7 +17,6 @@ type Shard struct {
 	Term uint64 // 0 until its log has begun
 	// InTermWithoutSlots is set for a primary that would serve if its shard had slots.
 	InTermWithoutSlots bool
-	Started            time.Time
 
 	Threshold, VersionHorizon uint64 // timestamps
 	Prepared, Unended         uint64 // transactions, now
@@ -97,7 +96,6 @@ func OfShard(values map[string]uint64) Shard {
 		Term:               values["lead_number"],
 		TermsServed:        values["leads"],
 		InTermWithoutSlots: values["in_term"] > 0,
-		Started:            time.Unix(int64(values["start_time_seconds"]), 0),
 
 		Threshold: values["threshold"], VersionHorizon: values["version_horizon"],
 		Prepared: values["prepared"], Unended: values["unended"],

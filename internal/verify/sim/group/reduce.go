@@ -54,7 +54,6 @@ func faultSwitches() []faultSwitch {
 		{"filler", func(m *faultProfile) { m.client.fillerMax = 0 }},
 		{"batches", func(m *faultProfile) { m.client.batchMax = 1 }},
 		{"behind", func(m *faultProfile) { m.behind = writeBehindProfile{} }},
-		{"thrift", func(*faultProfile) {}}, // has no effect; commands of earlier releases may name it
 		{"checkpoints", func(m *faultProfile) { m.limits.checkpointEvery = core.OpNumber(1 << 40) }},
 		{"archive", func(m *faultProfile) { m.archive = archiveProfile{} }},
 	}
