@@ -104,14 +104,15 @@ func (a *agent) locateFromCoordinator(response *pb.HeartbeatResponse) {
 	a.applyLocations(append(response.GetMoves(), a.node.ownMoves()...))
 }
 
-// locateFromProbes takes the locations that the --join addresses report, and returns the responses of this cluster's
+// locateFromProbes takes the locations that the probeAddresses report, and returns the responses of this cluster's
 // nodes. A replica keeps its location while a process runs it there.
 func (a *agent) locateFromProbes(ctx context.Context) []probeResult {
-	results := a.probeCluster(ctx, a.store.options.Join)
+	probed := a.probeAddresses()
+	results := a.probeCluster(ctx, probed)
 	var former []string
 	for _, claim := range a.claims(results) {
 		address := a.location(claim.GetGroup(), claim.GetReplica())
-		if address != "" && !slices.Contains(a.store.options.Join, address) && !slices.Contains(former, address) {
+		if address != "" && !slices.Contains(probed, address) && !slices.Contains(former, address) {
 			former = append(former, address)
 		}
 	}
@@ -133,6 +134,19 @@ func (a *agent) locateFromProbes(ctx context.Context) []probeResult {
 		return slices.ContainsFunc(all, func(r probeResult) bool { return r.address == m.GetFrom() })
 	}))
 	return results
+}
+
+// probeAddresses returns the --join addresses, and those of the coordinator in the shard map. The map can be newer than
+// the last heartbeat, whose locations would then lead every request to an address that a replica has left.
+func (a *agent) probeAddresses() []string {
+	addresses := slices.Clone(a.store.options.Join)
+	if router := a.node.router.connected(); router != nil {
+		for _, member := range router.Map().Members(config.CoordinatorGroup) {
+			addresses = append(addresses, member.Address)
+		}
+	}
+	slices.Sort(addresses)
+	return slices.Compact(addresses)
 }
 
 // probeCluster returns the responses of the other nodes of this cluster among addresses, except outdated ones.
