@@ -28,7 +28,10 @@ func setFormat(t *testing.T, data string, format uint32) {
 	require.NoError(t, os.Rename(filepath.Join(older, "IDENTITY"), filepath.Join(data, "IDENTITY")))
 }
 
-func isFenced(data string) bool { return datadir.Exists(data, "FENCE") }
+func isFenced(data string) bool {
+	identity, err := datadir.ReadIdentity(data)
+	return err == nil && identity.Fenced
+}
 
 // olderNode responds to NodeStatus as 1.4.0 does. Without a cluster, it hangs.
 type olderNode struct {

@@ -353,8 +353,8 @@ refused() { # refused TEXT COMMAND...: the command must fail before its timeout,
   grep -q "$1" "$directory/refused"
 }
 
-formats() { # formats MACHINE: prints the format of each replica of a joined node, and its files of migrations
-  (cd "$directory/node-$1" && grep '^format ' -- */data/IDENTITY && find . -name FENCE -o -name 'FORMAT-*') | sort
+formats() { # formats MACHINE: prints the format of each replica of a joined node
+  (cd "$directory/node-$1" && grep '^format ' -- */data/IDENTITY)
 }
 
 migration() { # migration BACKEND
@@ -380,7 +380,11 @@ migration() { # migration BACKEND
   settled "$new" put --timeout 1m key migrated
   start "$oldest" 3
   timeout 60 bash -c 'until grep -q "peer refuses our frames.*this cluster was migrated" "$0"; do sleep 0.1; done' "$directory/log"
+  timeout 60 bash -c 'until { "$0" status || true; } | grep "was migrated, and refuses the one at .*1.2.0"; do sleep 0.1; done' "$new"
   halt 1
+  start "$old" 1
+  if wait "${nodes[1]}"; then exit 1; fi
+  grep 'IDENTITY.*needs release 1.5.0' "$directory/log"
   if "$oldest" put --timeout 5s other value; then exit 1; fi # node 3 counts towards no majority
   start "$new" 1
   replace "$new" 3

@@ -50,10 +50,9 @@ func testShardCommands(t *testing.T) {
 		"    1         1    512   512  serving  10 bytes  -\n" +
 		"    2         1    512   512  serving  6 bytes   -\n"
 	require.Equal(t, even+"Slots cannot move until you run: viewline upgrade --moves\n"+
-		"In a new cluster of joined nodes, viewline shard add does that.\n", run("shard"))
+		"In a cluster of joined nodes, viewline shard add does that.\n", run("shard"))
 	requireRefused(t, "shard move --slots 0-63 --to 2", "run viewline upgrade --moves first")
 	require.Contains(t, run("upgrade --moves --dry-run"), "shard 2 would have moves enabled\n")
-	require.Contains(t, execute(t, "", "upgrade", "--moves", "--dry-run").err, "warning: the check for older clients covers only the last ")
 	require.False(t, layout("shard").MovesEnabled)
 	require.Equal(t, "shard 1 has moves enabled now\nshard 2 has moves enabled now\nthe coordinator has format 8 now\n", run("upgrade --moves"))
 	require.Contains(t, run("upgrade --moves"), "nothing to do")

@@ -30,7 +30,7 @@ func TestUsageErrors(t *testing.T) {
 		{"where -x", "a key that starts with - must follow --: viewline where -- -x"},
 		{"put a", "wrong number of arguments (1); usage: viewline put KEY VALUE|-"},
 		{"get a --timeout -1s", "must not be negative"},
-		{"load . --name a/b --coordinators 127.0.0.1:1 --timeout 10ms", "no slash"},
+		{"load . --name a/b --coordinators 127.0.0.1:1 --timeout 10ms", "is not a file name"},
 		{"load /dev/null", "not a directory"},
 		{"putt a b", "did you mean put"},
 		{"set a b", "did you mean put?"},

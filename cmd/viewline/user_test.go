@@ -2,8 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -14,33 +12,22 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/node/datadir"
 )
 
-// TestUserCommands covers the life cycle of users, grants and tokens, in a cluster whose coordinator was created by an
-// older release.
+// TestUserCommands covers the life cycle of users, grants and tokens.
 func TestUserCommands(t *testing.T) { synctest.Test(t, testUserCommands) }
 
 func testUserCommands(t *testing.T) {
-	directory := t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(directory, "cluster-id"), []byte("01"+strings.Repeat("0", 30)+"\n"), 0o600))
-	require.NoError(t, datadir.Create(filepath.Join(directory, "coordinator-1", "data"), datadir.Identity{Cluster: [16]byte{1}, Replica: 1, Incarnation: 1}))
-	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 1})
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	user := func(words ...string) result { return execute(t, "", append([]string{"user"}, words...)...) }
-
-	got := user("add", "alice")
-	require.Equal(t, cli.ExitRefused, got.code, got.err)
-	require.Contains(t, got.err, "viewline upgrade")
-	require.Contains(t, execute(t, "", "status").out, "The coordinator has format 1, and all nodes support format 7")
-	require.Equal(t, result{out: "the coordinator has format 7 now\n"}, execute(t, "", "upgrade"))
 
 	require.Equal(t, result{out: "alice: administer\n"}, user("add", "alice", "administer"))
 	require.Equal(t, result{out: "bob: read:, write:a b/\n"}, unquoted(user("add", "bob", "write:a b/", "read:")))
 	require.Equal(t, cli.ExitRefused, user("add", "bob").code)
 	require.Equal(t, result{out: "bob: read:, write:a b/, write:c/\n"}, unquoted(user("grant", "bob", "write:c/")))
 	require.Equal(t, result{out: "bob: write:c/\n"}, user("revoke", "bob", "read:", "write:a b/"))
-	got = user("revoke", "bob", "read:")
+	got := user("revoke", "bob", "read:")
 	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "bob has no grant read:; it has: write:c/")
 

@@ -151,8 +151,8 @@ func (s *probingStream) judge(response *pb.Response) *pb.Error {
 	case page.GetFormat() >= wire.FormatServed:
 		s.known.current.Store(p.shard, true)
 	case page != nil, code == pb.Code_CODE_VERSION, code == pb.Code_CODE_INVALID_ARGUMENT: // or it has no scans at all
-		message := fmt.Sprintf("shard %d has a log format below %d; update all nodes to 1.4.0 or later, "+
-			"and run `viewline upgrade`", p.shard, wire.FormatServed)
+		message := fmt.Sprintf("shard %d has a log format below %d; run `viewline upgrade` once all nodes have 1.4.0, "+
+			"or stop all nodes and start them with this release", p.shard, wire.FormatServed)
 		return &pb.Error{Code: pb.Code_CODE_VERSION, Message: message}
 	case code == pb.Code_CODE_DENIED && p.isCommit:
 		s.known.unreadable.Store(p.shard, true)

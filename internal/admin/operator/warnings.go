@@ -50,6 +50,7 @@ func Warnings(replicas []Replica, assessment Assessment, now time.Time) []string
 		SlowedWritesWarning(replicas), DiskWarning(replicas), DistantCoordinatorWarning(replicas),
 		CertificatesWarning(replicas, now), UpgradeNote(assessment.Groups), DivergenceWarning(replicas),
 		ForeignClusterWarning(replicas), SettingsWarning(replicas), RestoreNote(replicas), TimestampsWarning(replicas),
+		fenceWarning(replicas),
 	}, func(line string) bool { return line == "" })
 }
 
@@ -237,6 +238,18 @@ func ForeignClusterWarning(replicas []Replica) string {
 		return ""
 	}
 	return fmt.Sprintf("This is cluster %s, but the node at %s belongs to cluster %s.", replicas[own].Cluster, replicas[foreign].Address, replicas[foreign].foreignCluster)
+}
+
+// fenceWarning names a node that the migrated ones refuse, or returns "".
+func fenceWarning(replicas []Replica) string {
+	fenced := slices.IndexFunc(replicas, func(r Replica) bool { return r.fenced })
+	older := slices.IndexFunc(replicas, func(r Replica) bool { return r.isOlder })
+	if fenced < 0 || older < 0 {
+		return ""
+	}
+	return fmt.Sprintf("The node at %s was migrated, and refuses the one at %s, which runs %s. "+
+		"Stop all nodes of older releases, and then start them with the new one.",
+		replicas[fenced].Address, replicas[older].Address, replicas[older].Version)
 }
 
 // SettingAdministrators is the key of the administrators in Replica.Settings. The value has their names, sorted and

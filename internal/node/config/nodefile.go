@@ -100,6 +100,21 @@ func UpdateNodeConfig(path string, settings map[string]string) (*NodeConfig, err
 	return ReadNodeConfig(path)
 }
 
+// PreviewNodeConfig returns what UpdateNodeConfig would, but leaves the file as it is.
+func PreviewNodeConfig(path string, settings map[string]string) (*NodeConfig, error) {
+	cfg, err := ReadNodeConfig(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := ApplySettings(cfg, settings); err != nil {
+		return nil, err
+	}
+	if cfg.History != 0 {
+		cfg.Timeouts.Snapshot = 0 // its former name
+	}
+	return cfg, nil
+}
+
 // ValidateSettings returns an error unless the settings are valid for a shard's replica.
 func ValidateSettings(settings map[string]string) error {
 	cfg := &NodeConfig{Group: 1}

@@ -35,7 +35,6 @@ type Directory struct {
 	pin      *dirpin.Dir
 	path     string                      // that of pin
 	lastLock atomic.Pointer[fs.FileInfo] // the status of the lock file; see Place
-	fenced   atomic.Bool
 	mu       sync.Mutex
 	identity Identity // guarded by mu, like moves and closed
 	moves    bool
@@ -215,7 +214,6 @@ func openPinned(pin *dirpin.Dir, want Identity) (*Directory, error) {
 	if format := recordedFormat(path, have); err == nil && format > have.Format {
 		err = directory.RaiseFormat(format)
 	}
-	directory.fenced.Store(Exists(path, fenceFile))
 	if err != nil {
 		_ = lock.Close() // report the first error
 		return nil, err

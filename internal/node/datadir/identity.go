@@ -48,7 +48,14 @@ type Identity struct {
 	Replica uint32 // not 0
 	// Incarnation distinguishes this data directory from earlier ones of the same replica, whose data was lost.
 	Incarnation uint64
+	// Fenced is set if the group was migrated without the confirmation of all members. One of them may still run a
+	// release that would misread the log, so the replica must refuse all peers of 1.4.0 and older.
+	Fenced bool
 }
+
+// fenceNote follows the format of a fenced directory. It makes 1.4.0 refuse the directory, with an error that quotes
+// it. Otherwise 1.4.0 could open the directory, and pass its log on to an even older release.
+const fenceNote = " (needs release 1.5.0)"
 
 func (i Identity) validate() error {
 	if newest := newestFormat(i.Group); i.Format > newest {
@@ -66,8 +73,12 @@ func (i Identity) validate() error {
 // encode returns the content of the file: lines of text that an operator can read, the last of which is the CRC-32C
 // of the others.
 func (i Identity) encode() []byte {
-	text := fmt.Sprintf("viewline identity\nformat %d\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\n",
-		max(i.Format, FormatFirst), hex.EncodeToString(i.Cluster[:]), i.Group, i.Replica, i.Incarnation)
+	format := fmt.Sprint(max(i.Format, FormatFirst))
+	if i.Fenced {
+		format += fenceNote
+	}
+	text := fmt.Sprintf("viewline identity\nformat %s\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\n",
+		format, hex.EncodeToString(i.Cluster[:]), i.Group, i.Replica, i.Incarnation)
 	return withChecksum(text)
 }
 
@@ -117,8 +128,10 @@ func parseIdentity(fields [5]string) (i Identity, err error) {
 		}
 		return value
 	}
+	format, fenced := strings.CutSuffix(fields[0], fenceNote)
 	i = Identity{
-		Format:      uint32(number(fields[0], 32)),
+		Fenced:      fenced,
+		Format:      uint32(number(format, 32)),
 		Group:       uint32(number(fields[2], 32)),
 		Replica:     uint32(number(fields[3], 32)),
 		Incarnation: number(fields[4], 64),

@@ -1,18 +1,8 @@
 package datadir
 
 import (
-	"fmt"
 	"os"
-	"path/filepath"
-
-	"github.com/viewline/viewline/internal/base/sys/fsutil"
 )
-
-// fenceFile is an empty file. It records that the group was migrated without the confirmation of all members, so one of
-// them may still run a release that would misread the log.
-//
-// For 1.4.0: its nodes must be admitted to all other groups. Afterwards, every replica can refuse them.
-const fenceFile = "FENCE"
 
 // CurrentFormat returns the oldest format in which this release runs a replica of a group.
 func CurrentFormat(group uint32) uint32 {
@@ -33,30 +23,34 @@ func NeedsMigration(path string) bool {
 // The log follows with the group's next primary.
 func (d *Directory) Migrate() (err error) {
 	defer d.pin.ExplainResult(&err)
-	identity := d.Identity()
-	format := CurrentFormat(identity.Group)
-	if identity.Format >= format {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	next := d.identity
+	next.Format, next.Fenced = CurrentFormat(next.Group), true
+	if d.identity.Format >= next.Format {
 		return nil
 	}
-	// The fence comes first. In the other order, a crash would leave a directory that seems to have been upgraded with
-	// the consent of all members.
-	if err := MarkFenced(d.path); err != nil {
+	if d.moves { // format 7 has implied them
+		if err := MarkMovesEnabled(d.path); err != nil {
+			return err
+		}
+	}
+	// One write changes both, so that no crash leaves the new format without the fence.
+	if err := writeIdentity(d.path, next); err != nil {
 		return err
 	}
-	d.fenced.Store(true)
-	return d.RaiseFormat(format)
+	d.identity = next
+	return nil
 }
 
-// Fenced reports whether the replica must refuse peers that run 1.4.0 or an older release.
-func (d *Directory) Fenced() bool { return d.fenced.Load() }
-
-// MarkFenced durably fences a directory, from the next Open on.
+// MarkFenced durably fences a new directory that is not open.
 func MarkFenced(path string) error {
-	name := filepath.Join(path, fenceFile)
-	if err := fsutil.WriteFile(name, name+".new", nil, 0o600); err != nil {
-		return fmt.Errorf("node: recording a migration: %w", err)
+	identity, err := ReadIdentity(path)
+	if err != nil {
+		return err
 	}
-	return nil
+	identity.Fenced = true
+	return writeIdentity(path, identity)
 }
 
 // recordedFormat returns the format of a directory. It exceeds that of the identity if the identity file was replaced

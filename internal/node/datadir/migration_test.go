@@ -46,7 +46,7 @@ func TestOnlyAnOldDirectoryIsMigratedAndFenced(t *testing.T) {
 				d := opened(t, path, identity)
 				require.NoError(t, d.Migrate())
 				require.Equal(t, c.after, d.Identity().Format)
-				require.Equal(t, isOld, d.Fenced())
+				require.Equal(t, isOld, d.Identity().Fenced)
 				require.Equal(t, c.moves, d.MovesEnabled())
 				require.False(t, NeedsMigration(path))
 				require.NoError(t, d.Close())
@@ -55,10 +55,10 @@ func TestOnlyAnOldDirectoryIsMigratedAndFenced(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedMigrationLeavesNoNewFormatWithoutTheFence(t *testing.T) {
-	for _, blocked := range []string{fenceFile + ".new", temporaryFile} {
+func TestAnInterruptedMigrationLosesNeitherTheFenceNorTheMoves(t *testing.T) {
+	for _, blocked := range []string{formatPrefix + "7.new", temporaryFile} {
 		t.Run(blocked, func(t *testing.T) {
-			path, identity := created(t, 1, 9)
+			path, identity := created(t, 1, FormatMoves)
 			d := opened(t, path, identity)
 			obstacle := filepath.Join(path, blocked)
 			require.NoError(t, os.MkdirAll(filepath.Join(obstacle, "child"), 0o700))
@@ -69,9 +69,20 @@ func TestAnInterruptedMigrationLeavesNoNewFormatWithoutTheFence(t *testing.T) {
 			d = opened(t, path, identity)
 			require.NoError(t, d.Migrate())
 			require.EqualValues(t, FormatNewest, d.Identity().Format)
-			require.True(t, d.Fenced())
+			require.True(t, d.Identity().Fenced)
+			require.True(t, d.MovesEnabled())
 		})
 	}
+}
+
+// Every older release parses the rest of that line as a number, and takes a file with a valid checksum for undamaged.
+func TestOlderReleasesCannotParseAFencedIdentity(t *testing.T) {
+	path, identity := created(t, 1, 9)
+	require.NoError(t, opened(t, path, identity).Migrate())
+	text, err := os.ReadFile(filepath.Join(path, identityFile))
+	require.NoError(t, err)
+	require.Contains(t, string(text), "\nformat 10 (needs release 1.5.0)\n")
+	require.True(t, hasValidChecksum(text))
 }
 
 func TestAnOldCopyOfTheIdentityCausesNoMigration(t *testing.T) {
@@ -84,5 +95,5 @@ func TestAnOldCopyOfTheIdentityCausesNoMigration(t *testing.T) {
 	require.False(t, NeedsMigration(path))
 	d = opened(t, path, identity)
 	require.NoError(t, d.Migrate())
-	require.False(t, d.Fenced())
+	require.False(t, d.Identity().Fenced)
 }

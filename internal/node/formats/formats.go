@@ -270,7 +270,7 @@ func (f *Upgrader) checkNewMembers(ctx context.Context, members []replication.Me
 		case learner.Format < format:
 			return fmt.Errorf("%w: the directory of replica %d has format %d, and the group requires %d: remove it, and create it again with "+
 				"viewline init --join of this release", replication.ErrMembership, member.ID, learner.Format, format)
-		case f.options.Directory.Fenced() && !learner.Fenced:
+		case f.options.Directory.Identity().Fenced && !learner.Fenced:
 			return fmt.Errorf("%w: the directory of replica %d was created by an older release: remove it, "+
 				"and create it again with viewline init --join of this release", replication.ErrMembership, member.ID)
 		case f.MovesEnabled() && !learner.MovesEnabled:

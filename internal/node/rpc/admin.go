@@ -72,6 +72,7 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 		View: uint64(s.View), Op: uint64(s.Op), Commit: uint64(s.Commit), Applied: uint64(s.Applied),
 		Checkpoint: uint64(s.Checkpoint), Members: uint32(len(s.Members)), Backend: s.Backend, Durability: s.Durability, Log: s.Log, Reason: s.Reason,
 		Counters: map[string]uint64{}, NewestFormat: datadir.FormatNewest, Settings: r.Shared.Settings,
+		Fenced: r.Fenced,
 	}
 	described.DirectoryFormat, described.ActualDirectoryFormat = r.directoryFormat()
 	if s.Failure != nil {

@@ -235,7 +235,7 @@ type Replica struct {
 	Settled func() bool
 	// StreamHandler, if set, serves the requests of streams instead of Handler.
 	StreamHandler StreamHandler
-	// Fenced is as in the replica's datadir.Directory.
+	// Fenced is as in the replica's datadir.Identity.
 	Fenced bool
 	// Formats upgrades the replica's format. If it is nil, the replica stays at datadir.FormatFirst.
 	Formats Formats

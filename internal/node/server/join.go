@@ -365,7 +365,7 @@ func (s *Store) recordedConfigs(record *provision.Record) (configs []*config.Nod
 			s.options.Node.Logger.Warn("a replica's directory or node.toml is missing; its group must replace it",
 				"directory", directory)
 		default:
-			cfg, err := config.UpdateNodeConfig(filepath.Join(directory, config.NodeFile), s.options.Settings)
+			cfg, err := s.readConfig(filepath.Join(directory, config.NodeFile))
 			if config.IsDiskError(err) { // the agent opens it later
 				s.options.Node.Logger.Warn("cannot read a replica's node.toml; retrying", "error", err)
 				continue

@@ -205,8 +205,8 @@ func TestAStoreOfAnEarlierReleaseLeavesLoopbackAndGrows(t *testing.T) {
 		f.settle(f.manager(2))
 		require.Equal(t, 3, f.copiesOf("shard-1-"))
 		require.Equal(t, time.Hour, f.nodes[3].node.localOf(1).config.History, "a joining node gets the group's settings")
-		require.True(t, f.nodes[3].node.localOf(0).directory.Fenced(), "and the fence of a migrated group")
-		require.False(t, f.nodes[3].node.localOf(1).directory.Fenced())
+		require.True(t, f.nodes[3].node.localOf(0).directory.Identity().Fenced, "and the fence of a migrated group")
+		require.False(t, f.nodes[3].node.localOf(1).directory.Identity().Fenced)
 	})
 }
 

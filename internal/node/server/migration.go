@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -142,6 +145,36 @@ func (n *RunningNode) askPeers(ctx context.Context, cluster [16]byte, addresses 
 	}
 	wg.Wait()
 	return slices.DeleteFunc(peers, func(p runningPeer) bool { return !bytes.Equal(p.status.GetCluster(), cluster[:]) })
+}
+
+// hasOldReplica reports whether the directory of a Store has a replica that needs a migration.
+func hasOldReplica(directory string) bool {
+	entries, _ := os.ReadDir(directory) // opening the store reports an error
+	return slices.ContainsFunc(entries, func(entry fs.DirEntry) bool {
+		return datadir.NeedsMigration(filepath.Join(directory, entry.Name(), config.DataDirectory))
+	})
+}
+
+// readConfig returns the configuration of a replica, with the store's settings. Before a migration it does not store
+// them: if that is refused, the older release must still be able to read the file.
+func (s *Store) readConfig(file string) (*config.NodeConfig, error) {
+	if !s.migrates {
+		return config.UpdateNodeConfig(file, s.options.Settings)
+	}
+	cfg, err := config.PreviewNodeConfig(file, s.options.Settings)
+	if err == nil {
+		s.deferredFiles = append(s.deferredFiles, file)
+	}
+	return cfg, err
+}
+
+func (s *Store) storeDeferredSettings() error {
+	for _, file := range s.deferredFiles {
+		if _, err := config.UpdateNodeConfig(file, s.options.Settings); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // migrate brings the replica's open directory to the current format.

@@ -226,7 +226,7 @@ func (r *localReplica) open() (_ *rpc.Replica, err error) {
 		Shared: r.groupSettings(), StreamHandler: streams, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
 		Disk: r.unwatchedDisk(), Settled: replica.Settled, WellPeers: r.currentWellPeers,
 		Transferred: new(atomic.Pointer[replication.Status]), Formats: r.newUpgrader(unwrapped, replica),
-		Fenced: r.directory.Fenced(),
+		Fenced: r.directory.Identity().Fenced,
 	}
 	r.hosted.Store(hosted)
 	return hosted, nil
@@ -249,7 +249,7 @@ func (r *localReplica) openTransport(incarnation uint64) (*transport.Group, erro
 	}
 	local := transport.Local{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: incarnation, Detours: addressesOf(r.config.Peers),
-		FirstIncarnation: 1, Backend: impl.HandshakeName(), Fenced: r.directory.Fenced(),
+		FirstIncarnation: 1, Backend: impl.HandshakeName(), Fenced: r.directory.Identity().Fenced,
 	}
 	group, err := r.node.rpc.Transport().Group(local, r.addresses.configured)
 	if err != nil {

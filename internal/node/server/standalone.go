@@ -35,7 +35,7 @@ func (s *Store) openAlone(ctx context.Context, o *StoreOptions) (err error) {
 	files := provision.StandaloneFiles(o.Directory)
 	configs, stored := make([]*config.NodeConfig, len(files)), make([]string, len(files))
 	for i, file := range files {
-		if configs[i], err = config.UpdateNodeConfig(file, o.Settings); err != nil {
+		if configs[i], err = s.readConfig(file); err != nil {
 			return err
 		}
 		// The initial shard map has the stored address even if it is created only now, so that it always matches the

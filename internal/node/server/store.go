@@ -92,6 +92,11 @@ type Store struct {
 	record *provision.Record
 	opened bool
 
+	// migrates is set if a replica's directory has an old format. deferredFiles then await the settings; see
+	// readConfig.
+	migrates      bool
+	deferredFiles []string
+
 	directory storeDirectory
 	listener  net.Listener
 	loopback  bool
@@ -196,6 +201,7 @@ func (s *Store) open(ctx context.Context, o *StoreOptions) (err error) {
 	boundHost, _, _ := net.SplitHostPort(bound)
 	s.Address, s.loopback = cmp.Or(o.Advertise, net.JoinHostPort(host, portOf(bound))),
 		net.ParseIP(boundHost).IsLoopback()
+	s.migrates = hasOldReplica(o.Directory)
 	record, err := provision.ReadRecord(o.Directory)
 	switch {
 	case err != nil:
@@ -224,7 +230,10 @@ func (s *Store) startNode(ctx context.Context, configs []*config.NodeConfig) (er
 	if err != nil {
 		return err
 	}
-	return s.node.start(ctx)
+	if err := s.node.start(ctx); err != nil {
+		return err
+	}
+	return s.storeDeferredSettings()
 }
 
 // extendRPC implements owner.

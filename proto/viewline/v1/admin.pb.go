@@ -289,6 +289,7 @@ type ReplicaStatus struct {
 	ActualDirectoryFormat uint32   `protobuf:"varint,26,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"`
 	Cause                 string   `protobuf:"bytes,27,opt,name=cause,proto3" json:"cause,omitempty"`                                  // classifies problem, such as disk_stalled
 	WellPeers             []uint32 `protobuf:"varint,28,rep,packed,name=well_peers,json=wellPeers,proto3" json:"well_peers,omitempty"` // the other members that had no fault when this node last polled them
+	Fenced                bool     `protobuf:"varint,29,opt,name=fenced,proto3" json:"fenced,omitempty"`                               // as in MembershipResponse
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -517,6 +518,13 @@ func (x *ReplicaStatus) GetWellPeers() []uint32 {
 		return x.WellPeers
 	}
 	return nil
+}
+
+func (x *ReplicaStatus) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
 }
 
 type NodeStatusResponse struct {
@@ -1982,7 +1990,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x11NodeStatusRequest\x12\x1d\n" +
 	"\n" +
 	"state_hash\x18\x01 \x01(\bR\tstateHash\x12\x16\n" +
-	"\x06groups\x18\x02 \x03(\rR\x06groups\"\xe2\a\n" +
+	"\x06groups\x18\x02 \x03(\rR\x06groups\"\xfa\a\n" +
 	"\rReplicaStatus\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12\x12\n" +
@@ -2018,7 +2026,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x17actual_directory_format\x18\x1a \x01(\rR\x15actualDirectoryFormat\x12\x14\n" +
 	"\x05cause\x18\x1b \x01(\tR\x05cause\x12\x1d\n" +
 	"\n" +
-	"well_peers\x18\x1c \x03(\rR\twellPeers\x1a;\n" +
+	"well_peers\x18\x1c \x03(\rR\twellPeers\x12\x16\n" +
+	"\x06fenced\x18\x1d \x01(\bR\x06fenced\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +

@@ -373,7 +373,7 @@ func (a *app) writeLayout(ctx context.Context, l *manage.Layout) error {
 	}
 	if !l.MovesEnabled {
 		fmt.Fprintln(a.Out, a.WithProgramName("Slots cannot move until you run: viewline upgrade --moves"))
-		fmt.Fprintln(a.Out, a.WithProgramName("In a new cluster of joined nodes, viewline shard add does that."))
+		fmt.Fprintln(a.Out, a.WithProgramName("In a cluster of joined nodes, viewline shard add does that."))
 	}
 	return err
 }

@@ -14,10 +14,10 @@ import (
 func (a *app) upgradeCommand() *cobra.Command {
 	var dryRun, moves bool
 	command := &cobra.Command{
-		Use: "upgrade", Short: "Finalize an upgrade by switching to the newest log format",
+		Use: "upgrade", Short: "Switch to the newest log format, or enable moves",
 		Long: `Switch the logs of the coordinator and all shards to the newest format that the nodes support. Run
-this once every node runs the new release and you no longer need to roll back: older releases cannot
-read the new format, and refuse to open the data directories afterwards.
+this while all nodes have 1.4.0, before a rolling upgrade to this release. Releases before 1.3.0
+refuse to open the data directories afterwards. Nodes of this release need it only for --moves.
 
 The command first checks all groups. If a replica is unreachable or runs an older release, it
 reports that replica, changes nothing, and exits with code 2. It then upgrades one group at a time:

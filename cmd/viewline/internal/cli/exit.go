@@ -208,7 +208,7 @@ func resultErrors() []errorClass {
 		{[]error{operator.ErrChangeUnknown}, ExitUnknown, "check the membership with: viewline member list"},
 		{[]error{operator.ErrConcurrentChange}, ExitRefused, "check the current membership with: viewline member list; then retry if the change is still needed"},
 		{[]error{operator.ErrNotChanged}, ExitUnavailable, "nothing was changed; check that the members are running with: viewline member list; or increase --timeout"},
-		{[]error{operator.ErrUpgradeBlocked}, ExitUnavailable, "nothing was changed; start those nodes, or upgrade them to the new release, and retry"},
+		{[]error{operator.ErrUpgradeBlocked}, ExitUnavailable, "nothing was changed; start those nodes with the release of the others, and retry"},
 		{[]error{operator.ErrNotUpgraded}, ExitUnavailable, "retry to resume; check the group with: viewline status"},
 		{[]error{operator.ErrNotTransferred}, ExitUnavailable, "check that the target is reachable and up to date with: viewline status"},
 	}
@@ -238,7 +238,7 @@ func unavailableErrors() []errorClass {
 			ExitUnavailable,
 			"check which nodes are reachable with: viewline status",
 		},
-		{[]error{clerk.ErrUpgrade}, ExitRefused, "once all nodes run this release, run: viewline upgrade"},
+		{[]error{clerk.ErrUpgrade}, ExitRefused, "docs/operate/UPGRADING.md has the steps for each release"},
 		{
 			[]error{clerk.ErrAborted},
 			ExitAborted,

@@ -38,8 +38,8 @@ const findingsTag = "versions"
 type findings struct {
 	items   fingerprint
 	isEmpty bool
-	// isOld selects the fingerprint of gateways up to 1.4.0. It covers only keys and values, and its ranges include the
-	// idempotency records.
+	// For 1.4.0: isOld selects the fingerprint of its gateways. It covers only keys and values, and its ranges include
+	// the idempotency records.
 	isOld bool
 }
 

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -33,11 +34,16 @@ func profileName() string {
 
 // loadProfile only reads files. The SDK's default chain of credentials would also contact a metadata service.
 func loadProfile() (sections profile, err error) {
+	configFile := sharedPath("AWS_CONFIG_FILE", "config")
+	credentialsFile := sharedPath("AWS_SHARED_CREDENTIALS_FILE", "credentials")
+	if err := cmp.Or(checkEncoding(configFile), checkEncoding(credentialsFile)); err != nil {
+		return nil, err
+	}
 	for _, quote := range []string{"", `"`, "'"} {
 		section, err := config.LoadSharedConfigProfile(context.Background(), quote+profileName()+quote,
 			func(o *config.LoadSharedConfigOptions) {
-				o.ConfigFiles = []string{sharedPath("AWS_CONFIG_FILE", "config")}
-				o.CredentialsFiles = []string{sharedPath("AWS_SHARED_CREDENTIALS_FILE", "credentials")}
+				o.ConfigFiles = []string{configFile}
+				o.CredentialsFiles = []string{credentialsFile}
 			})
 		if err == nil {
 			sections = append(sections, section)
@@ -46,6 +52,18 @@ func loadProfile() (sections profile, err error) {
 		}
 	}
 	return sections, nil
+}
+
+// checkEncoding refuses a file with a byte-order mark, as Amazon's command line does. The SDK would skip the first
+// section, and the requests could then go to Amazon S3 instead of the profile's endpoint.
+func checkEncoding(path string) error {
+	data, _ := os.ReadFile(path) // the SDK decides about a missing file
+	for _, mark := range []string{"\ufeff", "\xff\xfe", "\xfe\xff"} {
+		if bytes.HasPrefix(data, []byte(mark)) {
+			return fmt.Errorf("%s has a byte-order mark; save it as UTF-8 without one", path)
+		}
+	}
+	return nil
 }
 
 // sharedPath expands ~ and variables, which a service manager leaves as they are.

@@ -116,6 +116,14 @@ func TestEndpointOfAProfile(t *testing.T) {
 }
 
 // The endpoints of all services are a server on loopback. Only single sign-on may contact it.
+func TestAByteOrderMarkHidesNoEndpoint(t *testing.T) {
+	for _, mark := range []string{"\ufeff", "\xff\xfe", "\xfe\xff"} {
+		useConfig(t, mark+"[default]\nendpoint_url = http://127.0.0.1:1\n")
+		_, err := configuredEndpoint(url.Values{"credentials": {"profile"}})
+		require.ErrorContains(t, err, "has a byte-order mark")
+	}
+}
+
 func TestCredentialsOfAProfile(t *testing.T) {
 	const (
 		p      = "[profile p]\n"
