@@ -39,8 +39,12 @@ func TestAMigrationSurvivesKills(t *testing.T) {
 	program, err := blocker.Load(binary)
 	require.NoError(t, err)
 	for i, c := range [][2]string{
-		{"80e8a3a", "raft"}, {"80e8a3a", "vr-wal"}, {"9fa2822", "raft"}, {"9fa2822", "vr-bbolt"},
-		{"3b84b0c5", "raft"}, {"38d56346", "vr-wal"},
+		{"80e8a3a", "raft"},
+		{"80e8a3a", "vr-wal"},
+		{"9fa2822", "raft"},
+		{"9fa2822", "vr-bbolt"},
+		{"3b84b0c5", "raft"},
+		{"38d56346", "vr-wal"},
 	} {
 		t.Run(c[0]+"/"+c[1], func(t *testing.T) {
 			t.Parallel()
