@@ -103,8 +103,8 @@ type Replica struct {
 	supportsMoves bool
 	// movesEnabled is set if a shard's log has enabled moves.
 	movesEnabled bool
-	// fenced is set if the replica refuses older releases, and isOlder if its node runs one.
-	fenced, isOlder bool
+	// fenced is set if the replica refuses older releases, and migrates if its node runs none of those.
+	fenced, migrates bool
 	// managed is set if the planner places the replicas of its node.
 	managed bool
 	// ownProblem and cause are why the replica considers itself unhealthy.
@@ -210,7 +210,7 @@ func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err
 		r.CertificateEnds = &at
 	}
 	r.managed = response.GetManaged()
-	r.fenced, r.isOlder = status.GetFenced(), !response.GetMigrates()
+	r.fenced, r.migrates = status.GetFenced(), response.GetMigrates()
 	r.NodeCounters, r.CPUSeconds = response.GetCounters(), response.GetCpuSeconds()
 	r.Restoring, r.Restored = response.GetRestoring(), response.GetRestored()
 }

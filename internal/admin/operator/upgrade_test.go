@@ -175,3 +175,10 @@ func TestPlanMoves(t *testing.T) {
 	plan := planMoves([]Replica{{Group: 1, Format: 8, NewestFormat: 8}, {Group: 1, Error: "down"}}, false)
 	require.Len(t, plan.Blockers, 1)
 }
+
+func TestStatusNamesANodeThatTheFenceRefuses(t *testing.T) {
+	migrated, older := Replica{Address: "a:1", fenced: true, migrates: true}, Replica{Address: "b:1", Version: "1.2.0"}
+	require.Contains(t, fenceWarning([]Replica{older, migrated}), "a:1 was migrated, and refuses the one at b:1, which runs 1.2.0")
+	require.Empty(t, fenceWarning([]Replica{older, {migrates: true}}), "a rolling upgrade")
+	require.Empty(t, fenceWarning([]Replica{migrated, {Error: "down"}}))
+}

@@ -243,7 +243,7 @@ func ForeignClusterWarning(replicas []Replica) string {
 // fenceWarning names a node that the migrated ones refuse, or returns "".
 func fenceWarning(replicas []Replica) string {
 	fenced := slices.IndexFunc(replicas, func(r Replica) bool { return r.fenced })
-	older := slices.IndexFunc(replicas, func(r Replica) bool { return r.isOlder })
+	older := slices.IndexFunc(replicas, func(r Replica) bool { return r.Error == "" && !r.migrates })
 	if fenced < 0 || older < 0 {
 		return ""
 	}

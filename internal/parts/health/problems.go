@@ -30,8 +30,8 @@ const (
 // node too, and the replica keeps its data.
 func (c Cause) IsSickness() bool { return c == DiskStalled || c == DiskSlow || c == CutOff }
 
+// AwaitsDisk begins the failure of DiskFailing, and AwaitsCheckpoint the reason of CheckpointDamaged.
 const (
-	// AwaitsDisk begins the failure of DiskFailing, and AwaitsCheckpoint the reason of CheckpointDamaged.
 	AwaitsDisk       = "waiting for its disk to work"
 	AwaitsCheckpoint = "its checkpoint is damaged"
 )
