@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/magiconair/properties"
+
 	"github.com/viewline/viewline/txn"
 )
 
@@ -53,14 +55,14 @@ func ParseYCSB(r io.Reader) (YCSB, error) {
 }
 
 // ParseYCSBFile reads a property file of a core workload of YCSB. Like YCSB it ignores unknown properties, but it refuses one that
-// looks like a misspelling. Its errors are ErrOptions and name the line.
+// looks like a misspelling. Its errors are ErrOptions and name the property.
 func ParseYCSBFile(r io.Reader) (YCSBFile, error) {
 	p := ycsbParser{hotRecords: 0.2, hotOperations: 0.8, recentRecords: 0.8571428571, recentPercent: 95}
 	p.Workload = YCSB{
 		Records: 1000, Fields: 10, FieldBytes: 100, FieldBytesMin: 1, Read: 0.95, Update: 0.05, Distribution: Uniform, ScanMin: 1, ScanMax: 1000,
 	}
 	setters, used := p.setters(), false
-	err := properties(r, func(key, value string) error {
+	err := eachProperty(r, func(key, value string) error {
 		if set, known := setters[strings.ToLower(key)]; known {
 			used = true
 			return set(value)
@@ -236,36 +238,25 @@ func editDistance(a, b string) int {
 	return row[len(a)]
 }
 
-// properties reads a Java property file: "key=value", "key: value" or "key value", comments after # and !, and lines continued
-// with a backslash.
-func properties(r io.Reader, take func(key, value string) error) error {
-	var continued string
-	parse := func(text string) error {
-		end := strings.IndexAny(text, "=: \t")
-		if end <= 0 {
-			return fmt.Errorf("%.100q has no value", text)
-		}
-		if err := take(text[:end], strings.TrimSpace(strings.TrimLeft(text[end:], "=: \t"))); err != nil {
-			return fmt.Errorf("%s: %w", text[:end], err)
-		}
-		return nil
-	}
+// eachProperty reads a Java property file.
+func eachProperty(r io.Reader, take func(key, value string) error) error {
+	var text []byte
 	err := eachLine(r, func(line string) error {
-		line = strings.TrimSpace(line)
-		if continued == "" && (line == "" || line[0] == '#' || line[0] == '!') {
-			return nil
-		}
-		if part, more := strings.CutSuffix(line, `\`); more {
-			continued += part
-			return nil
-		}
-		line, continued = continued+line, ""
-		return parse(line)
+		text = fmt.Appendln(text, line)
+		return nil
 	})
-	if err == nil && continued != "" {
-		if err = parse(continued); err != nil {
-			err = fmt.Errorf("%w: last line: %w", ErrOptions, err)
+	if err != nil {
+		return err
+	}
+	loader := properties.Loader{Encoding: properties.UTF8, DisableExpansion: true}
+	file, err := loader.LoadBytes(text)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrOptions, err)
+	}
+	for _, key := range file.Keys() {
+		if err := take(key, strings.TrimSpace(file.GetString(key, ""))); err != nil {
+			return fmt.Errorf("%w: %s: %w", ErrOptions, key, err)
 		}
 	}
-	return err
+	return nil
 }

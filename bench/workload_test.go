@@ -171,6 +171,7 @@ func TestParseYCSB(t *testing.T) {
 		"all properties":         template,
 		"other separators":       strings.ReplaceAll(strings.ReplaceAll(workloadA, "=0.5", " : 0.5"), "recordcount=", "RecordCount "),
 		"a continuation line":    strings.ReplaceAll(workloadA, "readproportion=0.5", "readproportion=\\\r\n  0.5"),
+		"no expansion":           workloadA + "table=${table}\n",
 		"of one database":        workloadA + "etcd.endpoints=localhost:1\n",
 	} {
 		got, err := ParseYCSB(strings.NewReader(text))
@@ -178,9 +179,9 @@ func TestParseYCSB(t *testing.T) {
 		require.Equal(t, want, got, name)
 	}
 	for text, message := range map[string]string{
-		"\nreadproportoin=0.5":       `line 2: readproportoin: not a property of YCSB's core workload`,
-		"readproportion=half":        `line 1: readproportion: "half" is not a number from 0 to 1`,
-		"recordcount=0":              `line 1: recordcount: "0" is not a number from 1 to 100000000`,
+		"\nreadproportoin=0.5":       `readproportoin: not a property of YCSB's core workload`,
+		"readproportion=half":        `readproportion: "half" is not a number from 0 to 1`,
+		"recordcount=0":              `recordcount: "0" is not a number from 1 to 100000000`,
 		"requestdistribution=normal": `"normal" is not one of [uniform zipfian latest hotspot exponential sequential]`,
 		"":                           "the file is empty",
 		"clients in eu":              "has no property of a YCSB workload",
@@ -192,7 +193,7 @@ func TestParseYCSB(t *testing.T) {
 		"scanproportion=0.05\nreadproportion=0.9\nmaxscanlength=9\nminscanlength=10": "a scan returns 10 to 9 records",
 		"readproportion=0.5\nupdateproportion=0.1":                                   "add up to 0.6, not 1",
 		"fieldlength=1000000\nfieldcount=10":                                         "exceeds 1048576 bytes",
-		"recordcount":                                                                `line 1: "recordcount" has no value`,
+		"recordcount":                                                                `recordcount: "" is not a number`,
 		"fieldlengthdistribution=histogram":                                          `"histogram" is not one of [constant uniform zipfian]`,
 		"table=t\n" + strings.Repeat("x", 1<<17):                                     "line 2: bufio.Scanner: token too long",
 	} {

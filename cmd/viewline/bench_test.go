@@ -59,7 +59,7 @@ func TestBenchRejectsInvalidFlags(t *testing.T) {
 		{[]string{"--kind", "put", "--ycsb", "a"}, "--ycsb requires --kind ycsb, not --kind put"},
 		{[]string{"--ycsb", "g"}, `"g" is not a standard YCSB workload (a to f)`},
 		{[]string{"--ycsb", "workloadz"}, "--ycsb workloadz: no such file; the standard workloads are a to f"},
-		{[]string{"--ycsb", file}, "workload: bench: bad options: line 2: readproportoin: not a property of YCSB's core workload"},
+		{[]string{"--ycsb", file}, "workload: bench: bad options: readproportoin: not a property of YCSB's core workload"},
 		{[]string{"--ycsb", "a", "--keys", "1"}, "--keys cannot be used with --ycsb"},
 		{[]string{"--ycsb", "a", "--theta", "-1"}, "theta: -1, need 0 to 100"},
 		{[]string{"--kind", "queue", "--keys", "3"}, "--keys cannot be used with --kind queue"},
