@@ -2,6 +2,7 @@ package alternate
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -24,11 +25,7 @@ type result struct {
 }
 
 // ErrAbandoned means that the other side's benchmark has ended without taking its turns.
-const ErrAbandoned = constantError("alternate: the other side has ended")
-
-type constantError string
-
-func (e constantError) Error() string { return string(e) }
+var ErrAbandoned = errors.New("alternate: the other side has ended")
 
 type seatKey struct{}
 
@@ -66,7 +63,7 @@ func Together(
 		if !hasFirst && !hasSecond {
 			return totals, errs
 		}
-		var err error = ErrAbandoned
+		err := ErrAbandoned
 		if hasFirst && hasSecond {
 			pair.Sides = [2]Side{first.side, second.side}
 			pair.Callers = max(first.callers, second.callers)

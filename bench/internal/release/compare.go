@@ -61,9 +61,6 @@ func (c *comparison) driverFlags(r benchload.Row, pair, build int) []string {
 	if r.IdleWatches > 0 {
 		flags = append(flags, "--idle-watches", strconv.Itoa(r.IdleWatches))
 	}
-	if r.Hold > 0 {
-		flags = append(flags, "--hold", r.Hold.String())
-	}
 	if r.Ranged {
 		flags = append(flags, "--placement", "range")
 	}

@@ -92,7 +92,7 @@ func TestDriverFlags(t *testing.T) {
 
 func TestDriverFlagsOfWatches(t *testing.T) {
 	for row, want := range map[string]string{
-		"txn2-watched": "--watch-all", "txn2-idle-watches": "--idle-watches 1000", "lease": "--hold 80ms",
+		"txn2-watched": "--watch-all", "txn2-idle-watches": "--idle-watches 1000", "lease": "--kind lease",
 	} {
 		c, err := parse(strings.Fields("--old a --new b --rows " + row))
 		require.NoError(t, err)

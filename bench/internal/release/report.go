@@ -6,6 +6,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/aclements/go-moremath/stats"
+
 	"github.com/viewline/viewline/internal/measure/ratio"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
@@ -60,10 +62,10 @@ func meansLine(pairs []record, build int) string {
 	cells := []string{pairs[0].Row, buildName(build)}
 	for i := range figureCount {
 		values := runner.Values(sides, func(t totals) float64 { return t.figures()[i] })
-		cells = append(cells, runner.Number(mean(values)))
+		cells = append(cells, runner.Number(stats.Mean(values)))
 	}
 	rest := runner.Values(sides, totals.RestCores)
-	return fmt.Sprintf("%s\t%.2f", strings.Join(cells, "\t"), mean(rest))
+	return fmt.Sprintf("%s\t%.2f", strings.Join(cells, "\t"), stats.Mean(rest))
 }
 
 func ratiosLine(pairs []record) string {
@@ -83,7 +85,7 @@ func ratiosLine(pairs []record) string {
 	}
 	stolenText := "-"
 	if len(stolen) > 0 {
-		stolenText = fmt.Sprintf("%.1f %% (max %.1f)", mean(stolen), slices.Max(stolen))
+		stolenText = fmt.Sprintf("%.1f %% (max %.1f)", stats.Mean(stolen), slices.Max(stolen))
 	}
 	return fmt.Sprintf("%s\t%d\t%s\t%s\t%d", pairs[0].Row, len(pairs), strings.Join(cells, "\t"), stolenText, retries)
 }
@@ -99,12 +101,4 @@ func ratioText(ratios []float64) string {
 	default:
 		return fmt.Sprintf("%s%.3f [%.3f, %.3f]", e.Mark(), e.Mean, e.Low, e.High)
 	}
-}
-
-// mean returns the arithmetic mean, or 0 for no values.
-func mean(values []float64) (sum float64) {
-	for _, value := range values {
-		sum += value / float64(len(values))
-	}
-	return sum
 }

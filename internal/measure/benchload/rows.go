@@ -68,9 +68,8 @@ type Row struct {
 	HTTP              bool   // the operations go through the HTTP gateway
 	Backend           string // vr or raft
 
-	WatchAll    bool          // a watch follows all keys
-	IdleWatches int           // the number of watches of single keys that nothing writes
-	Hold        time.Duration // the shortest wait for a Lease
+	WatchAll    bool // a watch follows all keys
+	IdleWatches int  // the number of watches of single keys that nothing writes
 
 	// Suspends stops each cluster during the other's turns. The heartbeats of many shards would slow those turns.
 	Suspends bool
@@ -149,9 +148,7 @@ func watchRows() []Row {
 			Name: "event-prefix", Description: "put to event, a prefix on three shards",
 			Kind: PrefixEvent, Callers: 1, Keys: 100, Shards: 3,
 		},
-		// In release 1.3.0, a waiter polls for about 70 ms before it watches.
-		{Name: "lease", Kind: Lease, Callers: 1, Keys: 100, Hold: 80 * time.Millisecond, only: Release},
-		{Name: "lease-brief", Kind: Lease, Callers: 1, Keys: 100, Hold: 10 * time.Millisecond, only: Release},
+		{Name: "lease", Kind: Lease, Callers: 1, Keys: 100, only: Release},
 		{Name: "txn2-watched", Shards: 2, WatchAll: true, only: Release},
 		{Name: "txn2-idle-watches", Shards: 2, IdleWatches: 1000, only: Release},
 	}

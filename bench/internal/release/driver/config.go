@@ -5,7 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/internal/measure/benchload"
@@ -14,16 +13,12 @@ import (
 
 // config describes the cluster and its load.
 type config struct {
-	program string
-	cluster bench.OwnOptions
-	load    bench.Options
-	// The bench.Options of earlier releases lack the following.
-	mix             metadata.Mix
-	consistentReads bool
-	watchAll        bool
-	idleWatches     uint
-	hold            time.Duration
-	log             logKeys
+	program     string
+	cluster     bench.OwnOptions
+	load        bench.Options
+	watchAll    bool
+	idleWatches uint
+	log         logKeys
 }
 
 // hasProbe reports whether the load's operation is an alternate.Probe.
@@ -32,7 +27,7 @@ func (c config) hasProbe() bool {
 	return kind.TimesEvents() || kind == benchload.Lease
 }
 
-// hasOwnKind reports whether the load's kind is one that package bench lacks in some release.
+// hasOwnKind reports whether the load's kind is one that package bench lacks.
 func (c config) hasOwnKind() bool {
 	return c.hasProbe() || slices.Contains([]bench.Kind{metadataKind, scanKind, idleKind}, c.load.Kind)
 }
@@ -52,9 +47,8 @@ func parse(arguments []string) (c config, err error) {
 		"txn, put, get, scan, idle, metadata, event-key, event-prefix or lease")
 	flags.BoolVar(&c.watchAll, "watch-all", false, "add a watch of all keys")
 	flags.UintVar(&c.idleWatches, "idle-watches", 0, "add this many watches of keys that nothing writes")
-	flags.DurationVar(&c.hold, "hold", 0, "with kind lease: the next holder waits for one to two times this long")
-	flags.StringVar((*string)(&c.mix), "mix", "", "operations of metadata: all, list or list-view")
-	flags.BoolVar(&c.consistentReads, "consistent-reads", false, "set clerk.Options.ConsistentReads")
+	flags.StringVar(&c.load.Mix, "mix", "", "operations of metadata: all, list or list-view")
+	flags.BoolVar(&c.load.ConsistentReads, "consistent-reads", false, "set clerk.Options.ConsistentReads")
 	flags.StringVar((*string)(&c.log), "append", "", "with kind txn: append to a log with stamped or unordered keys")
 	flags.IntVar(&c.load.Callers, "callers", benchload.Callers, "concurrent operations")
 	flags.IntVar(&c.load.Clerks, "clerks", 4, "clerks that the callers share, at most one per caller")
@@ -78,8 +72,10 @@ func parse(arguments []string) (c config, err error) {
 		return c, fmt.Errorf("unsupported kind %q", c.load.Kind)
 	case c.load.Kind == scanKind && c.load.ValueBytes < 8:
 		return c, errors.New("kind scan needs values of at least 8 bytes")
-	case c.mix != "" && c.load.Kind != metadataKind:
+	case c.load.Mix != "" && c.load.Kind != metadataKind:
 		return c, fmt.Errorf("kind %s has no mixes", c.load.Kind)
+	case c.log != "" && c.log != unorderedKeys && c.log != stampedKeys:
+		return c, fmt.Errorf("unsupported keys of a log %q", c.log)
 	case c.log != "" && c.load.Kind != bench.Transaction:
 		return c, fmt.Errorf("kind %s cannot append to a log", c.load.Kind)
 	case min(c.load.Clerks, c.load.Keys, c.load.ValueBytes, c.load.Shards, c.load.Reads+c.load.Writes) < 1:
@@ -91,7 +87,7 @@ func parse(arguments []string) (c config, err error) {
 	}
 	numbers := c.load
 	if c.hasOwnKind() { // package bench does not know it, but can check the other options
-		numbers.Kind = bench.Get
+		numbers.Kind, numbers.Mix = bench.Get, ""
 	}
-	return c, errors.Join(numbers.Validate(), c.mix.Validate(), c.log.validate())
+	return c, errors.Join(numbers.Validate(), metadata.Mix(c.load.Mix).Validate())
 }

@@ -12,9 +12,11 @@ import (
 	"github.com/viewline/viewline/recipes/lease"
 )
 
-// leaseProbe measures from the start of one clerk's Release until the other's Acquire returns. That call has then
-// waited for at least hold.
-func leaseProbe(first, second *clerk.Clerk, random *rand.Rand, hold time.Duration) (alternate.Probe, error) {
+// hold is the least time for which the next holder waits.
+const hold = 10 * time.Millisecond
+
+// leaseProbe measures from the start of one clerk's Release until the other's Acquire returns.
+func leaseProbe(first, second *clerk.Clerk, random *rand.Rand) (alternate.Probe, error) {
 	holder, holderErr := lease.New(first, "lease", lease.Options{})
 	waiter, waiterErr := lease.New(second, "lease", lease.Options{})
 	return func(ctx context.Context) (time.Duration, error) {

@@ -19,23 +19,6 @@ const (
 	stampedKeys   logKeys = "stamped"
 )
 
-// stamper is the method that the Txn of release 1.3.0 and earlier lacks.
-type stamper interface {
-	PutStamped(build func(txn.Timestamp) (oid string, value []byte, err error)) error
-}
-
-func (k logKeys) validate() error {
-	_, canStamp := any(&clerk.Txn{}).(stamper)
-	switch {
-	case k != "" && k != unorderedKeys && k != stampedKeys:
-		return fmt.Errorf("unsupported keys of a log %q", k)
-	case k == stampedKeys && !canStamp:
-		return errors.New("stamped keys need a build that has Txn.PutStamped")
-	default:
-		return nil
-	}
-}
-
 // updateAndAppend is update, but also appends the value to the log.
 func (w *workload) updateAndAppend(
 	ctx context.Context, c *clerk.Clerk, reads, writes []string, random *rand.Rand,
@@ -49,7 +32,7 @@ func (w *workload) updateAndAppend(
 			err = errors.Join(err, tx.Put(oid, value))
 		}
 		if w.log == stampedKeys {
-			return errors.Join(err, any(tx).(stamper).PutStamped(entry))
+			return errors.Join(err, tx.PutStamped(entry))
 		}
 		return errors.Join(err, tx.Put(key(random.Uint64()), value))
 	})

@@ -2,7 +2,7 @@
 //
 // scripts/bench-release.sh copies this directory into the release's tree, so that each build uses its own clerk. The
 // code may therefore use only the packages alternate and benchload, and the public API and the dependencies of release
-// 9fa2822.
+// c57c087b.
 package main
 
 import (
@@ -51,10 +51,10 @@ func serve(c config) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.consistentReads {
+	if c.load.ConsistentReads {
 		cluster.Dial = benchload.WithConsistentReads(cluster.Dial)
 	}
-	w := &workload{options: c.load, mix: c.mix, log: c.log}
+	w := &workload{options: c.load, log: c.log}
 	defer func() { err = errors.Join(err, w.close(), cluster.Close()) }()
 	callers, err := w.setUp(ctx, cluster.Target)
 	if err != nil {

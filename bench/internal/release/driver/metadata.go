@@ -25,7 +25,7 @@ func (w *workload) loadTree(ctx context.Context) error {
 
 // runMetadata counts a refused operation as completed.
 func (w *workload) runMetadata(ctx context.Context, c *clerk.Clerk, zipf *bench.Zipf, random *rand.Rand) error {
-	_, err := metadata.OnClerk(c)(ctx, w.tree().Next(w.mix, random, zipf.Rank, time.Now()))
+	_, err := metadata.OnClerk(c)(ctx, w.tree().Next(metadata.Mix(w.options.Mix), random, zipf.Rank, time.Now()))
 	if metadata.IsRefusal(err) {
 		return nil
 	}

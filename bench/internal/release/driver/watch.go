@@ -38,7 +38,7 @@ func (w *workload) setUpWatches(ctx context.Context, target bench.Target, c conf
 			return watcher.TimePut(ctx, random, func(value []byte) error { return w.clerks[0].Put(ctx, key, value) })
 		}
 	} else if kind == benchload.Lease {
-		if probe, err = leaseProbe(w.clerks[0], other, random, c.hold); err != nil {
+		if probe, err = leaseProbe(w.clerks[0], other, random); err != nil {
 			return nil, err
 		}
 	}

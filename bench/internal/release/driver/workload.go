@@ -12,7 +12,6 @@ import (
 	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/measure/benchload"
-	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -30,7 +29,6 @@ const (
 // workload has the keys and the clerks that the callers share.
 type workload struct {
 	options bench.Options
-	mix     metadata.Mix
 	log     logKeys
 	keys    *bench.Keyspace
 	clerks  []*clerk.Clerk

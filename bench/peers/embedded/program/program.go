@@ -9,7 +9,6 @@ import (
 	"log"
 	"math/rand/v2"
 	"os"
-	"runtime/pprof"
 	"strings"
 	"syscall"
 	"time"
@@ -43,14 +42,7 @@ func Main(open Opener) {
 	memory := flag.Int64("memory", 0, "limit in bytes")
 	puts := flag.Int("put", 0, "write this many keys; without any, read the first")
 	idle := flag.Duration("idle", 0, "then wait for this long")
-	profile := flag.String("cpuprofile", "", "write a CPU profile to this file")
 	flag.Parse()
-	if *profile != "" {
-		file, err := os.Create(*profile)
-		check(err)
-		check(pprof.StartCPUProfile(file))
-		defer pprof.StopCPUProfile()
-	}
 	began := time.Now()
 	store, err := open(*directory, *memory)
 	check(err)

@@ -1,9 +1,8 @@
-// Command viewline runs package program on an embedded viewline store. It also compiles with earlier releases.
+// Command viewline runs package program on an embedded viewline store. It also compiles with release 1.4.0.
 package main
 
 import (
 	"context"
-	"reflect"
 
 	"github.com/viewline/viewline/bench/peers/embedded/program"
 	"github.com/viewline/viewline/clerk"
@@ -14,11 +13,7 @@ type store struct{ *cluster.Store }
 
 func main() {
 	program.Main(func(directory string, memory int64) (program.Store, error) {
-		var options cluster.OpenOptions
-		if memory > 0 {
-			reflect.ValueOf(&options).Elem().FieldByName("Memory").SetInt(memory) // release 1.2.0 lacks the field
-		}
-		opened, err := cluster.Open(context.Background(), directory, options)
+		opened, err := cluster.Open(context.Background(), directory, cluster.OpenOptions{Memory: cluster.Size(memory)})
 		return store{opened}, err
 	})
 }
