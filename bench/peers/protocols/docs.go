@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/internal/measure/ratio"
-	"github.com/viewline/viewline/internal/measure/rig"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
@@ -136,7 +136,7 @@ func failoverScenarios() []scenario {
 	return slices.DeleteFunc(newPlan(false).scenarios, func(s scenario) bool { return s.failure == nil })
 }
 
-func describeFailure(f *rig.Failure) string {
+func describeFailure(f *backends.Failure) string {
 	switch {
 	case f.RoundTrip > 0:
 		return fmt.Sprintf("round trips take %d ms", f.RoundTrip.Milliseconds())
@@ -155,10 +155,10 @@ func (p *page) failoverTable() string {
 	}
 	var rows [][]string
 	for _, s := range failoverScenarios() {
-		kills := p.get(s.name, vrWAL, rig.FailoverTime).Runs
+		kills := p.get(s.name, vrWAL, backends.FailoverTime).Runs
 		row := []string{strconv.Itoa(s.failure.Replicas), describeFailure(s.failure), strconv.Itoa(kills)}
 		for _, b := range walBackends() {
-			row = append(row, p.get(s.name, b, rig.FailoverTime).Text())
+			row = append(row, p.get(s.name, b, backends.FailoverTime).Text())
 		}
 		rows = append(rows, row)
 	}
@@ -169,7 +169,7 @@ func (p *page) failoverPlot() string {
 	var bars []runner.Bar
 	for _, s := range failoverScenarios() {
 		for _, b := range walBackends() {
-			took := p.get(s.name, b, rig.FailoverTime)
+			took := p.get(s.name, b, backends.FailoverTime)
 			bars = append(bars, runner.Bar{Group: s.name, Series: labelOf(b), Interval: took})
 		}
 	}
@@ -181,8 +181,8 @@ func (p *page) delayTable() string {
 	for _, b := range walBackends() {
 		repeated := p.get(threeDelayed, b, figureRepeated)
 		rows = append(rows, []string{
-			labelOf(b), p.get(threeReplicas, b, rig.ElectionTime).Text(),
-			p.get(threeDelayed, b, rig.ElectionTime).Text(),
+			labelOf(b), p.get(threeReplicas, b, backends.ElectionTime).Text(),
+			p.get(threeDelayed, b, backends.ElectionTime).Text(),
 			fmt.Sprintf("%.0f of %d", repeated.Median, repeated.Runs), p.median(threeDelayed, b, figureTail),
 		})
 	}

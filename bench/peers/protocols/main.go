@@ -16,7 +16,6 @@ import (
 
 	"github.com/viewline/viewline/bench/peers/internal/etcdraft"
 	"github.com/viewline/viewline/internal/measure/backends"
-	"github.com/viewline/viewline/internal/measure/rig"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
@@ -41,7 +40,7 @@ func main() {
 	var err error
 	switch {
 	case flag.Arg(0) == replicaArgument:
-		err = newRig("", rig.Terms{}).Serve(os.Stdin, os.Stdout)
+		err = newRig("", backends.Terms{}).Serve(os.Stdin, os.Stdout)
 	case flag.NArg() > 0:
 		err = fmt.Errorf("unexpected argument %q", flag.Arg(0))
 	case o.docs:
@@ -55,10 +54,8 @@ func main() {
 	}
 }
 
-func newRig(program string, terms rig.Terms) rig.Rig {
-	return backends.NewRig(rig.Config{
-		Command: []string{program, replicaArgument}, Terms: terms, Backend: etcdWAL, Open: etcdraft.Open,
-	})
+func newRig(program string, terms backends.Terms) backends.Rig {
+	return backends.NewRig([]string{program, replicaArgument}, terms, etcdWAL, etcdraft.Open)
 }
 
 func run(o options) error {
@@ -68,7 +65,7 @@ func run(o options) error {
 	if err != nil {
 		return err
 	}
-	m := measurer{rig: newRig(program, rig.Terms{}), plan: newPlan(o.trial), commit: o.commit, progress: os.Stderr}
+	m := measurer{rig: newRig(program, backends.Terms{}), plan: newPlan(o.trial), commit: o.commit, progress: os.Stderr}
 	m.busyRetries = o.busyRetries
 	if m.fingerprint, err = runner.Fingerprint(program); err != nil {
 		return err

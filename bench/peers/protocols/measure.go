@@ -9,7 +9,6 @@ import (
 
 	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/internal/measure/hostload"
-	"github.com/viewline/viewline/internal/measure/rig"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
@@ -28,20 +27,20 @@ func keyOf(s step) recordKey { return recordKey{s.Setting.name, s.Setting.backen
 // record is the result of a step.
 type record struct {
 	recordKey
-	Fingerprint  string         `json:"fingerprint"`
-	Commit       string         `json:"commit"`
-	Trial        bool           `json:"trial"`
-	At           time.Time      `json:"at"`
-	Interference hostload.Usage `json:"interference"`
-	Void         int            `json:"void"` // void attempts before this one
-	BusyRetries  int            `json:"busy_retries,omitempty"`
-	Policy       string         `json:"policy,omitempty"`
-	Groups       []rig.Figures  `json:"groups"`
+	Fingerprint  string             `json:"fingerprint"`
+	Commit       string             `json:"commit"`
+	Trial        bool               `json:"trial"`
+	At           time.Time          `json:"at"`
+	Interference hostload.Usage     `json:"interference"`
+	Void         int                `json:"void"` // void attempts before this one
+	BusyRetries  int                `json:"busy_retries,omitempty"`
+	Policy       string             `json:"policy,omitempty"`
+	Groups       []backends.Figures `json:"groups"`
 }
 
 // measurer runs a plan with one build.
 type measurer struct {
-	rig                 rig.Rig
+	rig                 backends.Rig
 	plan                plan
 	fingerprint, commit string
 	busyRetries         int
@@ -82,7 +81,7 @@ func (m measurer) runStep(ctx context.Context, at step) (r record, err error) {
 	before := hostload.Read()
 	switch s := at.Setting; {
 	case s.load != nil:
-		r.Groups = make([]rig.Figures, 1)
+		r.Groups = make([]backends.Figures, 1)
 		r.Groups[0], err = m.rig.Throughput(ctx, s.backend, *s.load)
 	case s.failure != nil:
 		r.Groups, err = m.rig.Failover(ctx, s.backend, *s.failure, s.groups)

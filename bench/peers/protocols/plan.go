@@ -3,7 +3,7 @@ package main
 import (
 	"time"
 
-	"github.com/viewline/viewline/internal/measure/rig"
+	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
@@ -45,8 +45,8 @@ type scenario struct {
 	backends []string
 	rounds   int
 	groups   int // that fail at the same time
-	load     *rig.Load
-	failure  *rig.Failure
+	load     *backends.Load
+	failure  *backends.Failure
 }
 
 // plan is the whole comparison.
@@ -57,13 +57,13 @@ type plan struct {
 
 func newPlan(trial bool) plan {
 	throughput := func(name string, proposers int) scenario {
-		load := &rig.Load{Proposers: proposers, Warmup: 500 * time.Millisecond, Duration: 5 * time.Second}
+		load := &backends.Load{Proposers: proposers, Warmup: 500 * time.Millisecond, Duration: 5 * time.Second}
 		if trial {
 			load.Warmup, load.Duration = load.Warmup/10, load.Duration/10
 		}
 		return scenario{name: name, backends: allBackends(), rounds: 6, load: load}
 	}
-	failover := func(name string, rounds, groups int, failure rig.Failure) scenario {
+	failover := func(name string, rounds, groups int, failure backends.Failure) scenario {
 		return scenario{name: name, backends: walBackends(), rounds: rounds, groups: groups, failure: &failure}
 	}
 	p := plan{trial: trial, scenarios: []scenario{
@@ -71,12 +71,12 @@ func newPlan(trial bool) plan {
 		throughput(oneProposer, 1),
 		throughput(manyProposers, 64),
 		// A group that waits for timeouts needs little CPU time, but one that copies a log needs the whole machine.
-		failover(threeReplicas, 6, 6, rig.Failure{Replicas: 3}),
-		failover(threeDelayed, 8, 8, rig.Failure{Replicas: 3, RoundTrip: roundTrip}),
-		failover(threeLagging, 9, 1, rig.Failure{Replicas: 3, LagBytes: lagBytes}),
-		failover(fiveReplicas, 6, 4, rig.Failure{Replicas: 5}),
-		failover(fiveTwoKilled, 6, 4, rig.Failure{Replicas: 5, KillSuccessor: true}),
-		failover(fiveLagging, 9, 1, rig.Failure{Replicas: 5, LagBytes: lagBytes}),
+		failover(threeReplicas, 6, 6, backends.Failure{Replicas: 3}),
+		failover(threeDelayed, 8, 8, backends.Failure{Replicas: 3, RoundTrip: roundTrip}),
+		failover(threeLagging, 9, 1, backends.Failure{Replicas: 3, LagBytes: lagBytes}),
+		failover(fiveReplicas, 6, 4, backends.Failure{Replicas: 5}),
+		failover(fiveTwoKilled, 6, 4, backends.Failure{Replicas: 5, KillSuccessor: true}),
+		failover(fiveLagging, 9, 1, backends.Failure{Replicas: 5, LagBytes: lagBytes}),
 	}}
 	for i := 0; trial && i < len(p.scenarios); i++ {
 		p.scenarios[i].rounds = 1

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/measure/backends"
-	"github.com/viewline/viewline/internal/measure/rig"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
@@ -26,7 +25,7 @@ func TestMain(m *testing.M) {
 }
 
 // measureOnce runs a scenario with real processes. The harness checks their fsyncs or final states.
-func measureOnce(t *testing.T, backend string, terms rig.Terms, s scenario) record {
+func measureOnce(t *testing.T, backend string, terms backends.Terms, s scenario) record {
 	t.Helper()
 	program, err := os.Executable()
 	require.NoError(t, err)
@@ -39,54 +38,54 @@ func measureOnce(t *testing.T, backend string, terms rig.Terms, s scenario) reco
 
 func TestTheControlSyncsOnAMajority(t *testing.T) {
 	t.Parallel()
-	require.Contains(t, measureOnce(t, etcdWAL, rig.Terms{}, scenario{}).Policy, etcdWAL)
+	require.Contains(t, measureOnce(t, etcdWAL, backends.Terms{}, scenario{}).Policy, etcdWAL)
 }
 
 func TestTheControlCommitsDuringCheckpoints(t *testing.T) {
 	t.Parallel()
-	s := scenario{load: &rig.Load{Proposers: 4, Duration: 100 * time.Millisecond}}
-	require.Positive(t, measureOnce(t, etcdWAL, rig.Terms{CheckpointEvery: 8}, s).Groups[0][figureRate])
+	s := scenario{load: &backends.Load{Proposers: 4, Duration: 100 * time.Millisecond}}
+	require.Positive(t, measureOnce(t, etcdWAL, backends.Terms{CheckpointEvery: 8}, s).Groups[0][figureRate])
 }
 
 func TestFailures(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		backend string
-		failure rig.Failure
+		failure backends.Failure
 		figure  string
 		least   float64
 	}{
-		"delay":      {etcdWAL, rig.Failure{Replicas: 3, RoundTrip: 10 * time.Millisecond}, rig.FailoverTime, 40},
-		"lag":        {etcdWAL, rig.Failure{Replicas: 3, LagBytes: 2 << 20}, rig.Elections, 1},
-		"two killed": {vrWAL, rig.Failure{Replicas: 5, KillSuccessor: true}, rig.Elections, 2},
+		"delay":      {etcdWAL, backends.Failure{Replicas: 3, RoundTrip: 10 * time.Millisecond}, backends.FailoverTime, 40},
+		"lag":        {etcdWAL, backends.Failure{Replicas: 3, LagBytes: 2 << 20}, backends.Elections, 1},
+		"two killed": {vrWAL, backends.Failure{Replicas: 5, KillSuccessor: true}, backends.Elections, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			figures := measureOnce(t, c.backend, rig.Terms{}, scenario{failure: &c.failure}).Groups[0]
+			figures := measureOnce(t, c.backend, backends.Terms{}, scenario{failure: &c.failure}).Groups[0]
 			require.GreaterOrEqual(t, figures[c.figure], c.least)
-			require.Less(t, figures[rig.ElectionTime], figures[rig.FailoverTime])
+			require.Less(t, figures[backends.ElectionTime], figures[backends.FailoverTime])
 		})
 	}
 }
 
 // scriptedRig numbers its failovers from 1. Each takes as many milliseconds as its number, unless it has an error.
 type scriptedRig struct {
-	rig.Rig
+	backends.Rig
 	calls  int
 	errors map[int]error
 }
 
-func (r *scriptedRig) Failover(_ context.Context, _ string, _ rig.Failure, groups int) (all []rig.Figures, _ error) {
+func (r *scriptedRig) Failover(_ context.Context, _ string, _ backends.Failure, groups int) (all []backends.Figures, _ error) {
 	for range groups {
 		r.calls++
-		all = append(all, rig.Figures{rig.FailoverTime: float64(r.calls), rig.Elections: float64(1 + r.calls/12)})
+		all = append(all, backends.Figures{backends.FailoverTime: float64(r.calls), backends.Elections: float64(1 + r.calls/12)})
 	}
 	return all, r.errors[r.calls]
 }
 
 func TestResume(t *testing.T) {
 	lost := errors.New("an operation is lost")
-	s := scenario{name: threeReplicas, backends: []string{vrWAL}, rounds: 5, groups: 2, failure: &rig.Failure{}}
+	s := scenario{name: threeReplicas, backends: []string{vrWAL}, rounds: 5, groups: 2, failure: &backends.Failure{}}
 	script := &scriptedRig{errors: map[int]error{4: lost, 6: backends.ErrVoid}}
 	m := measurer{rig: script, plan: plan{scenarios: []scenario{s}}, progress: io.Discard}
 	path := filepath.Join(t.TempDir(), "results")
@@ -96,10 +95,10 @@ func TestResume(t *testing.T) {
 	records, err := m.measure(t.Context(), path)
 	require.NoError(t, err)
 	require.ElementsMatch(t, []float64{1, 2, 7, 8, 9, 10, 11, 12, 13, 14},
-		samplesOf(records, s.name, vrWAL)[rig.FailoverTime])
+		samplesOf(records, s.name, vrWAL)[backends.FailoverTime])
 	results := summarize(m.plan, records)
-	require.EqualValues(t, 13, results.Find(figureTail, s.name, vrWAL).Median)
-	require.EqualValues(t, 3, results.Find(figureRepeated, s.name, vrWAL).Median)
+	require.EqualValues(t, 13, results.FindFigure(figureTail, s.name, vrWAL).Published().Median)
+	require.EqualValues(t, 3, results.FindFigure(figureRepeated, s.name, vrWAL).Published().Median)
 	require.Contains(t, results.CSV(), "Void runs: 1.")
 
 	m.fingerprint = "another"

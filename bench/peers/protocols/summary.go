@@ -10,15 +10,14 @@ import (
 	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/internal/measure/hostload"
-	"github.com/viewline/viewline/internal/measure/rig"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
-// The names of figures, besides those in package rig.
+// The names of figures, besides those in package backends.
 const (
 	figureRate     = "ops/s"
 	figureCPU      = "CPU us/op"
-	figureTail     = "p90 of " + rig.FailoverTime
+	figureTail     = "p90 of " + backends.FailoverTime
 	figureRepeated = "kills with several elections"
 )
 
@@ -64,7 +63,7 @@ func (s samples) figures() (figures []runner.Figure) {
 	for _, name := range slices.Sorted(maps.Keys(s)) {
 		figures = append(figures, runner.Figure{Name: name, Interval: runner.Summarize(s[name])})
 	}
-	times := slices.Sorted(slices.Values(s[rig.FailoverTime]))
+	times := slices.Sorted(slices.Values(s[backends.FailoverTime]))
 	if len(times) == 0 {
 		return figures
 	}
@@ -72,7 +71,7 @@ func (s samples) figures() (figures []runner.Figure) {
 		interval := runner.Interval{Runs: len(times), Median: value, Low: value, High: value}
 		return runner.Figure{Name: name, Interval: interval}
 	}
-	repeated := slices.DeleteFunc(slices.Clone(s[rig.Elections]), func(n float64) bool { return n == 1 })
+	repeated := slices.DeleteFunc(slices.Clone(s[backends.Elections]), func(n float64) bool { return n == 1 })
 	return append(figures, exact(figureTail, times[(9*len(times)-1)/10]), exact(figureRepeated, float64(len(repeated))))
 }
 

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/viewline/viewline/internal/measure/rig"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
 )
@@ -29,10 +28,8 @@ type backend struct {
 	leaderless bool
 	// create prepares the directory for a replica's first start.
 	create func(o openOptions) error
-	open   func(o openOptions) (subject, error)
+	open   func(o openOptions) (Subject, error)
 }
-
-type subject = rig.Subject
 
 // runs reports whether the backend supports a scenario.
 func (b backend) runs(scenario string) bool { return !b.leaderless || scenario != Catchup }

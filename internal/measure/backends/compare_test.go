@@ -47,7 +47,7 @@ func broken(name, says string, opens func(*openOptions)) backend {
 	b, _ := find(registry(), "vr")
 	b.name, b.durabilities = name, []string{says}
 	open := b.open
-	b.open = func(o openOptions) (subject, error) {
+	b.open = func(o openOptions) (Subject, error) {
 		opens(&o)
 		return open(o)
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/base/env"
-	"github.com/viewline/viewline/internal/measure/rig"
 )
 
 const (
@@ -21,7 +20,7 @@ const (
 )
 
 // measureElection kills the primary of a healthy group under the given conditions, and measures its replacement.
-func (g *group) measureElection(ctx context.Context, failure rig.Failure) (rig.Figures, error) {
+func (g *group) measureElection(ctx context.Context, failure Failure) (Figures, error) {
 	primary, successor, before, err := g.prepareFailure(ctx, failure)
 	if err != nil {
 		return nil, err
@@ -44,10 +43,10 @@ func (g *group) measureElection(ctx context.Context, failure rig.Failure) (rig.F
 	}
 	earlier := before[first.by.id-1]
 	fetched := elected.BytesReceived + elected.BytesFetched - earlier.BytesReceived - earlier.BytesFetched
-	figures := rig.Figures{
-		rig.FailoverTime: milliseconds(first.at.Sub(killed)),
-		rig.Elections:    float64(first.view - before[primary.id-1].View),
-		rig.Fetched:      float64(fetched) / (1 << 20),
+	figures := Figures{
+		FailoverTime: milliseconds(first.at.Sub(killed)),
+		Elections:    float64(first.view - before[primary.id-1].View),
+		Fetched:      float64(fetched) / (1 << 20),
 	}
 	if failure.LagBytes == 0 {
 		times, err := broadcast[time.Time](ctx, g, verbElectionStart, nil)
@@ -55,7 +54,7 @@ func (g *group) measureElection(ctx context.Context, failure rig.Failure) (rig.F
 			return nil, err
 		}
 		began := slices.MinFunc(append(slices.DeleteFunc(times, time.Time.IsZero), first.at), time.Time.Compare)
-		figures[rig.ElectionTime] = milliseconds(first.at.Sub(began))
+		figures[ElectionTime] = milliseconds(first.at.Sub(began))
 	}
 	outcomes, err := g.stopLoad(ctx)
 	if err != nil {
@@ -66,7 +65,7 @@ func (g *group) measureElection(ctx context.Context, failure rig.Failure) (rig.F
 }
 
 // prepareFailure starts a light load, and returns at the moment for the kill, with the meters of all replicas.
-func (g *group) prepareFailure(ctx context.Context, f rig.Failure) (primary, successor *child, _ []Meter, _ error) {
+func (g *group) prepareFailure(ctx context.Context, f Failure) (primary, successor *child, _ []Meter, _ error) {
 	meters, err := g.poll(ctx, "a healthy group", healthy)
 	if err != nil {
 		return nil, nil, nil, err

@@ -29,7 +29,7 @@ const (
 
 // leaderlessSubject is a member of a group whose members need not end in the same state, and which has no failover.
 type leaderlessSubject interface {
-	subject
+	Subject
 	// takeLongestPause returns the longest time between two acknowledgements since its last call.
 	takeLongestPause() time.Duration
 	// verify reads all keys after the load has stopped, and describes a wrong value if there is one.
@@ -53,7 +53,7 @@ type registerSubject struct {
 	puts   putHistory
 }
 
-func openRegister(o openOptions) (subject, error) {
+func openRegister(o openOptions) (Subject, error) {
 	member, err := register.Open(register.Options{
 		Directory: o.directory, Self: o.self, Members: o.members, Group: o.group, RetransmitInterval: o.terms.Heartbeat, Logger: o.logger,
 	})

@@ -49,7 +49,7 @@ type tally struct {
 // load is the proposers of one process. They propose while its replica is the primary.
 type load struct {
 	request loadRequest
-	replica subject
+	replica Subject
 	leads   *leadership
 	// committed is called for the first operation that is acknowledged in a view.
 	committed func(view replication.ViewNumber)
@@ -60,7 +60,7 @@ type load struct {
 	running   sync.WaitGroup
 }
 
-func startLoad(request loadRequest, replica subject, leads *leadership, committed func(replication.ViewNumber)) *load {
+func startLoad(request loadRequest, replica Subject, leads *leadership, committed func(replication.ViewNumber)) *load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &load{request: request, replica: replica, leads: leads, committed: committed, cancel: cancel, lapBegan: time.Now()}
 	for range min(request.Proposers, talliesMax) {

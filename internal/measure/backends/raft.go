@@ -33,7 +33,7 @@ func raftDurability(name string) raft.Durability {
 }
 
 // openRaft opens a replica, which closes its storage itself.
-func openRaft(o openOptions) (subject, error) {
+func openRaft(o openOptions) (Subject, error) {
 	durability := raftDurability(o.durability)
 	disk, err := raft.OpenStorage(o.directory, durability)
 	if err != nil {

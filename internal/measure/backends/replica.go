@@ -36,7 +36,7 @@ type replica struct {
 	server     *grpc.Server
 	serving    chan error
 	group      *transport.Group
-	replicator subject // nil before open
+	replicator Subject // nil before open
 	machine    *registers
 }
 

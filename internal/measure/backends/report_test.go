@@ -37,7 +37,7 @@ func TestSummaries(t *testing.T) {
 	require.Empty(t, wal.Ratios, "another kind of log is no pair")
 	require.Len(t, raft.Ratios, 2)
 	require.Equal(t, []float64{3, 2}, raft.Ratios[0].Values, "paired by round")
-	require.Equal(t, "2.50 [2.00, 3.00]", raft.Ratios[0].ShownSpread())
+	require.Equal(t, []float64{2.5, 2, 3}, []float64{raft.Ratios[0].Median, raft.Ratios[0].Low, raft.Ratios[0].High})
 	require.Equal(t, []float64{0.25, 0.5}, raft.Ratios[1].Values)
 
 	tables := Tables(summaries)

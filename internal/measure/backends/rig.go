@@ -7,27 +7,88 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/measure/rig"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/transport"
 )
 
-// NewRig gives the programs in bench/peers access to the harness. Its types are internal, and may change.
-func NewRig(config rig.Config) rig.Rig {
+// Rig measures backends with sync durability. Each call starts new groups, and checks their replicas' final states.
+type Rig interface {
+	// Serve is the function Serve with the added backend.
+	Serve(in io.Reader, out io.Writer) error
+	// Probe traces a backend's fsyncs, and describes them. It fails unless a majority syncs each operation.
+	Probe(ctx context.Context, backend string) (string, error)
+	// Throughput measures three replicas under a load of 128-byte values.
+	Throughput(ctx context.Context, backend string, load Load) (Figures, error)
+	// Failover kills the primaries of several lightly loaded groups at about the same time.
+	Failover(ctx context.Context, backend string, failure Failure, groups int) ([]Figures, error)
+}
+
+// Replica has the arguments for creating a replica.
+type Replica struct {
+	Self      replication.ReplicaID
+	Members   []replication.ReplicaID
+	Transport *transport.Group
+	Directory string // empty
+	Terms     Terms
+	Machine   replication.StateMachine
+}
+
+// Subject is the part of a replication.Replicator that the harness uses. Submit may block until it has called done.
+type Subject interface {
+	Submit(view replication.ViewNumber, operation []byte, done func(replication.Result))
+	Events() <-chan replication.Event
+	Status() replication.Status
+	Close() error
+}
+
+// Load describes a throughput run.
+type Load struct {
+	Proposers        int
+	Warmup, Duration time.Duration
+}
+
+// Failure describes the group whose primary is killed. The successor is the replica with the next id, which VR makes
+// the next primary. For Raft it is a follower like any other.
+type Failure struct {
+	Replicas      int
+	RoundTrip     time.Duration // added between any two replicas
+	KillSuccessor bool
+	LagBytes      int // of values that the successor has missed
+}
+
+// Figures are the results of a run, by name.
+type Figures map[string]float64
+
+// The figures of Rig.Failover. Those of Rig.Throughput are named as in `viewline bench replication --report`.
+const (
+	// FailoverTime runs from the kill to the next acknowledged operation.
+	FailoverTime = "failover ms"
+	// ElectionTime is the part of it after the first timeout. It is absent with a lagging successor, which has timed
+	// out before the kill.
+	ElectionTime = "election ms"
+	// Elections is by how much the view or term has grown.
+	Elections = "elections"
+	// Fetched is what the new primary has received since the kill.
+	Fetched = "MiB fetched"
+)
+
+// NewRig returns a Rig for bench/peers, with an added backend whose library the main module must not depend on. command
+// starts a program that calls Rig.Serve, and open creates a replica of that backend.
+func NewRig(command []string, terms Terms, name string, open func(Replica) (Subject, error)) Rig {
 	added := backend{
-		name: config.Backend, wire: "peer", durabilities: []string{Sync},
+		name: name, wire: "peer", durabilities: []string{Sync},
 		create: func(openOptions) error { return nil },
-		open: func(o openOptions) (subject, error) {
-			return config.Open(rig.Replica{
+		open: func(o openOptions) (Subject, error) {
+			return open(Replica{
 				Self: o.self, Members: o.members, Transport: o.group, Directory: o.directory,
-				Terms: rig.Terms(o.terms), Machine: o.machine,
+				Terms: o.terms, Machine: o.machine,
 			})
 		},
 	}
-	o := Options{Command: config.Command, Terms: Terms(config.Terms), known: append(registry(), added)}
-	return harness{o.WithDefaults()}
+	return harness{Options{Command: command, Terms: terms, known: append(registry(), added)}.WithDefaults()}
 }
 
-// harness implements rig.Rig.
+// harness implements Rig.
 type harness struct{ options Options }
 
 func (h harness) Serve(in io.Reader, out io.Writer) error { return serve(in, out, h.options.known) }
@@ -37,14 +98,14 @@ func (h harness) Probe(ctx context.Context, backend string) (string, error) {
 	return policy.String(), err
 }
 
-func (h harness) Throughput(ctx context.Context, backend string, load rig.Load) (rig.Figures, error) {
+func (h harness) Throughput(ctx context.Context, backend string, load Load) (Figures, error) {
 	c := comparison{options: h.options}
 	c.options.Warmup, c.options.Duration = load.Warmup, load.Duration
 	record := &Record{Cell: Cell{Throughput, Sync, 3, 128, load.Proposers}, Backend: backend}
 	if err := c.measure(ctx, record); err != nil {
 		return nil, err
 	}
-	figures := rig.Figures{}
+	figures := Figures{}
 	for _, m := range metricsOf(Throughput) {
 		figures[m.name] = m.of(record)
 	}
@@ -52,13 +113,13 @@ func (h harness) Throughput(ctx context.Context, backend string, load rig.Load) 
 }
 
 // Failover takes the groups through each phase together, so that creating and removing files disturbs no election.
-func (h harness) Failover(ctx context.Context, backend string, failure rig.Failure, n int) ([]rig.Figures, error) {
+func (h harness) Failover(ctx context.Context, backend string, failure Failure, n int) ([]Figures, error) {
 	o := h.options
 	o.pollInterval = electionPollInterval
 	if failure.RoundTrip > 0 {
 		o.topology.roundTrip = func(_, _ replication.ReplicaID) time.Duration { return failure.RoundTrip }
 	}
-	groups, figures := make([]*group, n), make([]rig.Figures, n)
+	groups, figures := make([]*group, n), make([]Figures, n)
 	err := inParallel(n, func(i int) (err error) {
 		groups[i], err = startGroup(ctx, o, backend, Sync, failure.Replicas, false)
 		return err

@@ -1,7 +1,6 @@
 package backends
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 
@@ -21,11 +20,6 @@ func appendLoad(loads []float64, text string) []float64 {
 
 // Shown returns the formatted median.
 func (f Figure) Shown() string { return number(f.Median, f.Digits) }
-
-// ShownSpread returns the formatted median with its interval.
-func (f Figure) ShownSpread() string {
-	return fmt.Sprintf("%s [%s, %s]", f.Shown(), number(f.Low, f.Digits), number(f.High, f.Digits))
-}
 
 // Table has summaries in rows below a header.
 type Table struct {

@@ -25,7 +25,7 @@ func viewstampedOf(name string, log storage.Log, durabilities ...string) backend
 }
 
 // openViewstamped opens a replica, which closes its storage itself.
-func openViewstamped(o openOptions) (subject, error) {
+func openViewstamped(o openOptions) (Subject, error) {
 	durability := storage.DurabilitySync
 	if o.durability == Memory {
 		durability = storage.DurabilityMemory

@@ -181,15 +181,6 @@ func WithBlocks(path string, blocks map[string]string) (string, error) {
 	return string(document), nil
 }
 
-// RewriteBlock replaces one block of the Markdown document at path.
-func RewriteBlock(path, name, text string) error {
-	document, err := WithBlocks(path, map[string]string{name: text})
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(path, []byte(document), 0o644)
-}
-
 // CSV returns the notes as comment lines that start with #, and then a record for each measured figure.
 func (r Results) CSV() string {
 	var text strings.Builder
@@ -298,11 +289,6 @@ func ParseCSV(text string) (r Results, err error) {
 		row.Figures = append(row.Figures, f)
 	}
 	return r, nil
-}
-
-// Find returns the Published interval of a setting's figure, or the zero value.
-func (r Results) Find(figure string, setting ...string) Interval {
-	return r.FindFigure(figure, setting...).Published()
 }
 
 // FindFigure returns a figure of a setting, or the zero value.

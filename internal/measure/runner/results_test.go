@@ -21,7 +21,7 @@ a : b,ratio of rate,3,1,0.5,16,2,0.0210154,190.337,1.8339
 	require.NoError(t, err)
 	require.Equal(t, want.Text(), got.Text())
 	require.Equal(t, "?2 [0.021, 190]", got.FindFigure("ratio of rate", "a : b").Text())
-	require.InDelta(t, 2, got.Find("ratio of rate", "a : b").Median, 1e-9)
+	require.InDelta(t, 2, got.FindFigure("ratio of rate", "a : b").Published().Median, 1e-9)
 
 	_, err = ParseCSV(want.CSV() + "c,rate,3,1,1,1,1,,,\n")
 	require.Error(t, err)

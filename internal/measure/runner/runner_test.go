@@ -118,8 +118,8 @@ func TestParseCSV(t *testing.T) {
 	got, err := ParseCSV(want.CSV())
 	require.NoError(t, err)
 	require.Equal(t, want, got)
-	require.Equal(t, rate, got.Find("rate", "a, b"))
-	require.Zero(t, got.Find("rate", "c"))
+	require.Equal(t, rate, got.FindFigure("rate", "a, b").Published())
+	require.Zero(t, got.FindFigure("rate", "c").Published())
 	for _, text := range []string{"", "a,b\n", "figure\nrate\n", want.CSV() + "c,rate,1,x,1,1\n", want.CSV() + "c\n"} {
 		_, err := ParseCSV(text)
 		require.Error(t, err, text)

@@ -7,9 +7,7 @@
 package compare
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -48,24 +46,22 @@ type settings struct {
 	duration time.Duration
 	peer     Peer
 	viewline string
-	json     string
 	csv      string
-	into     string
 	wide     bool
 }
 
-// results are what --json writes, with the peer's name in place of each key "peer".
+// results are the figures of a comparison, and how they were measured.
 type results struct {
-	Began    time.Time     `json:"began"`
-	Cores    int           `json:"cores"`
-	System   system        `json:"-"`
-	Peer     string        `json:"peer"`
-	ToAll    *bool         `json:"etcd_all_members,omitempty"`
-	Viewline string        `json:"viewline"`
-	WarmUp   time.Duration `json:"warm_up_ns"`
-	Duration time.Duration `json:"duration_ns"`
-	Clients  int           `json:"clients"`
-	Rows     []*comparison `json:"rows"`
+	Began    time.Time
+	Cores    int
+	System   system
+	Peer     string
+	ToAll    bool // etcd's client uses all members
+	Viewline string
+	WarmUp   time.Duration
+	Duration time.Duration
+	Clients  int
+	Rows     []*comparison
 }
 
 // Main runs the command.
@@ -98,10 +94,7 @@ func parse(peer Peer, arguments []string) (*settings, error) {
 	flags.DurationVar(&s.duration, "duration", 10*time.Second, "measured part of each run")
 	flags.StringVar(&s.viewline, "viewline", "viewline", "path of the viewline binary")
 	flags.BoolVar(&s.wide, "wide", false, "also print latencies and CPU time")
-	flags.StringVar(&s.json, "json", "", "also write everything to this file")
 	flags.StringVar(&s.csv, "csv", "", "also write the medians and ratios to this CSV file")
-	flags.StringVar(&s.into, "into", "", fmt.Sprintf("also write a table into this Markdown document, "+
-		"between the lines <!-- begin %s --> and <!-- end %[1]s -->", peer.system()))
 	if err := flags.Parse(arguments); err != nil {
 		return nil, err
 	}
@@ -145,14 +138,11 @@ func compareAll(ctx context.Context, s *settings) error {
 	if errors.Is(err, runner.ErrInconclusive) {
 		return err
 	}
-	err = errors.Join(err, r.writeText(os.Stdout, s.wide), writeJSON(s.json, r))
+	err = errors.Join(err, r.writeText(os.Stdout, s.wide))
 	if err == nil && s.csv != "" {
 		err = os.WriteFile(s.csv, []byte(r.summary().CSV()), 0o644)
 	}
-	if err != nil || s.into == "" {
-		return err
-	}
-	return r.insertInto(s.into)
+	return err
 }
 
 // version returns the first line that a program prints.
@@ -176,16 +166,4 @@ func checkDisk(directory string) error {
 		return fmt.Errorf("%s is in memory, where fsync costs nothing: set TMPDIR to a directory on a disk", directory)
 	}
 	return nil
-}
-
-func writeJSON(path string, r *results) error {
-	if path == "" {
-		return nil
-	}
-	text, err := json.MarshalIndent(r, "", "  ")
-	if err != nil {
-		return err
-	}
-	text = bytes.ReplaceAll(text, []byte(` "peer":`), fmt.Appendf(nil, ` %q:`, r.System))
-	return os.WriteFile(path, append(text, '\n'), 0o644)
 }

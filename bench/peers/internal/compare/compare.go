@@ -10,7 +10,6 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/internal/measure/benchload"
-	"github.com/viewline/viewline/internal/measure/ratio"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
@@ -34,28 +33,15 @@ type pair struct {
 
 // comparison is a row with its results.
 type comparison struct {
-	Row     string   `json:"row"`
-	What    string   `json:"what"`
-	Callers int      `json:"callers"`
-	Figures []figure `json:"figures"`
-	Pairs   []pair   `json:"pairs"`
+	Row     string
+	What    string
+	Callers int
+	Figures []figure
+	Pairs   []pair
 }
 
-// figure compares one property of the runs.
-type figure struct {
-	Name string `json:"name"`
-	// The medians of the runs.
-	Viewline float64 `json:"viewline"`
-	Peer     float64 `json:"peer"`
-	// Ratio is the median of the pairs' ratios viewline/peer. Interval is its distribution-free 95 % confidence
-	// interval, or empty with fewer than six pairs.
-	Ratio    float64   `json:"ratio"`
-	Interval []float64 `json:"ratio_interval,omitempty"`
-	// Estimate is the geometric mean of the same ratios, which the tables and sentences use.
-	Estimate ratio.Estimate `json:"estimate"`
-
-	summaries [3]runner.Figure // of viewline, the peer and their ratio
-}
+// figure compares one property of the runs. It has that of viewline, that of the peer, and their ratio.
+type figure [3]runner.Figure
 
 // measureFunc measures a row on both systems. The round is its seed.
 type measureFunc func(ctx context.Context, r benchload.Row, round int) (pair, error)
@@ -108,14 +94,7 @@ func figureOf(name string, pairs []pair, of func(run) float64) figure {
 	ours := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Viewline) }))
 	theirs := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Peer) }))
 	ratios := runner.RatioOf(name, runner.Values(pairs, func(p pair) float64 { return of(p.Viewline) / of(p.Peer) }))
-	f := figure{
-		Name: name, Viewline: ours.Median, Peer: theirs.Median, Ratio: ratios.Median, Estimate: ratios.Estimate,
-		summaries: [3]runner.Figure{{Name: name, Interval: ours}, {Name: name, Interval: theirs}, ratios},
-	}
-	if ratios.Confident() {
-		f.Interval = []float64{ratios.Low, ratios.High}
-	}
-	return f
+	return figure{{Name: name, Interval: ours}, {Name: name, Interval: theirs}, ratios}
 }
 
 // measurePair is the measureFunc for real systems.

@@ -40,8 +40,8 @@ func TestRowsAreInterleaved(t *testing.T) {
 	for _, c := range results {
 		require.Len(t, c.Pairs, 6)
 		f := c.Figures[0]
-		require.Equal(t, []float64{300, 100, 3, 3, 3}, append([]float64{f.Viewline, f.Peer, f.Ratio}, f.Interval...))
-		require.InDelta(t, 3, f.Estimate.Mean, 1e-9)
+		require.Equal(t, []float64{300, 100, 3, 3, 3}, []float64{f[0].Median, f[1].Median, f[2].Median, f[2].Low, f[2].High})
+		require.InDelta(t, 3, f[2].Estimate.Mean, 1e-9)
 	}
 }
 
@@ -57,7 +57,7 @@ func TestResume(t *testing.T) {
 		all, err := measurePairs(t.Context(), benchload.Rows(benchload.Peers)[:1], 3, 0, stored, measure)
 		require.ErrorIs(t, err, want)
 		require.Len(t, all[0].Pairs, calls-1)
-		require.InDelta(t, 3, all[0].Figures[0].Ratio, 1e-9)
+		require.InDelta(t, 3, all[0].Figures[0][2].Median, 1e-9)
 		require.NoError(t, stored.close())
 	}
 	require.Equal(t, 4, calls)
@@ -88,18 +88,19 @@ func TestFigures(t *testing.T) {
 	}
 	// The ratios are 0.5, 0.9, 1.1, 1.2, 1.5 and 2. Six values give their minimum and maximum as the interval.
 	f := figureOf("x", pairs, rate)
-	require.InDelta(t, 265, f.Viewline, 1e-9)
-	require.InDelta(t, 200, f.Peer, 1e-9)
-	require.InDelta(t, 1.15, f.Ratio, 1e-9, "the median of the ratios, not the ratio of the medians")
-	require.InDeltaSlice(t, []float64{0.5, 2}, f.Interval, 1e-9)
+	require.InDelta(t, 265, f[0].Median, 1e-9)
+	require.InDelta(t, 200, f[1].Median, 1e-9)
+	require.InDelta(t, 1.15, f[2].Median, 1e-9, "the median of the ratios, not the ratio of the medians")
+	require.InDeltaSlice(t, []float64{0.5, 2}, []float64{f[2].Low, f[2].High}, 1e-9)
 
-	require.Nil(t, figureOf("x", pairs[:5], rate).Interval, "five pairs give no interval of 95 %")
+	require.True(t, f[2].Confident())
+	require.False(t, figureOf("x", pairs[:5], rate)[2].Confident(), "five pairs give no interval of 95 %")
 
 	// With nine pairs, the extremes are outside.
 	for _, ratio := range []float64{1.3, 1.4, 9} {
 		pairs = append(pairs, pair{Viewline: run{PerSecond: ratio}, Peer: run{PerSecond: 1}})
 	}
 	f = figureOf("x", pairs, rate)
-	require.InDelta(t, 1.3, f.Ratio, 1e-9)
-	require.InDeltaSlice(t, []float64{0.9, 2}, f.Interval, 1e-9)
+	require.InDelta(t, 1.3, f[2].Median, 1e-9)
+	require.InDeltaSlice(t, []float64{0.9, 2}, []float64{f[2].Low, f[2].High}, 1e-9)
 }

@@ -59,7 +59,7 @@ func (p *Etcd) locate(ctx context.Context, r *results) (err error) {
 	if p.program, err = exec.LookPath(p.program); err != nil {
 		return fmt.Errorf(howToGetEtcd, err)
 	}
-	r.ToAll = &p.toAll
+	r.ToAll = p.toAll
 	r.Peer, err = version(ctx, p.program, "--version")
 	return err
 }

@@ -31,7 +31,7 @@ func (r *results) summary() runner.Results {
 		for i, name := range []string{string(isViewline), string(r.System), runner.Versus(string(isViewline), string(r.System))} {
 			row := runner.Row{Setting: []string{c.Row, c.What, strconv.Itoa(c.Callers), name}}
 			for _, f := range c.Figures {
-				row.Figures = append(row.Figures, f.summaries[i])
+				row.Figures = append(row.Figures, f[i])
 			}
 			s.Rows = append(s.Rows, row)
 		}
@@ -92,14 +92,13 @@ func (r *results) overview() string {
 	measured := slices.DeleteFunc(slices.Clone(r.Rows), func(c *comparison) bool { return len(c.Pairs) == 0 })
 	var faster, slower, equal, rounds int
 	for _, c := range measured {
-		rate := c.Figures[0]
-		ratios := rate.summaries[2]
+		ours, theirs, ratios := c.Figures[0][0], c.Figures[0][1], c.Figures[0][2]
 		ratios.Name = runner.Versus("viewline", string(r.System))
 		table.Rows = append(table.Rows, runner.Row{
-			Setting: []string{c.Row, strconv.Itoa(c.Callers), runner.Number(rate.Viewline), runner.Number(rate.Peer)},
+			Setting: []string{c.Row, strconv.Itoa(c.Callers), runner.Number(ours.Median), runner.Number(theirs.Median)},
 			Figures: []runner.Figure{ratios},
 		})
-		switch e := rate.Estimate.Among(len(measured)); {
+		switch e := ratios.Estimate.Among(len(measured)); {
 		case e.Verdict == ratio.Inconclusive:
 			rounds = max(rounds, e.Rounds)
 		case e.Verdict == ratio.Equal:
@@ -126,9 +125,4 @@ func (r *results) writeText(w io.Writer, wide bool) error {
 	}
 	_, err := fmt.Fprint(w, strings.Join(summary.Notes, "\n"), "\n\n", text)
 	return err
-}
-
-// insertInto writes the figures into a Markdown document.
-func (r *results) insertInto(path string) error {
-	return runner.RewriteBlock(path, string(r.System), r.summary().Markdown())
 }

@@ -1,8 +1,6 @@
 package compare
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
-func TestInsertInto(t *testing.T) {
+func TestSummary(t *testing.T) {
 	var pairs []pair
 	for i := range 6 {
 		pairs = append(pairs, pair{Viewline: run{PerSecond: float64(200 + i), P50: 1}, Peer: run{PerSecond: 100, P50: 2}})
@@ -23,14 +21,7 @@ func TestInsertInto(t *testing.T) {
 		Peer: "etcd 3.7.4", Viewline: "viewline 1", WarmUp: time.Second, Duration: 2 * time.Second,
 		Rows: []*comparison{{Row: "put", What: "put", Callers: 256, Figures: figuresOf(pairs)[:2], Pairs: pairs}},
 	}
-	path := filepath.Join(t.TempDir(), "page.md")
-	require.NoError(t, os.WriteFile(path, []byte("a\n<!-- begin etcd -->\nold\n<!-- end etcd -->\nb\n"), 0o600))
-	require.NoError(t, r.insertInto(path))
-	text, err := os.ReadFile(path)
-	require.NoError(t, err)
-	require.Equal(t, `a
-<!-- begin etcd -->
-- viewline 1, etcd 3.7.4; 2 cores, 1970-01-01 00:00 UTC
+	require.Equal(t, `- viewline 1, etcd 3.7.4; 2 cores, 1970-01-01 00:00 UTC
 - Runs of 2s after a warm-up of 1s. `+runner.EstimatesNote+`
 
 | row | load | callers | system | operations/s | p50 ms |
@@ -41,9 +32,7 @@ func TestInsertInto(t *testing.T) {
 | row | load | callers | system | ratio of operations/s | ratio of p50 ms |
 | --- | --- | --- | --- | --- | --- |
 | put | put | 256 | viewline : etcd | 2.02 [2.01, 2.04] | 0.5 |
-<!-- end etcd -->
-b
-`, string(text))
+`, r.summary().Markdown())
 }
 
 func TestTextWarnsFirstAndCountsLosses(t *testing.T) {
@@ -80,15 +69,4 @@ func TestNotesNameTheTurnsAndTheWorkAtRest(t *testing.T) {
 	r.Rows[0].Pairs[0].Peer.RestCores = 0.4
 	require.Equal(t, "put: between its turns, etcd used 0.20 cores and viewline 0.00, which may favor etcd by up to 10 %.",
 		r.summary().Notes[3])
-}
-
-func TestJSONNamesThePeer(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "results.json")
-	require.NoError(t, writeJSON(path, &results{
-		System: isEtcd, ToAll: new(false), Rows: []*comparison{{Figures: []figure{{}}, Pairs: []pair{{}}}},
-	}))
-	text, err := os.ReadFile(path)
-	require.NoError(t, err)
-	require.Equal(t, 3, strings.Count(string(text), `"etcd":`))
-	require.Contains(t, string(text), `"etcd_all_members": false`)
 }

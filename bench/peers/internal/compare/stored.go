@@ -43,7 +43,7 @@ func openStored(path, viewline string, r *results) (*storedRuns, error) {
 	}
 	s := &storedRuns{records: map[pairKey]*record{}}
 	s.terms = fmt.Sprintf("pairs of viewline %s and %s, %d cores, %d clients, warm-up %v, duration %v, all members %t",
-		program, r.Peer, r.Cores, r.Clients, r.WarmUp, r.Duration, r.ToAll != nil && *r.ToAll)
+		program, r.Peer, r.Cores, r.Clients, r.WarmUp, r.Duration, r.ToAll)
 	s.file, err = runner.OpenRecords(path, func(stored *record) error {
 		if stored.Terms != s.terms {
 			return fmt.Errorf("measured with %q, not %q: use another file", stored.Terms, s.terms)

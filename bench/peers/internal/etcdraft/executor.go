@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
-	"github.com/viewline/viewline/internal/measure/rig"
+	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -18,7 +18,7 @@ type applyBatch struct {
 
 // executor runs the state machine and writes its checkpoints. As in VR, the log is kept back to the previous one.
 type executor struct {
-	rig.Replica
+	backends.Replica
 	log     *raftLog
 	compact func(index uint64)
 	batches chan applyBatch
@@ -29,7 +29,7 @@ type executor struct {
 	bytes         int        // applied since then
 }
 
-func newExecutor(o rig.Replica, log *raftLog, compact func(index uint64)) *executor {
+func newExecutor(o backends.Replica, log *raftLog, compact func(index uint64)) *executor {
 	return &executor{Replica: o, log: log, compact: compact, batches: make(chan applyBatch, 1024)}
 }
 

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
-	"github.com/viewline/viewline/internal/measure/rig"
+	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -29,7 +29,7 @@ type raftLog struct {
 	truncateBelow core.OpNumber // for the next write
 }
 
-func createLog(o rig.Replica) (*raftLog, error) {
+func createLog(o backends.Replica) (*raftLog, error) {
 	if err := storage.CreateLog(o.Directory, storage.LogWAL); err != nil {
 		return nil, err
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/raft/v3/raftpb"
 
-	"github.com/viewline/viewline/internal/measure/rig"
+	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
@@ -30,7 +30,7 @@ func TestTheDiskHasTheLog(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			directory := t.TempDir()
-			l, err := createLog(rig.Replica{Self: 1, Directory: directory})
+			l, err := createLog(backends.Replica{Self: 1, Directory: directory})
 			require.NoError(t, err)
 			require.NoError(t, l.write([]*pb.Message{appendOf(1, 1, 2)}))
 			syncs := l.disk.Syncs()

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/internal/base/env"
-	"github.com/viewline/viewline/internal/measure/rig"
+	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -46,7 +46,7 @@ type input struct {
 // another goroutine, where everything that arrives during one fsync forms the next write. A follower writes in the
 // loop. The executor runs the state machine.
 type replica struct {
-	rig.Replica
+	backends.Replica
 	log      *raftLog
 	executor *executor
 	events   chan replication.Event
@@ -70,7 +70,7 @@ type replica struct {
 }
 
 // Open creates a replica.
-func Open(o rig.Replica) (rig.Subject, error) {
+func Open(o backends.Replica) (backends.Subject, error) {
 	l, err := createLog(o)
 	if err != nil {
 		return nil, err
