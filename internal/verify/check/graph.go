@@ -82,8 +82,8 @@ func Graph(history []Transaction) error {
 		return err
 	}
 	g.addRealTime()
-	if component := g.component(); component != nil {
-		return g.cycle(component)
+	if transaction, found := g.onCycle(); found {
+		return g.cycle(transaction)
 	}
 	return nil
 }

@@ -31,10 +31,10 @@ type Options struct {
 
 // Counts are the statistics of a Recorder.
 type Counts struct {
-	// Updates and Views count the transactions that the hooks reported, and Scans the ranges that they read.
-	Updates, Views, Scans int
-	// Unknown counts the calls of AddUnknown. UnknownCommitted of those transactions were found to have committed.
-	Unknown, UnknownCommitted int
+	// Updates and Views count the transactions that the hooks reported.
+	Updates, Views int
+	// UnknownCommitted counts the transactions of AddUnknown that were found to have committed.
+	UnknownCommitted int
 	// Aborts counts the aborted attempts by reason.
 	Aborts map[txn.Reason]uint64
 }
@@ -97,9 +97,6 @@ func (r *Recorder) Add(t check.Transaction) { r.add(t, new(int)) }
 // and Writes.
 func (r *Recorder) AddUnknown(c clerk.Committed) {
 	r.unknown.Add(c.Attempt, c)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.counts.Unknown++
 }
 
 // Resolve looks up the unknown outcomes, as Unresolved.Resolve does, and appends the updates that committed, without an end time.
@@ -118,7 +115,6 @@ func (r *Recorder) add(t check.Transaction, counter *int) {
 	defer r.mu.Unlock()
 	r.history = append(r.history, t)
 	*counter++
-	r.counts.Scans += len(t.Ranges)
 	before := r.size
 	r.size += max(1, len(t.Reads)/10)
 	if before < r.options.Limit && r.size >= r.options.Limit {
