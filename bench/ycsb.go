@@ -3,11 +3,11 @@ package bench
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"math/rand/v2"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/measure/benchload"
 )
 
 // operationsPerSecondMax is more than a run is expected to reach. It sizes the key space for inserts.
@@ -93,11 +93,7 @@ func (w *ycsb) value(random *rand.Rand) []byte {
 			size += w.options.FieldLengths.length(random, w.options.FieldBytesMin, w.options.FieldBytes)
 		}
 	}
-	value := make([]byte, 0, size+8)
-	for len(value) < size {
-		value = binary.LittleEndian.AppendUint64(value, random.Uint64())
-	}
-	return value[:size]
+	return benchload.Value(random, size)
 }
 
 func (w *ycsb) operation(ctx context.Context, c *caller) error {

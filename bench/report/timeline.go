@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aclements/go-moremath/stats"
+
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
 )
@@ -45,7 +47,7 @@ func (d *data) timeline() (Plot, bool) {
 			series = coarser(series, longPoints)
 		default:
 			series = coarser(series, coarse)
-			unit = mean(rates(series)) / 100
+			unit = stats.Mean(rates(series)) / 100
 		}
 		interval := series.Interval
 		for i, rate := range rates(series) {
@@ -135,8 +137,8 @@ func steadiness(runs []sweep.Run) string {
 	var ratios []float64
 	for _, run := range runs {
 		all := rates(run.Result.Series)
-		if before := mean(all[:len(all)/2]); before > 0 {
-			ratios = append(ratios, mean(all[len(all)/2:])/before)
+		if before := stats.Mean(all[:len(all)/2]); before > 0 {
+			ratios = append(ratios, stats.Mean(all[len(all)/2:])/before)
 		}
 	}
 	if len(ratios) == 0 {
@@ -151,14 +153,6 @@ func steadiness(runs []sweep.Run) string {
 }
 
 func percent(ratio float64) string { return fmt.Sprintf("%.0f %%", 100*ratio) }
-
-func mean(values []float64) float64 {
-	sum := 0.0
-	for _, value := range values {
-		sum += value
-	}
-	return sum / float64(max(len(values), 1))
-}
 
 // answersMax bounds the faults or runs that an answer describes.
 const answersMax = 4

@@ -16,8 +16,8 @@ import (
 
 func TestLockingNote(t *testing.T) {
 	plain, stale := sweep.Run{Result: &bench.Result{}}, sweep.Run{Result: &bench.Result{StaleReads: new(uint64(2))}}
-	require.Empty(t, sweepLockingNote([]sweep.Run{plain}))
-	note := sweepLockingNote([]sweep.Run{stale, plain, stale})
+	require.Empty(t, lockingNote([]sweep.Run{plain}))
+	note := lockingNote([]sweep.Run{stale, plain, stale})
 	require.Contains(t, note, "timestamps and validation still run. Locks are not replicated, and expire.")
 	require.Contains(t, note, "Stale reads under locks: 4 ")
 }

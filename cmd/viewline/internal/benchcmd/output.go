@@ -97,7 +97,8 @@ func (a *app) writeAllRuns(f *benchFlags, results []*bench.Result) error {
 	if err := a.writeRunDetails(results, f.wide); err != nil {
 		return err
 	}
-	_, err := fmt.Fprint(a.Out, backoffNote(asRuns(results)), summary, trendSummary(results), lockingNote(results))
+	runs := asRuns(results)
+	_, err := fmt.Fprint(a.Out, backoffNote(runs), summary, trendSummary(results), lockingNote(runs))
 	return err
 }
 

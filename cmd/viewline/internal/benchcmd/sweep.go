@@ -3,10 +3,8 @@ package benchcmd
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"slices"
@@ -24,6 +22,7 @@ import (
 	"github.com/viewline/viewline/internal/base/text/keytext"
 	"github.com/viewline/viewline/internal/measure/benchmode"
 	"github.com/viewline/viewline/internal/measure/ratio"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // The defaults under --quick. Explicit flags override them.
@@ -39,14 +38,6 @@ const (
 // quickModes returns the value of --vary that compares the optimistic modes.
 func quickModes() string {
 	return "concurrency=" + strings.Join(benchmode.Names(benchmode.Optimistic()), ",")
-}
-
-// spelled returns a count as a word if it is below ten.
-func spelled(n int) string {
-	if words := strings.Fields("zero one two three four five six seven eight nine"); n < len(words) {
-		return words[n]
-	}
-	return fmt.Sprint(n)
 }
 
 // sweepFlags are the flags of `viewline bench sweep`, including those of a single run.
@@ -115,7 +106,7 @@ that it names "first" by "second".`,
 	flags.IntVar(&f.retries, "busy-retries", 0, "repeat a run up to this many times while a virtual machine's host "+
 		"steals over 5% of the CPU time, and then stop as inconclusive; 0 accepts every run")
 	flags.BoolVar(&f.quick, "quick", false, "default to at most 3 repeats of 1s after 1s of warm-up, on 10,000 keys; "+
-		"without --vary, run both backends and the "+spelled(len(benchmode.Optimistic()))+" optimistic modes "+
+		"without --vary, run both backends and the optimistic modes "+
 		"at four skews; with it, only the first and last values, but every backend and mode")
 	flags.BoolVar(&f.wide, "wide", false, "print all figures, with confidence intervals")
 	return command
@@ -320,11 +311,7 @@ func (f *sweepFlags) spansShards(changed func(flag string) bool) bool {
 
 // quickRepeats returns three repeats, or fewer if there are many combinations.
 func quickRepeats(axes []sweep.Axis) int {
-	combinations := 1
-	for _, axis := range axes {
-		combinations *= len(axis.Values)
-	}
-	return max(1, min(3, quickRuns/combinations))
+	return max(1, min(3, quickRuns/sweep.Plan{Axes: axes, Repeats: 1}.Runs()))
 }
 
 // singleRun is a flag set for one run. A sweep applies its fixed and varied values to a new one for each combination.
@@ -395,16 +382,8 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 // measuredVersion identifies the binary by version and content hash, because development builds share a version.
 func measuredVersion(binary string) (string, error) {
 	build := buildinfo.Current()
-	file, err := os.Open(binary)
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = file.Close() }()
-	digest := sha256.New()
-	if _, err := io.Copy(digest, file); err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("%s (%s), program %x", build.Version, build.Revision, digest.Sum(nil)[:6]), nil
+	program, err := runner.Fingerprint(binary)
+	return fmt.Sprintf("%s (%s), program %s", build.Version, build.Revision, program), err
 }
 
 // writeSweep prints the medians and ratios of a sweep.
@@ -426,7 +405,7 @@ func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Ru
 		return err
 	}
 	_, err := fmt.Fprintf(a.Out, "%s%sfor a report with plots: viewline bench report %s\n",
-		backoffNote(runs), sweepLockingNote(runs), keytext.ShellQuote(directory))
+		backoffNote(runs), lockingNote(runs), keytext.ShellQuote(directory))
 	return err
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/verify/faultproxy"
@@ -165,44 +167,27 @@ func (f *Fault) describe() string {
 }
 
 func (r *run) killPrimary(ctx context.Context, group uint32) ([]process.Node, error) {
-	primary, err := r.cluster.Primary(ctx, group)
-	if err != nil {
-		return nil, err
-	}
-	return []process.Node{primary}, r.cluster.Kill(primary)
+	return r.onPrimary(ctx, group, r.cluster.Kill)
 }
 
 func (r *run) killAll(_ context.Context, group uint32) ([]process.Node, error) {
 	nodes := r.cluster.Nodes(group)
-	for _, node := range nodes {
-		if err := r.cluster.Kill(node); err != nil {
-			return nil, err
-		}
-	}
-	return nodes, nil
+	return nodes, onEach(nodes, r.cluster.Kill)
 }
 
 // terminatePrimary shuts a primary down gracefully, so that it first transfers its role.
 func (r *run) terminatePrimary(ctx context.Context, group uint32) ([]process.Node, error) {
-	primary, err := r.cluster.Primary(ctx, group)
-	if err != nil {
-		return nil, err
-	}
-	return []process.Node{primary}, r.terminate(ctx, primary)
+	return r.onPrimary(ctx, group, func(primary process.Node) error { return r.terminate(ctx, primary) })
 }
 
 // terminateAll shuts all nodes of a group down gracefully, at the same time.
 func (r *run) terminateAll(ctx context.Context, group uint32) ([]process.Node, error) {
 	nodes := r.cluster.Nodes(group)
-	ended := make(chan error, len(nodes))
+	var all errgroup.Group
 	for _, node := range nodes {
-		go func() { ended <- r.terminate(ctx, node) }()
+		all.Go(func() error { return r.terminate(ctx, node) })
 	}
-	var err error
-	for range nodes {
-		err = errors.Join(err, <-ended)
-	}
-	return nodes, err
+	return nodes, all.Wait()
 }
 
 func (r *run) terminate(ctx context.Context, node process.Node) error {
@@ -212,12 +197,26 @@ func (r *run) terminate(ctx context.Context, node process.Node) error {
 }
 
 func (r *run) restart(_ context.Context, nodes []process.Node, _ *Fault) error {
+	return onEach(nodes, r.cluster.Restart)
+}
+
+// onEach applies an action to nodes, until it fails.
+func onEach(nodes []process.Node, action func(process.Node) error) error {
 	for _, node := range nodes {
-		if err := r.cluster.Restart(node); err != nil {
+		if err := action(node); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// onPrimary applies an action to a group's primary, and returns that node.
+func (r *run) onPrimary(ctx context.Context, group uint32, action func(process.Node) error) ([]process.Node, error) {
+	primary, err := r.cluster.Primary(ctx, group)
+	if err != nil {
+		return nil, err
+	}
+	return []process.Node{primary}, action(primary)
 }
 
 // primaryWithProbe finds a primary and opens a probe to it. probeDeposed closes the probe.

@@ -36,10 +36,10 @@ func (r *run) linkFaults(round int) []fault {
 	add("one-way", "messages to %s's primary dropped", r.dropToPrimary, dropped)
 	add("split", "%s split into two partitions", r.split, dropped)
 	add("pair", "%s's primary partitioned from a backup", r.partitionPair, dropped)
-	add("slow", "slow links of %s", r.slowLinks, r.healAfterEffect(func(h linkEffects) (uint64, string) { return h.delayed, "chunks were delayed" }))
+	add("slow", "slow links of %s", r.slowLinks, r.healAfterEffect(modeSlow.effect()))
 	add("corrupting", "corrupting links of %s", r.corruptLinks, r.healAfterEffect(func(h linkEffects) (uint64, string) { return h.corrupted, "bytes were corrupted" }))
-	add("stall", "links of %s's primary stalled", r.stallPrimary, r.healAfterEffect(func(h linkEffects) (uint64, string) { return h.held, "chunks were held" }))
-	add("broken", "all connections within %s broken", r.breakAll, r.healAfterEffect(func(h linkEffects) (uint64, string) { return h.broken, "connections were broken" }))
+	add("stall", "links of %s's primary stalled", r.stallPrimary, r.healAfterEffect(modeStall.effect()))
+	add("broken", "all connections within %s broken", r.breakAll, r.healAfterEffect(modeReset.effect()))
 	return append(all, r.crossGroupFaults(round)...)
 }
 
@@ -73,20 +73,16 @@ func (r *run) isolatePrimary(ctx context.Context, group uint32) ([]process.Node,
 
 // dropFromPrimary drops the messages that a primary sends to its group.
 func (r *run) dropFromPrimary(ctx context.Context, group uint32) ([]process.Node, error) {
-	primary, err := r.cluster.Primary(ctx, group)
-	if err != nil {
-		return nil, err
-	}
-	return []process.Node{primary}, r.network.drop(between([]process.Node{primary}, r.others(primary), false)...)
+	return r.onPrimary(ctx, group, func(primary process.Node) error {
+		return r.network.drop(between([]process.Node{primary}, r.others(primary), false)...)
+	})
 }
 
 // dropToPrimary drops the messages that a primary receives from its group.
 func (r *run) dropToPrimary(ctx context.Context, group uint32) ([]process.Node, error) {
-	primary, err := r.cluster.Primary(ctx, group)
-	if err != nil {
-		return nil, err
-	}
-	return []process.Node{primary}, r.network.drop(between(r.others(primary), []process.Node{primary}, false)...)
+	return r.onPrimary(ctx, group, func(primary process.Node) error {
+		return r.network.drop(between(r.others(primary), []process.Node{primary}, false)...)
+	})
 }
 
 // split divides the group randomly into a majority and the largest possible minority.
@@ -134,11 +130,9 @@ func (r *run) corruptLinks(ctx context.Context, group uint32) ([]process.Node, e
 
 // stallPrimary holds all data to and from a primary until the fault is healed.
 func (r *run) stallPrimary(ctx context.Context, group uint32) ([]process.Node, error) {
-	primary, err := r.cluster.Primary(ctx, group)
-	if err != nil {
-		return nil, err
-	}
-	return []process.Node{primary}, r.failLinks(modeStall, []process.Node{primary}, r.others(primary))
+	return r.onPrimary(ctx, group, func(primary process.Node) error {
+		return r.failLinks(modeStall, []process.Node{primary}, r.others(primary))
+	})
 }
 
 // setAll sets the conditions of each link to a new result of draw.
@@ -258,11 +252,9 @@ func (r *run) crossGroupFaults(round int) (all []fault) {
 // clerksFault affects the links between the remote clerks and a group's primary, and no other clerks.
 func (r *run) clerksFault(m linkMode, group uint32) fault {
 	inject := func(ctx context.Context, group uint32) ([]process.Node, error) {
-		primary, err := r.cluster.Primary(ctx, group)
-		if err != nil {
-			return nil, err
-		}
-		return []process.Node{primary}, r.failLinks(m, []process.Node{remote()}, []process.Node{primary})
+		return r.onPrimary(ctx, group, func(primary process.Node) error {
+			return r.failLinks(m, []process.Node{remote()}, []process.Node{primary})
+		})
 	}
 	healLinks := r.healAfterEffect(m.effect())
 	heal := func(ctx context.Context, nodes []process.Node, done *Fault) error {

@@ -327,10 +327,7 @@ func (r *run) verify(ctx context.Context) error {
 // awaitStatus waits until the status command shows the current members, all healthy.
 func (r *run) awaitStatus(ctx context.Context) error {
 	return operator.Poll(ctx, func() error {
-		var status struct {
-			Replicas   []operator.Replica  `json:"replicas"`
-			Assessment operator.Assessment `json:"assessment"`
-		}
+		var status clusterStatus
 		if err := r.runCommand(ctx, &status, "status"); err != nil {
 			return err
 		}

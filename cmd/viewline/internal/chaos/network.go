@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"net"
 	"os/exec"
@@ -155,12 +156,7 @@ func (n *network) leave(node process.Node) error {
 
 // nodes returns the current nodes, ascending.
 func (n *network) nodes() []process.Node {
-	var nodes []process.Node
-	for node := range n.address {
-		nodes = append(nodes, node)
-	}
-	slices.SortFunc(nodes, compareNodes)
-	return nodes
+	return slices.SortedFunc(maps.Keys(n.address), compareNodes)
 }
 
 func compareNodes(a, b process.Node) int {
@@ -329,17 +325,9 @@ func (n *network) clerkOptions(coordinators []string, dial []grpc.DialOption) cl
 func (n *network) all() []link {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	var links []link
-	for l := range n.links {
-		links = append(links, l)
-	}
-	slices.SortFunc(links, func(a, b link) int {
-		if order := compareNodes(a.from, b.from); order != 0 {
-			return order
-		}
-		return compareNodes(a.to, b.to)
+	return slices.SortedFunc(maps.Keys(n.links), func(a, b link) int {
+		return cmp.Or(compareNodes(a.from, b.from), compareNodes(a.to, b.to))
 	})
-	return links
 }
 
 // set changes the conditions of a link, if it has a proxy.

@@ -209,14 +209,10 @@ func (o *Options) largestGroup() int {
 }
 
 func (o *Options) setDefaults() {
-	for _, field := range []struct {
-		value    *int
-		standard int
-	}{{&o.Rounds, 1}, {&o.Replicas, 3}, {&o.Clerks, 16}, {&o.Accounts, 1000}} {
-		if *field.value == 0 {
-			*field.value = field.standard
-		}
-	}
+	o.Rounds = cmp.Or(o.Rounds, 1)
+	o.Replicas = cmp.Or(o.Replicas, 3)
+	o.Clerks = cmp.Or(o.Clerks, 16)
+	o.Accounts = cmp.Or(o.Accounts, 1000)
 	if o.Shards == 0 {
 		o.Shards = 2
 		if slices.Contains(o.Kinds, outageKind) {

@@ -187,27 +187,9 @@ func (r *run) outageFault() fault {
 		},
 		heal: func(_ context.Context, nodes []process.Node, done *Fault) error {
 			done.Kept = kept
-			return r.continueAll(nodes)
+			return onEach(nodes, r.cluster.Continue)
 		},
 	}
-}
-
-func (r *run) stopAll(ctx context.Context, nodes []process.Node) error {
-	for _, node := range nodes {
-		if err := r.cluster.Stop(ctx, node); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (r *run) continueAll(nodes []process.Node) error {
-	for _, node := range nodes {
-		if err := r.cluster.Continue(node); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // measureOutage returns the fraction of their throughput that the other shards keep. It leaves the shard stopped.
@@ -222,12 +204,12 @@ func (r *run) measureOutage(ctx context.Context, shards []uint32, away uint32) (
 	var with, without phase
 	for n := range outagesPerFault {
 		if n > 0 {
-			if err := errors.Join(r.continueAll(nodes), r.awaitHealthy(ctx)); err != nil {
+			if err := errors.Join(onEach(nodes, r.cluster.Continue), r.awaitHealthy(ctx)); err != nil {
 				return 0, err
 			}
 		}
 		there := trial.run(ctx, r.options.Away/2)
-		if err := r.stopAll(ctx, nodes); err != nil {
+		if err := onEach(nodes, func(node process.Node) error { return r.cluster.Stop(ctx, node) }); err != nil {
 			return 0, err
 		}
 		gone := trial.run(ctx, r.options.Away)
