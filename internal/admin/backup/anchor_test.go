@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"encoding/json"
 	"math"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/admin/backup/order"
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/lineage"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/model"
@@ -229,4 +231,91 @@ func TestClusterAndClockReturnToACopy(t *testing.T) {
 	pruned, err := Prune(t.Context(), store, PruneOptions{KeepSince: m.Backups[2].Time.Add(-time.Second)})
 	require.NoError(t, err)
 	require.Equal(t, m.Backups[1:], pruned.Kept, "the last backup is older than the window, but the one before is not")
+}
+
+// withTermsResponses returns a clerk for which change modifies every response to a request for terms.
+func withTermsResponses(t *testing.T, c *cluster.Cluster, change func(txn.Timestamp, *pb.Response)) *clerk.Clerk {
+	intercept := func(
+		ctx context.Context, description *grpc.StreamDesc, connection *grpc.ClientConn, method string,
+		open grpc.Streamer, options ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		stream, err := open(ctx, description, connection, method, options...)
+		return &termsStream{ClientStream: stream, change: change}, err
+	}
+	dial := []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)}
+	return clustertest.ClerkWith(t, c, clerk.Options{DialOptions: dial})
+}
+
+type termsStream struct {
+	grpc.ClientStream
+	change func(asked txn.Timestamp, r *pb.Response)
+	asked  sync.Map // the timestamps of the requests for terms, by id
+}
+
+func (s *termsStream) SendMsg(message any) error {
+	frame, _ := message.(*pb.SessionRequest)
+	for _, request := range frame.GetRequests() {
+		if terms := request.GetTerms(); terms != nil {
+			s.asked.Store(request.GetId(), txn.Timestamp(terms.GetTimestamp()))
+		}
+	}
+	return s.ClientStream.SendMsg(message)
+}
+
+func (s *termsStream) RecvMsg(message any) error {
+	err := s.ClientStream.RecvMsg(message)
+	frame, _ := message.(*pb.SessionResponse)
+	for _, response := range frame.GetResponses() {
+		if asked, ok := s.asked.LoadAndDelete(response.GetId()); ok && response.GetTerms().GetResolved() {
+			s.change(asked.(txn.Timestamp), response)
+		}
+	}
+	return err
+}
+
+// A shard that was migrated from 1.1.0 has no terms for the time before, and neither has a backup of that time.
+func TestIncrementAfterUnrecordedHistory(t *testing.T) {
+	for name, baseHasTerms := range map[string]bool{"never recorded": false, "forgotten": true} {
+		t.Run(name, func(t *testing.T) {
+			forEachBackend(t, small(), func(t *testing.T, source *cluster.Cluster) {
+				recordedAfter := func(last txn.Timestamp) *clerk.Clerk {
+					return withTermsResponses(t, source, func(asked txn.Timestamp, r *pb.Response) {
+						if asked <= last {
+							r.GetTerms().Ids = []uint64{lineage.Unknown}
+						}
+					})
+				}
+				c, store := recordedAfter(math.MaxUint64), newMemoryStore()
+				if baseHasTerms {
+					c = clustertest.Clerk(t, source)
+				}
+				require.NoError(t, c.Put(t.Context(), "a", []byte("1")))
+				base, err := Run(t.Context(), c, store, Options{})
+				require.NoError(t, err)
+				require.Equal(t, baseHasTerms, len(base.Terms) > 0)
+
+				c = recordedAfter(base.Timestamp)
+				require.NoError(t, c.Put(t.Context(), "b", []byte("2")))
+				reason := increment(t, c, store)
+				require.ErrorIs(t, reason, ErrRolledBack)
+				require.ErrorContains(t, reason, "shard 1 has no record of its history")
+				require.Equal(t, map[string]string{"a": "1", "b": "2"}, stored(t, store))
+				require.NoError(t, increment(t, c, store))
+			})
+		})
+	}
+}
+
+func TestShardThatNeedsAnUpgradeFailsABackup(t *testing.T) {
+	forEachBackend(t, small(), func(t *testing.T, source *cluster.Cluster) {
+		c := withTermsResponses(t, source, func(_ txn.Timestamp, r *pb.Response) {
+			r.Body = &pb.Response_Error{Error: &pb.Error{Code: pb.Code_CODE_VERSION, Message: "an old format"}}
+		})
+		store, began := newMemoryStore(), time.Now()
+		_, err := Run(t.Context(), c, store, Options{})
+		require.ErrorIs(t, err, clerk.ErrUpgrade)
+		require.ErrorContains(t, err, "shard 1")
+		require.Less(t, time.Since(began), stallTimeout)
+		require.Subset(t, []string{ManifestFile}, names(t, store))
+	})
 }
