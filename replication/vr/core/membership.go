@@ -63,9 +63,7 @@ type Membership struct {
 type EncodedMembership string
 
 const (
-	// membershipVersion is the version that is written. Version 1 had neither incarnations nor witnesses.
-	membershipVersion       = 2
-	membershipVersionOldest = 1
+	membershipVersion = 2
 	// membershipHead is the size of Op, View and Hash. A RECONFIGURATION's payload lacks them, since they follow from
 	// its position in the log.
 	membershipHead = 24
@@ -175,13 +173,10 @@ func decodeMembership(data []byte) (Membership, error) {
 	version := d.number(1)
 	m := Membership{Epoch: EpochNumber(d.number(8)), LargestID: ReplicaID(d.number(4))}
 	for range d.number(1) {
-		member := Member{ID: ReplicaID(d.number(4))}
-		if version > membershipVersionOldest {
-			member.Incarnation = d.number(8)
-			flags := d.number(1)
-			member.Witness = flags == flagWitness
-			d.bad = d.bad || flags > flagWitness
-		}
+		member := Member{ID: ReplicaID(d.number(4)), Incarnation: d.number(8)}
+		flags := d.number(1)
+		member.Witness = flags == flagWitness
+		d.bad = d.bad || flags > flagWitness
 		member.Address = string(d.take(int(d.number(1))))
 		m.Members = append(m.Members, member)
 	}
@@ -190,7 +185,7 @@ func decodeMembership(data []byte) (Membership, error) {
 	}
 	ids := m.IDs()
 	switch {
-	case d.short || d.bad || len(d.data) > 0 || version < membershipVersionOldest || version > membershipVersion:
+	case d.short || d.bad || len(d.data) > 0 || version != membershipVersion:
 		return m, fmt.Errorf("%w: version %d in %d bytes", errMembership, version, len(data))
 	case !ascending(ids) || !ascending(m.Previous) && len(m.Previous) > 0:
 		return m, fmt.Errorf("%w: members %v after %v", errMembership, ids, m.Previous)

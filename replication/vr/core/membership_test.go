@@ -1,7 +1,6 @@
 package core
 
 import (
-	"encoding/binary"
 	"math"
 	"strings"
 	"testing"
@@ -9,31 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// version1 is a membership as it was written before there were incarnations and witnesses.
-func version1(m *Membership) EncodedMembership {
-	data := []byte(m.Encode()[:membershipHead])
-	data = binary.BigEndian.AppendUint64(append(data, 1), uint64(m.Epoch))
-	data = binary.BigEndian.AppendUint32(data, uint32(m.LargestID))
-	data = append(data, byte(len(m.Members)))
-	for _, member := range m.Members {
-		data = binary.BigEndian.AppendUint32(data, uint32(member.ID))
-		data = append(append(data, byte(len(member.Address))), member.Address...)
-	}
-	data = append(data, byte(len(m.Previous)))
-	for _, id := range m.Previous {
-		data = binary.BigEndian.AppendUint32(data, uint32(id))
-	}
-	return EncodedMembership(data)
-}
-
 func TestMembershipEncodingRoundTrips(t *testing.T) {
 	_, m := epochLog([]Member{{ID: 1, Address: "host:1"}, {ID: 4}}, []ReplicaID{1, 2, 3}, 2)
-	back, err := version1(&m).Decode()
-	require.NoError(t, err)
-	require.Equal(t, m, back, "version 1 has no incarnations or witnesses")
 	m.Members[0].Incarnation, m.Members[1].Incarnation, m.Members[1].Witness = 7, incarnationMax, true
 	data := m.Encode()
-	back, err = data.Decode()
+	back, err := data.Decode()
 	require.NoError(t, err)
 	require.Equal(t, m, back)
 	require.Equal(t, "epoch 1 from 3 on: [1(incarnation 7) 4(incarnation 4611686018427387904, witness)]", data.String())
@@ -56,9 +35,9 @@ func TestMembershipEncodingRoundTrips(t *testing.T) {
 		_, err := corrupted.Encode().Decode()
 		require.ErrorIs(t, err, errMembership, name)
 	}
-	for name, at := range map[string]int{"version 0": membershipHead, "version 3": membershipHead, "an unknown flag": membershipHead + 14 + 12} {
+	for name, at := range map[string]int{"version 1": membershipHead, "version 3": membershipHead, "an unknown flag": membershipHead + 14 + 12} {
 		corrupted := []byte(data)
-		corrupted[at] = map[string]byte{"version 0": 0, "version 3": 3, "an unknown flag": 2}[name]
+		corrupted[at] = map[string]byte{"version 1": 1, "version 3": 3, "an unknown flag": 2}[name]
 		_, err := EncodedMembership(corrupted).Decode()
 		require.ErrorIs(t, err, errMembership, name)
 	}
@@ -77,23 +56,14 @@ func TestMembershipsAreBounded(t *testing.T) {
 	require.Less(t, len(m.Encode()), 1<<16)
 }
 
-// FuzzMembership: decoding and encoding is a round trip, except that version 1 is upgraded.
+// FuzzMembership: decoding and encoding is a round trip.
 func FuzzMembership(f *testing.F) {
 	_, m := epochLog(membersOf(1, 2), []ReplicaID{1, 2, 3}, 1)
 	f.Add(string(m.Encode()))
-	f.Add(string(version1(&m)))
 	m.Members[0].Incarnation, m.Members[1].Witness = 3, true
 	f.Add(string(m.Encode()))
 	f.Fuzz(func(t *testing.T, data string) {
-		m, err := EncodedMembership(data).Decode()
-		switch {
-		case err != nil:
-		case data[membershipHead] == membershipVersionOldest:
-			require.Equal(t, EncodedMembership(data), version1(&m))
-			back, err := m.Encode().Decode()
-			require.NoError(t, err)
-			require.Equal(t, m, back)
-		default:
+		if m, err := EncodedMembership(data).Decode(); err == nil {
 			require.Equal(t, EncodedMembership(data), m.Encode())
 		}
 	})

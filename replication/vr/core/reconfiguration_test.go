@@ -478,14 +478,9 @@ func TestCheckpointCarriesItsEpoch(t *testing.T) {
 	restarted = newHarness(t, 1, Restored{HardState: HardState{View: 8, LastNormalView: 7, Membership: later.Encode()}, Checkpoint: meta})
 	require.Equal(t, EpochNumber(2), restarted.Status().Epoch)
 	require.Equal(t, ViewNumber(8), restarted.Status().View)
-	// Another encoding of the same epoch does not undo a promised view.
-	restarted = newHarness(t, 1, Restored{HardState: HardState{View: 8, LastNormalView: 7, Membership: version1(&m)}, Checkpoint: meta})
+	// A checkpoint of the same epoch does not undo a promised view.
+	restarted = newHarness(t, 1, Restored{HardState: HardState{View: 8, LastNormalView: 7, Membership: m.Encode()}, Checkpoint: meta})
 	require.Equal(t, EpochNumber(1), restarted.Status().Epoch)
-	require.Equal(t, ViewNumber(8), restarted.Status().View)
-	restarted = newHarness(t, 1, Restored{
-		HardState:  HardState{View: 8, LastNormalView: 7, Membership: m.Encode()},
-		Checkpoint: CheckpointMeta{Op: 9, View: 3, Hash: 77, Membership: version1(&m)},
-	})
 	require.Equal(t, ViewNumber(8), restarted.Status().View)
 	restarted.drain()
 	require.Equal(t, m.Encode(), restarted.hard.Membership)

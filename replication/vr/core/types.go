@@ -1,8 +1,6 @@
 package core
 
 import (
-	"fmt"
-
 	"github.com/viewline/viewline/internal/base/enum"
 )
 
@@ -55,16 +53,8 @@ const (
 
 // String returns the name used in configurations.
 func (d Durability) String() string {
-	switch d {
-	case DurabilitySync:
-		return "sync"
-	case DurabilityAsync:
-		return "async"
-	case DurabilityMemory:
-		return "memory"
-	default:
-		return fmt.Sprintf("durability %d", uint8(d))
-	}
+	names := []string{DurabilitySync: "sync", DurabilityAsync: "async", DurabilityMemory: "memory"}
+	return enum.Name(d, names, "durability %d")
 }
 
 // HardState must be durable before a message that depends on it is sent.
@@ -190,22 +180,9 @@ const (
 
 // String returns the status's name.
 func (s Status) String() string {
-	switch s {
-	case StatusNormal:
-		return "normal"
-	case StatusViewChange:
-		return "view-change"
-	case StatusRecovering:
-		return "recovering"
-	case StatusStopped:
-		return "stopped"
-	case StatusTransitioning:
-		return "transitioning"
-	case StatusLeaving:
-		return "leaving"
-	case StatusLeft:
-		return "left"
-	default:
-		return fmt.Sprintf("status %d", uint8(s))
+	names := []string{
+		StatusNormal: "normal", StatusViewChange: "view-change", StatusRecovering: "recovering",
+		StatusStopped: "stopped", StatusTransitioning: "transitioning", StatusLeaving: "leaving", StatusLeft: "left",
 	}
+	return enum.Name(s, names, "status %d")
 }

@@ -31,8 +31,6 @@ type boltLog struct {
 
 func (l *boltLog) kind() Log { return LogBolt }
 
-func (l *boltLog) version() uint32 { return boltLogVersion }
-
 func (l *boltLog) extent() extent { return l.bounds }
 
 func (l *boltLog) read(state *bbolt.Bucket) (err error) {

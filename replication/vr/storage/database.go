@@ -147,7 +147,5 @@ func boltOptions(options Options) *bbolt.Options {
 	if timeout == 0 {
 		timeout = 1 // bbolt treats 0 as no timeout
 	}
-	return &bbolt.Options{
-		Timeout: timeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, InitialMmapSize: options.InitialMapBytes,
-	}
+	return &bbolt.Options{Timeout: timeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}
 }

@@ -33,9 +33,6 @@ type Options struct {
 	Log Log
 	// LockTimeout is how long Open waits for the file lock. With 0 it does not wait.
 	LockTimeout time.Duration
-	// InitialMapBytes is the initial size of the memory map of replica.db. A file that stays below it is never
-	// remapped. The default is the file's size.
-	InitialMapBytes int
 	// Journal, if set, shares the fsyncs of this log with those of other replicas. It may change between runs.
 	Journal *Journal
 	// DiskSpace, if set, measures the free space in place of the file system.
@@ -48,8 +45,8 @@ type Options struct {
 
 // Validate returns an error if an option is out of range.
 func (o Options) Validate() error {
-	if o.LockTimeout < 0 || o.InitialMapBytes < 0 {
-		return errors.New("storage: LockTimeout and InitialMapBytes must not be negative")
+	if o.LockTimeout < 0 {
+		return errors.New("storage: LockTimeout must not be negative")
 	}
 	if o.Durability >= durabilityCount {
 		return fmt.Errorf("storage: unknown %v", o.Durability)
@@ -78,7 +75,6 @@ type Disk struct {
 
 	// Used by Load and Write.
 	written          bool           // since Open; a directory that was only read stays unchanged
-	version          uint32         // of the files on disk
 	marker           shutdownMarker // as stored in the file
 	hardState        core.HardState
 	hints            pendingHints

@@ -45,11 +45,3 @@ type shutdownMarker struct {
 func (m shutdownMarker) complete() bool {
 	return m.durability == DurabilitySync || m.status != statusRunning
 }
-
-// legacyMarker returns the marker for a log of format 1, which stores none and always used DurabilitySync.
-func legacyMarker(fresh bool) shutdownMarker {
-	if fresh {
-		return shutdownMarker{durability: DurabilitySync, status: statusFresh}
-	}
-	return shutdownMarker{durability: DurabilitySync, status: statusRunning}
-}

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"go.etcd.io/bbolt"
 
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -200,39 +199,6 @@ func requireSameFiles(t *testing.T, want, got string) {
 	require.Equal(t, readFiles(t, want), readFiles(t, got))
 }
 
-// A log of format 1 has no shutdown marker, and counts as written with DurabilitySync. Load upgrades its format.
-func TestAnOlderLogIsOpened(t *testing.T) {
-	entries := chain(0, 1, 9, 1, 100)
-	for _, written := range []bool{false, true} {
-		for _, durability := range allDurabilities {
-			directory := created(t, LogBolt)
-			if written {
-				storage := opened(t, directory)
-				require.NoError(t, storage.Write(vr.Batch{HardState: &core.HardState{View: 2}, Entries: entries, Sync: true}))
-				require.NoError(t, storage.Close())
-			}
-			rewrite(t, directory, bucketState, keyMarker, nil)
-			rewrite(t, directory, bucketState, keyFormat, encodeFormat(1))
-			storage := openedIn(t, directory, durability)
-			got := loaded(t, storage)
-			require.True(t, got.Clean)
-			require.Equal(t, !written, got.Fresh)
-			if written {
-				require.Equal(t, entries, got.Entries)
-			}
-			require.NoError(t, storage.Close())
-			database, err := bbolt.Open(filepath.Join(directory, databaseName), 0o600, boltOptions(Options{}))
-			require.NoError(t, err)
-			require.NoError(t, database.View(func(tx *bbolt.Tx) error {
-				require.Equal(t, encodeFormat(3), tx.Bucket([]byte(bucketState)).Get([]byte(keyFormat)))
-				require.NotNil(t, tx.Bucket([]byte(bucketState)).Get([]byte(keyMarker)))
-				return nil
-			}))
-			require.NoError(t, database.Close())
-		}
-	}
-}
-
 func TestInvalidShutdownMarkerIsDamage(t *testing.T) {
 	forEachLog(t, testInvalidShutdownMarkerIsDamage)
 }
@@ -247,7 +213,6 @@ func testInvalidShutdownMarkerIsDamage(t *testing.T, log Log) {
 		"unknown status":     {keyMarker, encodeMarker(shutdownMarker{status: statusCount})},
 		"torn":               {keyMarker, encodeMarker(shutdownMarker{status: statusRunning})[:7]},
 		"gone":               {keyMarker, nil},
-		"of version 1":       {keyFormat, encodeFormat(1)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			directory := created(t, log)

@@ -96,10 +96,4 @@ func TestADamagedMembershipIsDamage(t *testing.T) {
 			require.ErrorContains(t, err, keyMembership)
 		}
 	})
-	directory := created(t, LogBolt)
-	rewrite(t, directory, bucketState, keyFormat, encodeFormat(boltLogVersionMarker))
-	opened(t, crashImage(t, directory))
-	rewrite(t, directory, bucketState, keyMembership, encodeMembership(membershipOf(1)))
-	_, err := Open(directory, Options{})
-	require.ErrorIs(t, err, ErrDamaged)
 }

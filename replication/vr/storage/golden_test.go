@@ -33,8 +33,6 @@ func TestFormats(t *testing.T) {
 			"0100000000000000" + "0200000000000000" + "2c01000000000000" + "0300000000000000" + "56bd2319",
 			encodeExtent(extent{base: 1, baseHash: 2, last: 300, lastHash: 3}),
 		},
-		"format 1": {"766965776c696e65" + "01000000" + "5117d7cc", encodeFormat(1)},
-		"format 2": {"766965776c696e65" + "02000000" + "689ef5ae", encodeFormat(2)},
 		"format 3": {"766965776c696e65" + "03000000" + "d034b073", encodeFormat(boltLogVersion)},
 		"reconfiguration": {
 			"2c01000000000000" + "0700000000000080" + "8877665544332211" + "03000000" + "b90ba119" + "616263",
@@ -73,19 +71,4 @@ func TestFormats(t *testing.T) {
 func TestRecordsOfLogWAL(t *testing.T) {
 	require.Equal(t, "766965776c696e65"+"04000000"+"1a8cb06a", hex.EncodeToString(encodeFormat(segmentLogVersion)))
 	require.Equal(t, "0300000000000000e3356c57", hex.EncodeToString(encodeJournalRef(3)))
-}
-
-// A membership that was written before incarnations existed is still readable.
-func TestOldMembership(t *testing.T) {
-	data, err := hex.DecodeString("000000000000012c" + "0000000000000008" + "1122334455667788" + "01" + "0000000000000001" + "00000004" +
-		"02" + "00000001" + "00" + "00000004" + "06" + "686f73743a31" + "03" + "00000001" + "00000002" + "00000003" + "5da20bb0")
-	require.NoError(t, err)
-	encoded, err := decodeMembership(data)
-	require.NoError(t, err)
-	membership, err := encoded.Decode()
-	require.NoError(t, err)
-	require.Equal(t, core.Membership{
-		Epoch: 1, Op: 300, View: 8, Hash: 0x1122334455667788, LargestID: 4, Previous: []core.ReplicaID{1, 2, 3},
-		Members: []core.Member{{ID: 1}, {ID: 4, Address: "host:1"}},
-	}, membership)
 }

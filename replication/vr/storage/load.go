@@ -21,13 +21,13 @@ func (d *Disk) readState(options Options) error {
 		if state == nil {
 			return damaged(path, 0, "bucket %q is missing", bucketState)
 		}
-		var err error
-		if d.version, err = decodeFormat(state.Get([]byte(keyFormat))); err != nil {
+		version, err := decodeFormat(state.Get([]byte(keyFormat)))
+		if err != nil {
 			return damagedRecord(path, keyFormat, err)
 		}
-		layout, known := schemaOf(d.version)
+		layout, known := schemaOf(version)
 		if !known {
-			return &FormatError{File: path, Found: d.version, Want: newestVersion}
+			return &FormatError{File: path, Found: version, Want: newestVersion}
 		}
 		if err := layout.check(tx, path); err != nil {
 			return err
@@ -43,9 +43,6 @@ func (d *Disk) readState(options Options) error {
 				return damagedRecord(path, keyMembership, err)
 			}
 		}
-		if d.version == journaledLogVersion {
-			d.version = segmentLogVersion // the log itself switches between the two
-		}
 		d.log = d.newLog(layout.log, options)
 		if err := d.log.read(state); err != nil {
 			return err
@@ -58,10 +55,6 @@ var errFreshWritten = errors.New("the log is marked as fresh, but has data")
 
 func (d *Disk) readMarker(state *bbolt.Bucket) (err error) {
 	untouched := d.hardState == (core.HardState{}) && d.log.extent() == (extent{})
-	if d.version == boltLogVersionOldest {
-		d.marker = legacyMarker(untouched)
-		return nil
-	}
 	if d.marker, err = decodeMarker(state.Get([]byte(keyMarker))); err == nil && d.marker.status == statusFresh && !untouched {
 		err = errFreshWritten
 	}

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/viewline/viewline/internal/base/enum"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -39,21 +40,12 @@ func ParseLog(name string) (Log, error) {
 
 // String returns the name used in configurations.
 func (l Log) String() string {
-	switch l {
-	case LogBolt:
-		return "bbolt"
-	case LogWAL:
-		return "wal"
-	default:
-		return fmt.Sprintf("log %d", uint8(l))
-	}
+	return enum.Name(l, []string{LogBolt: "bbolt", LogWAL: "wal"}, "log %d")
 }
 
 // entryLog stores the entries of a Disk. The Disk itself stores the hard state and the shutdown marker.
 type entryLog interface {
 	kind() Log
-	// version is the format version that write produces.
-	version() uint32
 	// read reads the log's metadata record during Open.
 	read(state *bbolt.Bucket) error
 	// load verifies all entries, and returns those before the first damage, and that damage. It also returns the newest
@@ -89,10 +81,6 @@ type schema struct {
 // schemaOf returns the schema of a version, with the buckets and records in key order.
 func schemaOf(version uint32) (schema, bool) {
 	switch version {
-	case boltLogVersionOldest:
-		return schema{LogBolt, []string{bucketLog, bucketState}, []string{keyExtent, keyFormat, keyHardState}}, true
-	case boltLogVersionMarker:
-		return schema{LogBolt, []string{bucketLog, bucketState}, []string{keyExtent, keyFormat, keyHardState, keyMarker}}, true
 	case boltLogVersion:
 		return schema{LogBolt, []string{bucketLog, bucketState}, []string{keyExtent, keyFormat, keyHardState, keyMarker, keyMembership}}, true
 	case segmentLogVersion:

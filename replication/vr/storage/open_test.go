@@ -82,7 +82,7 @@ func testDirectoryInUse(t *testing.T, log Log) {
 func TestOtherFormatIsRefused(t *testing.T) { forEachLog(t, testOtherFormatIsRefused) }
 
 func testOtherFormatIsRefused(t *testing.T, log Log) {
-	for _, version := range []uint32{0, 6} {
+	for _, version := range []uint32{0, 1, 2, 6} {
 		directory := created(t, log)
 		rewrite(t, directory, bucketState, keyFormat, encodeFormat(version))
 		_, err := Open(directory, Options{})

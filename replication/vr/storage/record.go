@@ -11,12 +11,10 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// The format versions that this package reads and writes; see docs/internals/FORMATS.md. Version 1 of replica.db has no
-// shutdown marker, and versions before 3 have no membership and no RECONFIGURATION. Version 4 keeps the log in
-// segments. Version 5 is version 4 while it depends on a journal. A checkpoint without a membership has version 1.
+// The format versions that this package reads and writes; see docs/internals/FORMATS.md. Version 3 of replica.db
+// contains the log, and version 4 keeps it in segments. Version 5 is version 4 while it depends on a journal. A
+// checkpoint without a membership has version 1.
 const (
-	boltLogVersionOldest    = 1
-	boltLogVersionMarker    = 2
 	boltLogVersion          = 3
 	segmentLogVersion       = 4
 	journaledLogVersion     = 5

@@ -48,8 +48,6 @@ func newSegmentLog(disk *Disk, options Options) *segmentLog {
 
 func (l *segmentLog) kind() Log { return LogWAL }
 
-func (l *segmentLog) version() uint32 { return segmentLogVersion }
-
 func (l *segmentLog) spare() uint64 { return 0 }
 
 func (l *segmentLog) close(healthy bool) error { return l.log.Close(healthy) }

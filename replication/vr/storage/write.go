@@ -75,7 +75,7 @@ func (d *Disk) write(c *change) error {
 	if c.hardState.Membership == "" {
 		c.hardState.Membership = d.hardState.Membership // a membership is never removed
 	}
-	c.needsTxn = c.afterLoad || c.marker != d.marker || d.version != d.log.version() || !samePromises(&c.hardState, &d.hardState)
+	c.needsTxn = c.afterLoad || c.marker != d.marker || !samePromises(&c.hardState, &d.hardState)
 	bytes := 0
 	for i := range c.batch.Entries {
 		bytes += len(c.batch.Entries[i].Payload)
@@ -89,7 +89,7 @@ func (d *Disk) write(c *change) error {
 		}
 		return err
 	}
-	d.version, d.marker, d.hardState = d.log.version(), c.marker, c.hardState
+	d.marker, d.hardState = c.marker, c.hardState
 	d.hints, d.written = pendingHints{}, true
 	return nil
 }
@@ -136,10 +136,7 @@ func (d *Disk) putRecords(state *bbolt.Bucket, c *change) error {
 	if membership := c.hardState.Membership; membership != d.hardState.Membership {
 		err = errors.Join(err, state.Put([]byte(keyMembership), encodeMembership(membership)))
 	}
-	if d.version != d.log.version() {
-		err = errors.Join(err, state.Put([]byte(keyFormat), encodeFormat(d.log.version())))
-	}
-	if d.version != d.log.version() || c.marker != d.marker {
+	if c.marker != d.marker {
 		err = errors.Join(err, state.Put([]byte(keyMarker), encodeMarker(c.marker)))
 	}
 	return err
