@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/parts/wire"
@@ -124,14 +125,20 @@ func (c *cluster) close() {
 }
 
 // The following methods implement Router.
-func (c *cluster) Timestamp(context.Context) (txn.Timestamp, error) {
+func (c *cluster) Timestamp(ctx context.Context) (txn.Timestamp, error) { return c.Timestamps(ctx, 1) }
+
+func (*cluster) Lag() pace.Lag { return pace.Lag{} }
+
+func (c *cluster) Timestamps(_ context.Context, count int) (txn.Timestamp, error) {
 	time.Sleep(time.Duration(c.timestampDelay.Load()))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.coordinatorErr != nil {
 		return 0, c.coordinatorErr
 	}
-	return c.allocate(), nil
+	first := c.allocate()
+	c.last += txn.Timestamp(count - 1)
+	return first, nil
 }
 
 // CommonTimestamp returns 0 for a placeholder below commonFrom, like a coordinator that became primary after it was

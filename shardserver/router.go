@@ -16,6 +16,14 @@ import (
 type Router interface {
 	// Timestamp returns a timestamp that the coordinator issued after the call.
 	Timestamp(ctx context.Context) (txn.Timestamp, error)
+	// Timestamps is Timestamp for consecutive timestamps. It returns the first.
+	Timestamps(ctx context.Context, count int) (txn.Timestamp, error)
+	// CommonTimestamp returns the timestamp that all participants of a transaction share, or 0 if the coordinator
+	// declines to issue one.
+	CommonTimestamp(ctx context.Context, id txn.TxnID, placeholder txn.Timestamp) (txn.Timestamp, error)
+	// Lag returns how far timestamps have fallen behind real time. A clerk needs that with each timestamp that a shard
+	// fetches for it.
+	Lag() pace.Lag
 	// Bound returns the last known upper bound on the issued timestamps. It never decreases.
 	Bound() txn.Timestamp
 	// RefreshBound raises Bound to at least every timestamp issued before the call, and returns it.
@@ -30,10 +38,6 @@ type Router interface {
 	// than once. done is called once, at the latest shortly after the deadline, and must not block.
 	Send(shard txn.ShardID, request *pb.Request, deadline time.Time, done func(*pb.Response, error))
 }
-
-// lagSource is a Router that knows how far timestamps have fallen behind real time. A clerk needs that with each
-// timestamp that a shard fetches for it.
-type lagSource interface{ Lag() pace.Lag }
 
 // OverRoute returns a Router that uses the process's route.Router.
 func OverRoute(router *route.Router) Router { return overRoute{router} }

@@ -83,17 +83,6 @@ func (b *timestampBlock) replace(other timestampBlock) {
 	}
 }
 
-// batchRouter is a Router that can fetch consecutive timestamps in one request. Timestamps returns the first.
-type batchRouter interface {
-	Timestamps(ctx context.Context, count int) (txn.Timestamp, error)
-}
-
-// commonRouter is a Router that can fetch the timestamp that all participants of a transaction share. CommonTimestamp
-// returns 0 if the coordinator declines to issue one.
-type commonRouter interface {
-	CommonTimestamp(ctx context.Context, id txn.TxnID, placeholder txn.Timestamp) (txn.Timestamp, error)
-}
-
 func newTimestamps(s *Server) *timestamps {
 	t := &timestamps{server: s}
 	t.bounds = batcher[boundWaiter]{limit: math.MaxInt, send: t.refreshBound}
@@ -221,7 +210,10 @@ func (t *timestamps) assignBatch(batch []commitWaiter) {
 	s := t.server
 	t.waiting[waitTimestamp] -= len(batch)
 	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
-		err := setTimestamps(ctx, s.options.Router, batch)
+		first, err := s.options.Router.Timestamps(ctx, len(batch))
+		for i := 0; err == nil && i < len(batch); i++ {
+			batch[i].commit.setTimestamp(first + txn.Timestamp(i))
+		}
 		return func() {
 			for i := range batch {
 				batch[i].afterFetch(err)
@@ -231,36 +223,12 @@ func (t *timestamps) assignBatch(batch []commitWaiter) {
 	})
 }
 
-// setTimestamps blocks until every commit of the batch has a timestamp.
-func setTimestamps(ctx context.Context, router Router, batch []commitWaiter) error {
-	if router, ok := router.(batchRouter); ok {
-		first, err := router.Timestamps(ctx, len(batch))
-		for i := 0; err == nil && i < len(batch); i++ {
-			batch[i].commit.setTimestamp(first + txn.Timestamp(i))
-		}
-		return err
-	}
-	for i := range batch {
-		ts, err := router.Timestamp(ctx)
-		if err != nil {
-			return err
-		}
-		batch[i].commit.setTimestamp(ts)
-	}
-	return nil
-}
-
 // assignCommon fetches the timestamp of a multi-shard commit. The request names the transaction, so it cannot be
 // batched. If the coordinator issues none, the shard rejects the commit, and the clerk fetches a timestamp itself.
 func (t *timestamps) assignCommon(w commitWaiter) {
 	s, p := t.server, w.commit
-	router, ok := s.options.Router.(commonRouter)
-	if !ok {
-		t.finishCommon(w, 0, nil)
-		return
-	}
 	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
-		ts, err := router.CommonTimestamp(ctx, p.txn.ID, p.placeholder)
+		ts, err := s.options.Router.CommonTimestamp(ctx, p.txn.ID, p.placeholder)
 		if ts > 0 {
 			p.setTimestamp(ts)
 		}
@@ -376,19 +344,10 @@ func (t *timestamps) refill(done func(txn.Timestamp)) {
 func (t *timestamps) requestBlock(done func(timestampBlock, error)) {
 	s, requested := t.server, t.server.loop.Now()
 	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
-		block, err := fetchBlock(ctx, s.options.Router)
-		block.requested = requested
+		first, err := s.options.Router.Timestamps(ctx, blockSize)
+		block := timestampBlock{next: first, end: first + blockSize, requested: requested}
 		return func() { done(block, err) }
 	})
-}
-
-func fetchBlock(ctx context.Context, router Router) (timestampBlock, error) {
-	if batches, ok := router.(batchRouter); ok {
-		first, err := batches.Timestamps(ctx, blockSize)
-		return timestampBlock{next: first, end: first + blockSize}, err
-	}
-	only, err := router.Timestamp(ctx)
-	return timestampBlock{next: only, end: only + 1}, err
 }
 
 // takePrefetched returns the next timestamp of the block if it exceeds above and was not requested before since, and

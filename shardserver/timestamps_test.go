@@ -144,7 +144,6 @@ func TestPrepareIsRejectedWithoutCommonTimestamp(t *testing.T) {
 func TestTimestampBlockIsFreshAndBounded(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		server := c.shards[1].primary()
-		server.loop.Step(func() { server.options.Router = blockRouter{server.options.Router} })
 		take := func(above txn.Timestamp, since time.Time) txn.Timestamp {
 			return inStep(server, func() txn.Timestamp { return server.timestamps.takePrefetched(above, since) })
 		}
@@ -182,17 +181,6 @@ func TestTimestampBlockIsFreshAndBounded(t *testing.T) {
 			return server.timestamps.prefetches
 		}))
 	})
-}
-
-// blockRouter issues consecutive timestamps, as long as nobody else asks for one at the same instant.
-type blockRouter struct{ Router }
-
-func (r blockRouter) Timestamps(ctx context.Context, count int) (first txn.Timestamp, err error) {
-	first, err = r.Timestamp(ctx)
-	for i := 1; i < count && err == nil; i++ {
-		_, err = r.Timestamp(ctx)
-	}
-	return first, err
 }
 
 // In any order of issues and responses, a block never has a timestamp from before the time that it claims.
@@ -305,8 +293,7 @@ func TestAMissedBlockIsReplaced(t *testing.T) {
 			return r.send(request)
 		}
 		withCluster(t, func(t *testing.T, c *cluster) {
-			server, runs := c.shards[1].primary(), newRuns(t, c, 3)
-			server.loop.Step(func() { server.options.Router = blockRouter{server.options.Router} })
+			runs := newRuns(t, c, 3)
 			runs[0].mustRead(t)
 			second := read(runs[1])
 			require.False(t, second.done())
@@ -331,9 +318,13 @@ type slowRouter struct {
 }
 
 func (r slowRouter) Timestamp(ctx context.Context) (txn.Timestamp, error) {
+	return r.Timestamps(ctx, 1)
+}
+
+func (r slowRouter) Timestamps(ctx context.Context, count int) (txn.Timestamp, error) {
 	select {
 	case <-time.After(r.delay):
-		return r.Router.Timestamp(ctx)
+		return r.Router.Timestamps(ctx, count)
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/base/pace"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/replication"
@@ -26,6 +27,14 @@ func (r *clockRouter) Bound() txn.Timestamp {
 }
 
 func (r *clockRouter) Timestamp(context.Context) (txn.Timestamp, error) { return r.Bound(), nil }
+
+func (r *clockRouter) Timestamps(_ context.Context, count int) (txn.Timestamp, error) {
+	first := r.Bound()
+	r.issued.Add(uint64(count))
+	return first, nil
+}
+
+func (*clockRouter) Lag() pace.Lag { return pace.Lag{} }
 
 func (r *clockRouter) RefreshBound(context.Context) (txn.Timestamp, error) { return r.Bound(), nil }
 
