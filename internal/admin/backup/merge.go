@@ -3,7 +3,6 @@ package backup
 import (
 	"bufio"
 	"cmp"
-	"container/heap"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -11,6 +10,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/tidwall/btree"
 
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/txn"
@@ -78,29 +79,16 @@ func (c *cursor) fill(size int) error {
 	return err
 }
 
-// cursorHeap implements heap.Interface, by key and then in the order of the chain.
-type cursorHeap []*cursor
-
-func (h *cursorHeap) Len() int      { return len(*h) }
-func (h *cursorHeap) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
-func (h *cursorHeap) Push(c any)    { *h = append(*h, c.(*cursor)) }
-
-func (h *cursorHeap) Less(i, j int) bool {
-	a, b := (*h)[i], (*h)[j]
-	return cmp.Or(strings.Compare(a.key, b.key), a.record-b.record) < 0
-}
-
-func (h *cursorHeap) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = slices.Delete(*h, len(*h)-1, len(*h))
-	return last
+// precedes orders cursors by key, and then as the chain does.
+func (c *cursor) precedes(other *cursor) bool {
+	return cmp.Or(strings.Compare(c.key, other.key), c.record-other.record) < 0
 }
 
 // merger iterates over the final state of an index in key order. It reads each record once, and has a buffer only for
 // those that span the current key.
 type merger struct {
 	index    *index
-	cursors  cursorHeap
+	cursors  *btree.BTreeG[*cursor]
 	covering []int // the records whose ranges contain the current key
 	naming   []int // the records that name it as unchanged, ascending
 	entry    entry // its last value
@@ -108,19 +96,20 @@ type merger struct {
 }
 
 func (idx *index) merge() *merger {
-	m := &merger{index: idx}
+	m := &merger{index: idx, cursors: btree.NewBTreeGOptions((*cursor).precedes, btree.Options{NoLocks: true})}
 	for n := range idx.records {
-		heap.Push(&m.cursors, &cursor{entry: entry{key: idx.records[n].firstKey, record: n}})
+		m.cursors.Set(&cursor{entry: entry{key: idx.records[n].firstKey, record: n}})
 	}
 	return m
 }
 
 // next moves to the next key that exists. It returns false at the end, and after an error.
 func (m *merger) next(ctx context.Context) bool {
-	for len(m.cursors) > 0 && m.err == nil {
+	for m.cursors.Len() > 0 && m.err == nil {
 		m.entry, m.naming = entry{}, m.naming[:0]
-		for key := m.cursors[0].key; len(m.cursors) > 0 && m.cursors[0].key == key && m.err == nil; {
-			m.err = m.consume(ctx, m.cursors[0])
+		c, ok := m.cursors.Min()
+		for key := c.key; ok && c.key == key && m.err == nil; c, ok = m.cursors.Min() {
+			m.err = m.consume(ctx)
 		}
 		if m.entry.kind == entryPresent && !slices.ContainsFunc(m.covering, m.deletesEntry) {
 			return m.err == nil
@@ -136,7 +125,8 @@ func (m *merger) deletesEntry(record int) bool {
 }
 
 // consume applies the entry of the first cursor, and advances that.
-func (m *merger) consume(ctx context.Context, c *cursor) error {
+func (m *merger) consume(ctx context.Context) error {
+	c, _ := m.cursors.PopMin()
 	switch c.kind {
 	case entryUnread:
 		record := &m.index.records[c.record]
@@ -152,11 +142,10 @@ func (m *merger) consume(ctx context.Context, c *cursor) error {
 	}
 	switch err := c.advance(); {
 	case errors.Is(err, io.EOF):
-		heap.Pop(&m.cursors)
 		return ctxerr.Cause(ctx)
 	case err != nil:
 		return fmt.Errorf("backup: temporary index: %w", err)
 	}
-	heap.Fix(&m.cursors, 0)
+	m.cursors.Set(c)
 	return nil
 }

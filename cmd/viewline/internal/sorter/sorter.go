@@ -4,7 +4,6 @@ package sorter
 import (
 	"bufio"
 	"cmp"
-	"container/heap"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -12,6 +11,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/tidwall/btree"
 )
 
 // recordOverhead is the memory that a record takes besides its bytes.
@@ -92,53 +93,45 @@ func (s *Sorter) spill() (err error) {
 
 // Reader returns records in the order of their keys, and those with the same key in the order of Add.
 type Reader struct {
-	runs runHeap
+	runs *btree.BTreeG[*run] // those that have a record
 	err  error
 }
 
 // Read returns a new Reader of all records.
 func (s *Sorter) Read() *Reader {
 	s.sort()
-	r := &Reader{}
+	r := &Reader{runs: btree.NewBTreeGOptions((*run).precedes, btree.Options{NoLocks: true})}
 	start := int64(0)
 	for i, end := range s.ends {
-		r.start(&run{number: i, file: bufio.NewReader(io.NewSectionReader(s.file, start, end-start))})
+		r.advance(&run{number: i, file: bufio.NewReader(io.NewSectionReader(s.file, start, end-start))})
 		start = end
 	}
-	r.start(&run{number: len(s.ends), memory: s.memory})
+	r.advance(&run{number: len(s.ends), memory: s.memory})
 	return r
 }
 
-func (r *Reader) start(next *run) {
-	if r.advance(next) {
-		heap.Push(&r.runs, next)
-	}
-}
-
-// advance reports whether a run has another record.
-func (r *Reader) advance(next *run) bool {
-	err := next.advance()
-	if err != nil && !errors.Is(err, io.EOF) {
+// advance moves a run to its next record, and queues it unless it has none.
+func (r *Reader) advance(next *run) {
+	if err := next.advance(); err == nil {
+		r.runs.Set(next)
+	} else if !errors.Is(err, io.EOF) {
 		r.err = explain(err)
 	}
-	return err == nil
 }
 
 // Peek returns the next record, or false at the end and after an error.
 func (r *Reader) Peek() (Record, bool) {
-	if len(r.runs) == 0 || r.err != nil {
+	first, ok := r.runs.Min()
+	if !ok || r.err != nil {
 		return Record{}, false
 	}
-	return r.runs[0].Record, true
+	return first.Record, true
 }
 
 // Skip moves past the record that Peek has returned.
 func (r *Reader) Skip() {
-	if r.advance(r.runs[0]) {
-		heap.Fix(&r.runs, 0)
-	} else {
-		heap.Pop(&r.runs)
-	}
+	first, _ := r.runs.PopMin()
+	r.advance(first)
 }
 
 // Err returns the error that has ended the records early, or nil.
@@ -174,23 +167,6 @@ func (r *run) advance() error {
 	return err
 }
 
-// runHeap implements heap.Interface.
-type runHeap []*run
-
-func (h *runHeap) Len() int      { return len(*h) }
-func (h *runHeap) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
-
-func (h *runHeap) Less(i, j int) bool {
-	a, b := (*h)[i], (*h)[j]
-	return cmp.Or(strings.Compare(a.Key, b.Key), a.number-b.number) < 0
-}
-
-func (h *runHeap) Push(added any) {
-	next, _ := added.(*run)
-	*h = append(*h, next)
-}
-
-func (h *runHeap) Pop() any {
-	*h = (*h)[:len(*h)-1]
-	return nil // no caller needs the run
+func (r *run) precedes(other *run) bool {
+	return cmp.Or(strings.Compare(r.Key, other.Key), r.number-other.number) < 0
 }
