@@ -43,6 +43,15 @@ type Membership struct {
 	LargestID ReplicaID
 }
 
+// IDs returns the ids of the members.
+func (m Membership) IDs() []ReplicaID {
+	ids := make([]ReplicaID, len(m.Members))
+	for i, member := range m.Members {
+		ids[i] = member.ID
+	}
+	return ids
+}
+
 // Change is a request to change the members of a group.
 type Change struct {
 	// Members are all members of the next epoch, in any order. A new member's id is larger than that of any member

@@ -7,6 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/viewline/viewline/internal/parts/wire"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -42,7 +43,7 @@ func parse(path string) (names, error) {
 		return nil, malformed(path, errors.New("it must not end with a slash"))
 	}
 	parsed := strings.FieldsFunc(path, func(r rune) bool { return r == '/' })
-	if err := checkLimit("depth of a path", len(parsed), DepthMax); err != nil {
+	if err := wire.CheckLimit("depth of a path", len(parsed), DepthMax); err != nil {
 		return nil, malformed(path, err)
 	}
 	for _, name := range parsed {
@@ -70,15 +71,8 @@ func checkName(name string) error {
 	case strings.ContainsFunc(name, unicode.IsControl):
 		return errors.New("a name must not contain control characters")
 	default:
-		return checkLimit("name in bytes", len(name), NameBytesMax)
+		return wire.CheckLimit("name in bytes", len(name), NameBytesMax)
 	}
-}
-
-func checkLimit(name string, actual, limit int) error {
-	if actual > limit {
-		return &txn.LimitError{Name: name, Limit: uint64(limit), Actual: uint64(actual)}
-	}
-	return nil
 }
 
 func join(parent, name string) string { return strings.TrimSuffix(parent, "/") + "/" + name }

@@ -13,6 +13,7 @@ import (
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/parts/wire"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -239,7 +240,7 @@ func (w *Writer) addToSession(ctx context.Context, tx *clerk.Txn, id string, tar
 		}
 	}
 	stored.nodes = append(stored.nodes, target.location())
-	if err := checkLimit("nodes of a session", len(stored.nodes), SessionNodesMax); err != nil {
+	if err := wire.CheckLimit("nodes of a session", len(stored.nodes), SessionNodesMax); err != nil {
 		return 0, target.path.reject(err)
 	}
 	return stored.expires, tx.PutUntil(w.keys.session(id), stored.encode(), stored.expires)

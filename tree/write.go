@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/parts/wire"
 )
 
 // Writer has the operations of a tree that fit into one transaction. It comes from a Tree, or from Tree.In.
@@ -124,7 +125,7 @@ func checkValue(path names, value []byte, session string) error {
 	if session != "" {
 		name, limit = "value of an ephemeral node in bytes", EphemeralBytesMax
 	}
-	if err := checkLimit(name, len(value), limit); err != nil {
+	if err := wire.CheckLimit(name, len(value), limit); err != nil {
 		return path.reject(err)
 	}
 	return nil

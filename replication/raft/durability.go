@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	hraft "github.com/hashicorp/raft"
+
+	"github.com/viewline/viewline/internal/base/enum"
 )
 
 // Durability determines which crashes a group's log survives. All replicas of a group have the same durability.
@@ -28,14 +30,7 @@ const (
 
 // String returns the name for the command line and Status.
 func (d Durability) String() string {
-	switch d {
-	case DurabilitySync:
-		return "sync"
-	case DurabilityMemory:
-		return "memory"
-	default:
-		return fmt.Sprintf("durability %d", uint8(d))
-	}
+	return enum.Name(d, []string{DurabilitySync: "sync", DurabilityMemory: "memory"}, "durability %d")
 }
 
 // ParseDurability parses a name as String returns it. Its error is an ErrOptions.

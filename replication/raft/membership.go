@@ -76,14 +76,6 @@ func (m *membership) admits(p peer) bool {
 	return p.id > m.LargestID
 }
 
-func (m *membership) ids() []replication.ReplicaID {
-	ids := make([]replication.ReplicaID, len(m.Members))
-	for i, member := range m.Members {
-		ids[i] = member.ID
-	}
-	return ids
-}
-
 // describe returns a copy for the caller.
 func (m *membership) describe() replication.Membership {
 	described := m.Membership
@@ -125,7 +117,7 @@ func (m *membership) next(change replication.Change) (*membership, error) {
 		next.LargestID = max(next.LargestID, member.ID)
 	}
 	if slices.Equal(next.Members, m.Members) {
-		return refuse("%v are the members already", m.ids())
+		return refuse("%v are the members already", m.IDs())
 	}
 	return next, nil
 }

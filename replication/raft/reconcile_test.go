@@ -171,7 +171,7 @@ func TestEpochsAreConsecutive(t *testing.T) {
 	require.Equal(t, applyResult{stale: true}, apply(3, 3, 2, 1, 1, 2), "the change was proposed in another view")
 	require.Equal(t, applyResult{began: true}, apply(4, 3, 3, 1, 1, 2))
 	require.Equal(t, applyResult{stale: true}, apply(5, 3, 3, 1, 1, 3), "the epoch has already begun")
-	require.Equal(t, []replication.ReplicaID{1, 2}, m.members.Load().ids())
+	require.Equal(t, []replication.ReplicaID{1, 2}, m.members.Load().IDs())
 	require.EqualValues(t, 4, m.members.Load().index)
 	garbage := m.ApplyBatch([]*hraft.Log{{Index: 6, Term: 3, Type: hraft.LogCommand, Data: []byte{0xff}, Extensions: extensionOf(extensionMembers, 3)}})[0]
 	require.Equal(t, applyResult{stale: true}, garbage)

@@ -50,7 +50,7 @@ func (r *Replica) reconfigure(ctx context.Context, change replication.Change) (r
 		}
 		return report, outcomeRefused, err
 	}
-	r.options.Logger.Info("reconfiguring", "group", r.options.Group, "replica", r.options.Self, "epoch", next.Epoch, "members", next.ids())
+	r.options.Logger.Info("reconfiguring", "group", r.options.Group, "replica", r.options.Self, "epoch", next.Epoch, "members", next.IDs())
 	result := make(chan error, 1)
 	r.running.Go(func() {
 		defer r.reconfiguring.Store(false)
@@ -103,7 +103,7 @@ func (r *Replica) buildReport(next *membership) replication.Report {
 	present, last := r.machine.members.Load(), r.raft.LastIndex()
 	checkpoint := r.options.Storage.snapshots.newestIndex()
 	report := replication.Report{Epoch: next.Epoch}
-	ids := append(next.ids(), present.ids()...)
+	ids := append(next.IDs(), present.IDs()...)
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
 		row := replication.ReplicaReport{}
@@ -143,7 +143,7 @@ func (r *Replica) checkQuorum(next *membership, report replication.Report) error
 		}
 	}
 	if ready < len(next.Members)/2+1 {
-		return fmt.Errorf("%w: %d of %v are ready", replication.ErrQuorum, ready, next.ids())
+		return fmt.Errorf("%w: %d of %v are ready", replication.ErrQuorum, ready, next.IDs())
 	}
 	return nil
 }

@@ -340,7 +340,7 @@ func (r *Replica) Status() replication.Status {
 		Group: o.Group, Replica: o.Self, Protocol: r.protocol(replicaID(leader)),
 		View: replication.ViewNumber(r.raft.CurrentTerm()), Primary: replicaID(leader),
 		Op: replication.OpNumber(r.raft.LastIndex()), Commit: replication.OpNumber(r.raft.CommitIndex()), Applied: replication.OpNumber(r.raft.AppliedIndex()),
-		Checkpoint: replication.OpNumber(o.Storage.snapshots.newestIndex()), Epoch: members.Epoch, Members: idsOf(members),
+		Checkpoint: replication.OpNumber(o.Storage.snapshots.newestIndex()), Epoch: members.Epoch, Members: members.IDs(),
 		Backend: "raft", Durability: o.Durability.String(), Log: o.Storage.Log(), Failure: r.failed(), Counters: r.counters.all(),
 	}
 	if view := replication.ViewNumber(r.leading.Load()); view != 0 {
@@ -386,8 +386,4 @@ func (r *Replica) protocol(leader replication.ReplicaID) string {
 	default:
 		return "normal"
 	}
-}
-
-func idsOf(members replication.Membership) []replication.ReplicaID {
-	return (&membership{Membership: members}).ids()
 }

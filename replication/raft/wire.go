@@ -11,11 +11,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// messageOverhead is the maximum size of a message, and of each of its entries, without the data.
-const (
-	messageOverhead = 256
-	wireEntryBytes  = 64
-)
+// wireEntryBytes is the maximum size of an entry in a message, without its data.
+const wireEntryBytes = 64
 
 // header returns the sender's identity for a message to hashicorp/raft. The receiver fills it in from the authenticated
 // transport, so that no replica can impersonate another.

@@ -137,7 +137,8 @@ func (r *Replica) finishJob(job jobResult) {
 // fetchJob returns the job that fetches a checkpoint.
 func (l *eventLoop) fetchJob(wanted *core.FetchCheckpoint) func() {
 	members := l.core.Membership()
-	above, others := l.dispatched, slices.DeleteFunc(memberIDs(l.core.Contacts()), members.IsWitness)
+	contacts := core.Membership{Members: l.core.Contacts()}
+	above, others := l.dispatched, slices.DeleteFunc(contacts.IDs(), members.IsWitness)
 	return func() {
 		if l.options.isWitness() {
 			l.finishJob(l.adoptPosition(wanted))

@@ -100,7 +100,7 @@ func (l *eventLoop) reconfigure(calls []*reconfiguration) {
 			work.done <- reconfigurationResult{report: report, err: err}
 		default:
 			l.options.Logger.Info("reconfiguring", "group", l.options.Group, "replica", l.options.Self, "epoch", report.Epoch,
-				"members", idsOf(work.change.Members))
+				"members", replication.Membership{Members: work.change.Members}.IDs())
 			l.pendingReconfiguration = work
 			work.done <- reconfigurationResult{proposed: true}
 		}
@@ -214,14 +214,6 @@ func describeMember(member core.Member) replication.Member {
 	}
 }
 
-func idsOf(members []replication.Member) []replication.ReplicaID {
-	ids := make([]replication.ReplicaID, len(members))
-	for i, member := range members {
-		ids[i] = member.ID
-	}
-	return ids
-}
-
 // replicaIDs converts the core's ids to those of package replication.
 func replicaIDs(ids []core.ReplicaID) []replication.ReplicaID {
 	translated := make([]replication.ReplicaID, len(ids))
@@ -229,12 +221,4 @@ func replicaIDs(ids []core.ReplicaID) []replication.ReplicaID {
 		translated[i] = replication.ReplicaID(id)
 	}
 	return translated
-}
-
-func memberIDs(members []core.Member) []core.ReplicaID {
-	ids := make([]core.ReplicaID, len(members))
-	for i, member := range members {
-		ids[i] = member.ID
-	}
-	return ids
 }

@@ -39,8 +39,6 @@ const (
 	FormatFiles = 5
 	// formatDependencies has commit dependencies and AbortDependent.
 	formatDependencies = 5
-	// FormatJournal allows a replica's storage to depend on its node's journal.
-	FormatJournal = 6
 	// FormatMoves can hold moves of slots. A BeginTerm with exactly this format also enables them.
 	FormatMoves = 7
 	// FormatSpill allows a replica to keep its compacted keys on disk.

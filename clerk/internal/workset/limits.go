@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/viewline/viewline/internal/parts/wire"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -27,13 +28,6 @@ type size struct {
 	scanResults int                 // their number, including repeats
 }
 
-func checkLimit(name string, actual, limit int) error {
-	if actual > limit {
-		return &txn.LimitError{Name: name, Limit: uint64(limit), Actual: uint64(actual)}
-	}
-	return nil
-}
-
 func checkSizes(oid string, value []byte) error {
 	if err := txn.CheckValue(value); err != nil {
 		return err
@@ -52,8 +46,8 @@ func (s *Set) newKeys(oid string) int {
 
 // checkRoom returns a *txn.LimitError if this many more keys or bytes exceed a limit.
 func (s *Set) checkRoom(keys, bytes int) error {
-	return cmp.Or(checkLimit(keysLimit, s.size.keys+keys, txn.TxnKeysMax),
-		checkLimit(bytesLimit, s.size.bytes+bytes, txn.TxnBytesMax))
+	return cmp.Or(wire.CheckLimit(keysLimit, s.size.keys+keys, txn.TxnKeysMax),
+		wire.CheckLimit(bytesLimit, s.size.bytes+bytes, txn.TxnBytesMax))
 }
 
 // count adds keys and bytes to the size, unless they exceed a limit.
@@ -80,7 +74,7 @@ func (s *Set) CheckReads(oids ...string) ([]string, error) {
 
 // CountScan adds the bounds of a scan to the size, or returns a *txn.LimitError.
 func (s *Set) CountScan(within txn.Range) error {
-	if err := checkLimit(scansLimit, len(s.Scans)+1, txn.TxnScansMax); err != nil {
+	if err := wire.CheckLimit(scansLimit, len(s.Scans)+1, txn.TxnScansMax); err != nil {
 		return err
 	}
 	return s.count(0, len(within.From)+len(within.To))
@@ -89,7 +83,7 @@ func (s *Set) CountScan(within txn.Range) error {
 // CountScanned does the same for a result of a scan. It adds no bytes, because the commit sends only a fingerprint.
 func (s *Set) CountScanned(scan *Scan, oid string) error {
 	size := &s.size
-	if err := checkLimit(scanResultsLimit, size.scanResults+1, scanResultsMax); err != nil {
+	if err := wire.CheckLimit(scanResultsLimit, size.scanResults+1, scanResultsMax); err != nil {
 		return err
 	}
 	if size.scanned == nil && size.scanResults > len(scan.Found) {
@@ -98,7 +92,7 @@ func (s *Set) CountScanned(scan *Scan, oid string) error {
 			size.scanned[earlier] = struct{}{}
 		}
 	}
-	if err := checkLimit(scannedKeysLimit, size.scannedKeys()+1, txn.TxnScannedKeysMax); err != nil {
+	if err := wire.CheckLimit(scannedKeysLimit, size.scannedKeys()+1, txn.TxnScannedKeysMax); err != nil {
 		if _, known := size.scanned[oid]; !known {
 			return err
 		}

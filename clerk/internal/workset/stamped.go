@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/base/text/keytext"
+	"github.com/viewline/viewline/internal/parts/wire"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -55,7 +56,7 @@ func (s *Set) WriteStamped(build Build) error {
 	if s.stamped == nil {
 		s.stamped = &stampedWrites{}
 	}
-	if err := checkLimit(keysLimit, len(s.stamped.builds)+1, txn.TxnKeysMax); err != nil {
+	if err := wire.CheckLimit(keysLimit, len(s.stamped.builds)+1, txn.TxnKeysMax); err != nil {
 		return err
 	}
 	s.stamped.builds = append(s.stamped.builds, build)

@@ -20,7 +20,7 @@ func TestClockSkewThreshold(t *testing.T) {
 
 func TestMemoryWarningThreshold(t *testing.T) {
 	for bytes, warned := range map[uint64]bool{899_999_999: false, 900_000_000: true} {
-		warning := MemoryWarning([]Replica{{Group: 1, Counters: map[string]uint64{"memory_bytes": bytes, "memory_max_bytes": 1e9}}})
+		warning := MemoryWarning([]Replica{{Group: 1, Counters: map[string]uint64{"data_bytes": bytes, "memory_max_bytes": 1e9}}})
 		require.Equal(t, warned, warning != "", "%d bytes", bytes)
 	}
 }

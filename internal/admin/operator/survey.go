@@ -228,17 +228,13 @@ func OnePerProcess(replicas []Replica) []Replica {
 	return processes
 }
 
-// NodeStatus fetches the status of all replicas of one node, with a timeout of 2 s.
-func NodeStatus(ctx context.Context, address string, dial ...grpc.DialOption) (*pb.NodeStatusResponse, error) {
-	return nodeStatus(ctx, address, &pb.NodeStatusRequest{}, dial)
-}
-
-// CoordinatorStatus is NodeStatus without the shards, which are costly to describe if there are hundreds.
+// CoordinatorStatus fetches the status of one node, with a timeout of 2 s. It omits the shards, which are costly to
+// describe if there are hundreds.
 func CoordinatorStatus(ctx context.Context, address string, dial ...grpc.DialOption) (*pb.NodeStatusResponse, error) {
 	return nodeStatus(ctx, address, &pb.NodeStatusRequest{Groups: []uint32{coordinatorGroup}}, dial)
 }
 
-// GroupsStatus is NodeStatus for the replicas of some groups.
+// GroupsStatus is CoordinatorStatus for the replicas of some groups.
 func GroupsStatus(
 	ctx context.Context, address string, groups []uint32, dial ...grpc.DialOption,
 ) (*pb.NodeStatusResponse, error) {

@@ -111,7 +111,7 @@ const nearlyFullPercent = 90
 func MemoryWarning(replicas []Replica) string {
 	percent := func(r *Replica) uint64 {
 		shard := counters.OfShard(r.Counters)
-		return shard.LimitedBytes * 100 / max(shard.MemoryMaxBytes, 1)
+		return shard.DataBytes * 100 / max(shard.MemoryMaxBytes, 1)
 	}
 	shards := listShards(replicas, percent, func(r *Replica) string {
 		shard := counters.OfShard(r.Counters)

@@ -52,7 +52,7 @@ func TestRetainedVersionsWarning(t *testing.T) {
 // The warning starts at 90 % of a shard's limit, and uses the fullest replica.
 func TestMemoryWarning(t *testing.T) {
 	used := func(group uint32, bytes, most uint64) Replica {
-		return Replica{Group: group, Counters: map[string]uint64{"memory_bytes": bytes, "memory_max_bytes": most}}
+		return Replica{Group: group, Counters: map[string]uint64{"data_bytes": bytes, "memory_max_bytes": most}}
 	}
 	require.Empty(t, MemoryWarning([]Replica{used(1, 899_999_999, 1e9), used(2, 5e9, 0), {Group: 3}}))
 	require.Equal(t, "Memory is nearly full; at the limit, writes that add data are rejected: shard 1 (93 % of 2000 MB), shard 2 (100 % of 1000 MB). "+

@@ -150,14 +150,6 @@ type ReplicaOptions struct {
 	CheckpointEvery                                               uint64
 }
 
-func (o *ReplicaOptions) memberIDs() []replication.ReplicaID {
-	ids := make([]replication.ReplicaID, len(o.Members))
-	for i, member := range o.Members {
-		ids[i] = member.ID
-	}
-	return ids
-}
-
 // largeCheckpointEvery is the longest checkpoint interval. It applies to a large state that is written whole: rewriting a shard
 // every 65,536 operations would take a quarter of its CPU time.
 const largeCheckpointEvery = 1 << 18

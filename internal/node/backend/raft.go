@@ -123,7 +123,8 @@ func (s *raftStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 	}
 	replica, err := raft.Open(raft.Options{
 		Cluster: o.Cluster, Group: o.Group, Self: o.Self, Incarnation: o.Incarnation,
-		Members: o.memberIDs(), Joining: o.Joining, FirstPrimary: firstPrimary(o), Journal: s.journal,
+		Members: replication.Membership{Members: o.Members}.IDs(),
+		Joining: o.Joining, FirstPrimary: firstPrimary(o), Journal: s.journal,
 		Transport: streams.Of(o.Transport), Storage: s.disk, Durability: s.durability, StateMachine: o.StateMachine, Logger: o.Logger,
 		ViewChangeTimeout: timeout, CommitInterval: o.HeartbeatInterval, CheckpointEvery: o.CheckpointEvery,
 		CheckpointEveryMax: o.checkpointEveryMax(), Trace: raftHook(o.Trace), DiskSpace: s.diskSpace, Leases: o.Leases,

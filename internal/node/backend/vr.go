@@ -86,7 +86,8 @@ type vrStorage struct {
 func (s *vrStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 	options := vr.Options{
 		Cluster: o.Cluster, Group: o.Group, Self: o.Self, Incarnation: o.Incarnation,
-		Members: o.memberIDs(), Joining: o.Joining, Witness: o.Witness, FirstView: firstView(o.Rotation, o.Members),
+		Members: replication.Membership{Members: o.Members}.IDs(),
+		Joining: o.Joining, Witness: o.Witness, FirstView: firstView(o.Rotation, o.Members),
 		Transport: streams.Of(o.Transport), Storage: s.Storage, Durability: s.durability, RefuseDamage: o.RefuseDamage || o.Repair,
 		StateMachine: o.StateMachine, Logger: o.Logger, CheckpointEvery: o.CheckpointEvery,
 		HeartbeatInterval: o.HeartbeatInterval, ViewChangeTimeoutMin: o.ViewChangeTimeoutMin, ViewChangeTimeoutMax: o.ViewChangeTimeoutMax,

@@ -70,8 +70,6 @@ type Error struct {
 	PrimaryAddress string
 	Epoch          uint64
 	View           uint64
-	// MapVersion is the server's map version, for CODE_WRONG_SHARD.
-	MapVersion uint64
 	// LimitName, Limit and Actual describe an exceeded limit, for CODE_LIMIT.
 	LimitName string
 	Limit     uint64
@@ -126,7 +124,7 @@ func Certain(err error) bool {
 func serverError(e *pb.Error) *Error {
 	return &Error{
 		Code: e.GetCode(), Message: e.GetMessage(), PrimaryAddress: e.GetPrimaryAddress(), Epoch: e.GetEpoch(), View: e.GetView(),
-		MapVersion: e.GetMapVersion(), LimitName: e.GetLimitName(), Limit: e.GetLimit(), Actual: e.GetActual(),
+		LimitName: e.GetLimitName(), Limit: e.GetLimit(), Actual: e.GetActual(),
 		Unauthenticated: e.GetUnauthenticated(),
 	}
 }

@@ -159,6 +159,14 @@ func validate(t *txn.Transaction) (*txn.Transaction, error) {
 	return t, nil
 }
 
+// CheckLimit returns a *txn.LimitError if actual exceeds limit.
+func CheckLimit(name string, actual, limit int) error {
+	if actual > limit {
+		return &txn.LimitError{Name: name, Limit: uint64(limit), Actual: uint64(actual)}
+	}
+	return nil
+}
+
 // CheckSize returns a *txn.LimitError if a transaction has more than 50,000 keys or 16 MiB.
 func CheckSize(reads []txn.ReadEntry, writes []txn.WriteEntry) error {
 	keys, size := 0, 0

@@ -104,9 +104,6 @@ type Receiver struct {
 // NewReceiver starts receiving a checkpoint.
 func (s *Store) NewReceiver() *Receiver { return &Receiver{builder: builder{store: s}} }
 
-// Offset returns the number of bytes received so far.
-func (r *Receiver) Offset() int64 { return r.offset }
-
 // Write receives the next bytes of the stream. An error is final; it matches ErrStream if the stream is invalid.
 func (r *Receiver) Write(data []byte) (int, error) {
 	rest := data

@@ -40,7 +40,7 @@ func (g *Group) Reconfigure(ctx context.Context, members ...replication.ReplicaI
 			return replication.Report{}, err
 		}
 		present := primary.Replica.Membership()
-		if made.Epoch > 0 && present.Epoch >= made.Epoch && slices.Equal(idsOf(present.Members), members) {
+		if made.Epoch > 0 && present.Epoch >= made.Epoch && slices.Equal(present.IDs(), members) {
 			return made, nil
 		}
 		change.Epoch = present.Epoch + 1
@@ -59,14 +59,6 @@ func (g *Group) Reconfigure(ctx context.Context, members ...replication.ReplicaI
 			return report, errors.Join(err, ctxerr.Cause(ctx))
 		}
 	}
-}
-
-func idsOf(members []replication.Member) []replication.ReplicaID {
-	ids := make([]replication.ReplicaID, len(members))
-	for i, member := range members {
-		ids[i] = member.ID
-	}
-	return ids
 }
 
 // isRetryable reports whether a rejected change may succeed a little later.

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/viewline/viewline/internal/parts/script"
+	"github.com/viewline/viewline/internal/parts/wire"
 	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
 )
@@ -12,7 +13,7 @@ import (
 func (st *statement) checkSizes() error {
 	switch {
 	case st.writesNode() && st.parameters()[len(st.arguments)-1] == "VALUE":
-		return checkLimit("value of a node in bytes", len(st.arguments[1]), tree.ValueBytesMax)
+		return wire.CheckLimit("value of a node in bytes", len(st.arguments[1]), tree.ValueBytesMax)
 	case !st.takesKey():
 		return nil
 	case st.parameters()[0] == "PREFIX":
@@ -20,13 +21,6 @@ func (st *statement) checkSizes() error {
 	default:
 		return errors.Join(txn.CheckOID(st.step.OID), txn.CheckValue([]byte(st.step.Value)))
 	}
-}
-
-func checkLimit(name string, actual, limit int) error {
-	if actual > limit {
-		return &txn.LimitError{Name: name, Limit: uint64(limit), Actual: uint64(actual)}
-	}
-	return nil
 }
 
 // transactionSize is a lower bound of the size of a transaction on keys. The zero value is empty.
@@ -52,6 +46,6 @@ func (s *transactionSize) add(step script.Step) error {
 		after += before
 	}
 	s.values[step.OID], s.bytes = after, s.bytes+after-before
-	return errors.Join(checkLimit("keys of a transaction", len(s.values), txn.TxnKeysMax),
-		checkLimit("bytes of a transaction", s.bytes, txn.TxnBytesMax))
+	return errors.Join(wire.CheckLimit("keys of a transaction", len(s.values), txn.TxnKeysMax),
+		wire.CheckLimit("bytes of a transaction", s.bytes, txn.TxnBytesMax))
 }

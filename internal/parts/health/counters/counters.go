@@ -32,9 +32,7 @@ type Shard struct {
 	HasLogicalBytes bool
 
 	MemoryBytes, MemoryMaxBytes uint64
-	DataBytes                   uint64 // live data in memory
-	// LimitedBytes count against MemoryMaxBytes. They are DataBytes, except in releases that also counted history.
-	LimitedBytes                uint64
+	DataBytes                   uint64 // live data in memory, which count against MemoryMaxBytes
 	HistoryBytes, HeldBackBytes uint64
 	History                     time.Duration // how far back snapshots can read
 	HistoryShortened            bool
@@ -82,10 +80,6 @@ func ShardMemory(values map[string]uint64) (used, limit uint64) {
 // OfShard converts the counters of a replica.
 func OfShard(values map[string]uint64) Shard {
 	memory, memoryMax := ShardMemory(values)
-	limited, ok := values["data_bytes"]
-	if !ok {
-		limited = memory
-	}
 	spare, writable := values["disk_spare_bytes"], values["disk_writable_bytes"]
 	if _, reported := values["disk_spare_bytes"]; !reported {
 		spare, writable = math.MaxInt64, math.MaxInt64
@@ -110,7 +104,7 @@ func OfShard(values map[string]uint64) Shard {
 		LogicalBytes: logicalBytes, HasLogicalBytes: hasLogicalBytes,
 
 		MemoryBytes: memory, MemoryMaxBytes: memoryMax,
-		DataBytes: values["data_bytes"], LimitedBytes: limited,
+		DataBytes:    values["data_bytes"],
 		HistoryBytes: values["history_bytes"], HeldBackBytes: values["held_back_bytes"],
 		History:          time.Duration(values["history_milliseconds"]) * time.Millisecond,
 		HistoryShortened: values["history_shortened"] > 0,
@@ -186,8 +180,7 @@ type Replication struct {
 	WasForced              bool
 
 	FetchedBytes, FetchTotalBytes uint64 // of the checkpoint that it is fetching
-	Fsyncs, EntriesPersisted      uint64
-	BytesSent, BytesReceived      uint64
+	Fsyncs                        uint64
 }
 
 // OfReplication converts the counters or the measures of a replica.
@@ -197,8 +190,7 @@ func OfReplication(values map[string]uint64) Replication {
 		Lag: values["lag"], StateAgeMillis: age, HasStateAge: hasAge,
 		StateHash: values["state_hash"], StateHashAt: values["state_hash_at"], WasForced: values["forced"] > 0,
 		FetchedBytes: values["checkpoint_fetch_done_bytes"], FetchTotalBytes: values["checkpoint_fetch_total_bytes"],
-		Fsyncs: values["fsyncs"], EntriesPersisted: values["entries_persisted"],
-		BytesSent: values["bytes_sent"], BytesReceived: values["bytes_received"],
+		Fsyncs: values["fsyncs"],
 	}
 }
 
@@ -222,8 +214,6 @@ func OfTransport(values map[string]uint64) Transport {
 type Node struct {
 	Sessions, SessionsMax         uint64
 	Frames                        uint64 // sent to peers, and exchanged with clients
-	Requests, SessionFrames       uint64 // of clients
-	PeerMessages                  uint64 // sent and received
 	ResidentBytes                 uint64
 	DiskFreeBytes, DiskTotalBytes uint64
 	// These are the vitals of package health.
@@ -241,9 +231,7 @@ func OfNode(values map[string]uint64) Node {
 		CoordinatorSilenceMillis: values["coordinator_silence_milliseconds"],
 		CoordinatorContactMillis: values["coordinator_contact_milliseconds"],
 		Sessions:                 values["sessions_open"], SessionsMax: values["sessions_max"],
-		Frames:   values["peers_frames_sent"] + values["request_frames"] + values["response_frames"],
-		Requests: values["requests"], SessionFrames: values["request_frames"] + values["response_frames"],
-		PeerMessages:  values["peers_messages_sent"] + values["peers_messages_received"],
+		Frames:        values["peers_frames_sent"] + values["request_frames"] + values["response_frames"],
 		ResidentBytes: values["resident_bytes"],
 		DiskFreeBytes: values["disk_free_bytes"], DiskTotalBytes: values["disk_total_bytes"],
 		CoordinatorRoundTrip: time.Duration(values["coordinator_round_trip_microseconds"]) * time.Microsecond,

@@ -22,8 +22,6 @@ type Options[T any] struct {
 	// BytesMax is the largest total Size of waiting items. 0 means BytesMaxDefault. Items that are being written do
 	// not count, so flush may hold the same amount in addition.
 	BytesMax int
-	// FlushItemsMax limits the number of items in one call of flush. 0 means no limit.
-	FlushItemsMax int
 	// FlushBytesMax limits the total Size of the items in one call of flush; a larger item is flushed alone. 0 means
 	// no limit.
 	FlushBytesMax int

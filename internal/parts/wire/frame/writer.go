@@ -157,20 +157,16 @@ func (w *Writer[T]) flushAll(batch []T, bytes int) error {
 
 // nextFlushSize returns the number of items for the next flush; bytes is the total size of all items.
 func (w *Writer[T]) nextFlushSize(batch []T, bytes int) int {
-	count := len(batch)
-	if most := w.options.FlushItemsMax; most > 0 {
-		count = min(count, most)
-	}
 	most := w.options.FlushBytesMax
 	if most <= 0 || bytes <= most {
-		return count
+		return len(batch)
 	}
 	total := 0
-	for i, item := range batch[:count] {
+	for i, item := range batch {
 		total += w.options.Size(item)
 		if total > most {
 			return max(i, 1)
 		}
 	}
-	return count
+	return len(batch)
 }

@@ -165,10 +165,8 @@ func TestWriterCutsFrames(t *testing.T) {
 		items   []int
 		frames  [][]int
 	}{
-		{"by items", frame.Options[int]{FlushItemsMax: 2}, []int{1, 2, 3, 4, 5}, [][]int{{1, 2}, {3, 4}, {5}}},
 		{"by bytes", frame.Options[int]{FlushBytesMax: 10, Size: size}, []int{5, 5, 1, 9, 3}, [][]int{{5, 5}, {1, 9}, {3}}},
 		{"a large one alone", frame.Options[int]{FlushBytesMax: 10, Size: size}, []int{3, 30, 4}, [][]int{{3}, {30}, {4}}},
-		{"by both", frame.Options[int]{FlushItemsMax: 2, FlushBytesMax: 10, Size: size}, []int{1, 1, 1, 10}, [][]int{{1, 1}, {1}, {10}}},
 		{"not at all", frame.Options[int]{Size: size}, []int{1, 2, 3}, [][]int{{1, 2, 3}}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -220,7 +218,7 @@ func TestAnErrorOfFlushEndsTheWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate()
 		failure := errors.New("connection lost")
-		w := frame.NewWriter(frame.Options[int]{FlushItemsMax: 1}, g.flush)
+		w := frame.NewWriter(frame.Options[int]{FlushBytesMax: 1, Size: size}, g.flush)
 		require.True(t, w.Put(1))
 		synctest.Wait()
 		require.True(t, w.Put(2))
@@ -239,6 +237,5 @@ func TestOptionsValidate(t *testing.T) {
 	require.NoError(t, frame.Options[int]{}.Validate())
 	require.ErrorContains(t, frame.Options[int]{ItemsMax: -1}.Validate(), "ItemsMax")
 	require.ErrorContains(t, frame.Options[int]{BytesMax: -1}.Validate(), "BytesMax")
-	require.ErrorContains(t, frame.Options[int]{FlushItemsMax: -1}.Validate(), "FlushItemsMax")
 	require.ErrorContains(t, frame.Options[int]{FlushBytesMax: -1}.Validate(), "FlushBytesMax")
 }
