@@ -489,7 +489,7 @@ func TestAWatchPagesThroughTheExpiriesOfOneTimestamp(t *testing.T) {
 	}
 	require.Greater(t, len(got), keys)
 	require.Equal(t, want.Found, got)
-	_, _, err := s.Touched(20)
+	_, _, err := s.primary.Touched(20, s.Closed())
 	require.ErrorIs(t, err, errManyExpiries)
 }
 

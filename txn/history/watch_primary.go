@@ -31,7 +31,7 @@ func (p *Primary) Changes(w Watch, upTo txn.Timestamp) (Changes, error) {
 	return page, nil
 }
 
-// Touched is State.Touched up to limit, and includes the transactions in flight. It raises no read timestamp, so
+// Touched is State.touched, and includes the transactions in flight. It raises no read timestamp, so
 // further writes may be admitted below upTo.
 func (p *Primary) Touched(after, limit txn.Timestamp) (names []string, upTo txn.Timestamp, err error) {
 	return p.state.touched(after, limit, p.undecidedLines())

@@ -297,7 +297,7 @@ func TestPreparedTransactionHoldsOnlyRangesThatItWrites(t *testing.T) {
 			require.Equal(t, txn.Timestamp(20), page.Mark, "%q", within)
 		}
 	}
-	names, upTo, err := s.Touched(1)
+	names, upTo, err := s.primary.Touched(1, s.Closed())
 	require.NoError(t, err)
 	require.Equal(t, []string{"b", "c", "d"}, names)
 	require.Equal(t, txn.Timestamp(20), upTo)
