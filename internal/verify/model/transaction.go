@@ -111,7 +111,7 @@ type run struct {
 	// readSteps counts the steps before the first call that may write, and mayHaveWritten is set by that call.
 	readSteps      int
 	mayHaveWritten bool
-	// plain restricts the writes to puts and deletes, which all log formats have.
+	// plain restricts the writes to puts and deletes.
 	plain bool
 	blind bool // see mix.blindCallers
 }

@@ -33,7 +33,7 @@ type Options struct {
 	Dial func(number int, configure func(*clerk.Options)) *clerk.Clerk
 	// Pause is the longest pause of a caller between two transactions.
 	Pause time.Duration
-	// Libraries adds a table, a tree, a lease and a stamped log. They need a current log format, and correct clocks.
+	// Libraries adds a table, a tree, a lease and a stamped log. They need correct clocks.
 	Libraries bool
 	// Ballast is the number of large values, of which one is overwritten every BallastPause. They make shards spill
 	// and shorten their history. Ballast needs Libraries.
@@ -286,9 +286,6 @@ func (w *Workload) Tolerate(what string, err error) {
 	if err == nil || matching(err, context.Canceled, context.DeadlineExceeded, clerk.ErrAborted, clerk.ErrCondition,
 		clerk.ErrOutcomeUnknown, clerk.ErrUnavailable, clerk.ErrOverloaded, clerk.ErrSnapshotTooOld,
 		lease.ErrLost) != nil {
-		return
-	}
-	if errors.Is(err, clerk.ErrUpgrade) && !w.options.Libraries {
 		return
 	}
 	w.Fail(what, err)

@@ -1,4 +1,4 @@
-// The workload of package model under faults, skewed clocks, older log formats and upgrades. TestMixedWorkload in
+// The workload of package model under faults and skewed clocks. TestMixedWorkload in
 // internal/node/server runs it with the libraries, spills, moves and backups.
 
 package servers_test
