@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/sys/transit"
 	"github.com/viewline/viewline/internal/parts/service"
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -38,30 +40,22 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 		}
 	}
 	var writing sync.WaitGroup
-	for first := true; ; first = false {
-		frame, err := stream.Recv()
+	var frames atomic.Uint64
+	slow := make(chan struct{}, 1) // a frame is arriving slowly, so a receipt is due
+	meter := transit.Attach(stream.Context(), time.Now, func() { env.Notify(slow) })
+	for {
+		frame, err := transit.Receive(meter, stream.Recv)
 		if err != nil {
 			close(ended)
 			writing.Wait()
 			return nil // the client has gone
 		}
-		if first {
+		if frames.Add(1) == 1 {
 			if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: clusterID[:], WatchesMax: 1 << 16, ShardFormat: wire.FormatServed}); err != nil {
 				close(ended)
 				return err
 			}
-			writing.Go(func() {
-				for {
-					select {
-					case response := <-out:
-						if stream.Send(&pb.SessionResponse{Responses: []*pb.Response{response}}) != nil {
-							return
-						}
-					case <-ended:
-						return
-					}
-				}
-			})
+			writing.Go(func() { writeFrames(stream, out, slow, ended, &frames) })
 		}
 		now := time.Now()
 		for _, request := range frame.GetRequests() {
@@ -81,6 +75,26 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 				continue
 			}
 			handle(request, deadline, respond)
+		}
+	}
+}
+
+// writeFrames sends responses and receipts until the session ends.
+func writeFrames(
+	stream pb.SessionService_SessionServer, out <-chan *pb.Response, slow, ended <-chan struct{}, frames *atomic.Uint64,
+) {
+	for {
+		frame := &pb.SessionResponse{}
+		select {
+		case response := <-out:
+			frame.Responses = []*pb.Response{response}
+		case <-slow:
+			frame.FramesReceived = frames.Load()
+		case <-ended:
+			return
+		}
+		if stream.Send(frame) != nil {
+			return
 		}
 	}
 }

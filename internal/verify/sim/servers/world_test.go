@@ -21,6 +21,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/coordinator"
+	"github.com/viewline/viewline/internal/base/sys/transit"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/testing/testutil"
@@ -421,7 +422,7 @@ func (n *node) start() {
 	listener := bufconn.Listen(1 << 20)
 	pb.RegisterSessionServiceServer(server, &sessions{node: n, group: n.group, serving: serving})
 	served := make(chan error, 1)
-	go func() { served <- server.Serve(listener) }()
+	go func() { served <- server.Serve(transit.Listener{Listener: listener}) }()
 	n.mu.Lock()
 	n.running, n.replica, n.serving, n.shard, n.router, n.server, n.served, n.lag = true, replica, serving, shard, router, server, served, lag
 	n.mu.Unlock()
