@@ -126,12 +126,10 @@ func (d *jsonDecoder) checkRestOfLine() error {
 	return fmt.Errorf("unexpected %.20q after the object; %s", rest, jsonAdvice)
 }
 
-func (d *jsonDecoder) decodeObject(object string) (_ Record, err error) {
-	record, isPlain := decodePlain(object)
-	if !isPlain {
-		if record, err = decodeFields(object); err != nil {
-			return Record{}, err
-		}
+func (d *jsonDecoder) decodeObject(object string) (Record, error) {
+	record, err := decodeFields(object)
+	if err != nil {
+		return Record{}, err
 	}
 	expires, err := d.parseExpiry(record.Expires)
 	return Record{Key: string(record.Key), Value: record.Value, Expires: expires}, err
