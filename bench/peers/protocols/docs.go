@@ -119,17 +119,18 @@ func (p *page) backendsSentence() string {
 }
 
 func (p *page) throughputPlot() string {
-	var bars []runner.Bar
+	var bars []runner.PlotRow
 	for _, s := range []string{oneProposer, manyProposers} {
 		for _, b := range allBackends() {
-			bar := runner.Bar{Group: s, Series: labelOf(b), Interval: runner.Interval{Median: 1, Low: 1, High: 1}}
+			bar := runner.PlotRow{Group: s, Label: labelOf(b), Interval: runner.Interval{Median: 1, Low: 1, High: 1}}
 			if b != hashicorpBolt {
 				bar.Interval = p.ratio(s, b, hashicorpBolt).Published()
 			}
 			bars = append(bars, bar)
 		}
 	}
-	return runner.Plot("throughput relative to hashicorp/raft on bbolt (higher is better)", bars)
+	title := "throughput relative to hashicorp/raft on bbolt (higher is better)"
+	return runner.RowPlot{Title: title, Rows: bars}.SVG()
 }
 
 func failoverScenarios() []scenario {
@@ -166,14 +167,15 @@ func (p *page) failoverTable() string {
 }
 
 func (p *page) failoverPlot() string {
-	var bars []runner.Bar
+	var bars []runner.PlotRow
 	for _, s := range failoverScenarios() {
 		for _, b := range walBackends() {
 			took := p.get(s.name, b, backends.FailoverTime)
-			bars = append(bars, runner.Bar{Group: s.name, Series: labelOf(b), Interval: took})
+			bars = append(bars, runner.PlotRow{Group: s.name, Label: labelOf(b), Interval: took})
 		}
 	}
-	return runner.Plot("milliseconds from the kill of the primary to the next commit (lower is better)", bars)
+	title := "milliseconds from the kill of the primary to the next commit (lower is better)"
+	return runner.RowPlot{Title: title, Rows: bars}.SVG()
 }
 
 func (p *page) delayTable() string {

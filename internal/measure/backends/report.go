@@ -105,16 +105,19 @@ func notesOf(records []Record, summaries []Summary) []string {
 
 // plotsOf plots throughput by the number of proposers, once for each combination of the other parameters.
 func plotsOf(summaries []Summary) map[string]string {
-	bars, plots := map[Cell][]runner.Bar{}, map[string]string{}
+	bars, plots := map[Cell][]runner.PlotRow{}, map[string]string{}
 	for _, s := range summaries {
 		if cell := s.Cell; cell.Scenario == Throughput {
 			cell.Proposers = 0
-			bars[cell] = append(bars[cell], runner.Bar{Group: strconv.Itoa(s.Proposers), Series: s.Backend, Interval: runner.Interval(s.Figures[0].Spread)})
+			bars[cell] = append(bars[cell], runner.PlotRow{
+				Group: strconv.Itoa(s.Proposers), Label: s.Backend, Interval: runner.Interval(s.Figures[0].Spread),
+			})
 		}
 	}
 	for c := range bars {
 		title := fmt.Sprintf("operations per second by proposers: %s, %d replicas, %d bytes", c.Durability, c.Replicas, c.ValueBytes)
-		plots[fmt.Sprintf("throughput-%s-%d-%d.svg", c.Durability, c.Replicas, c.ValueBytes)] = runner.Plot(title, bars[c])
+		name := fmt.Sprintf("throughput-%s-%d-%d.svg", c.Durability, c.Replicas, c.ValueBytes)
+		plots[name] = runner.RowPlot{Title: title, Rows: bars[c]}.SVG()
 	}
 	return plots
 }

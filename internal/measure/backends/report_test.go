@@ -81,7 +81,7 @@ func TestReport(t *testing.T) {
 	require.Len(t, report.Plots, 1)
 	plot := report.Plots["throughput-sync-3-128.svg"]
 	requireXML(t, plot)
-	require.Equal(t, 1+3+3, strings.Count(plot, "<rect "), "the background, a legend entry and a bar for each backend")
+	require.Equal(t, 1+3, strings.Count(plot, "<rect "), "the background, and a bar for each backend")
 	_, err = reportOf(nil, testBackends())
 	require.ErrorIs(t, err, ErrResults)
 	records[0].Warmup++

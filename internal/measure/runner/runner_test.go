@@ -127,8 +127,9 @@ func TestParseCSV(t *testing.T) {
 }
 
 func TestASystemKeepsItsColour(t *testing.T) {
-	first, second := []string{"VR", "Raft"}, []string{"raft", "raft/wal", "vr/wal"}
-	require.Equal(t, colour(first, 0), colour(second, 2))
-	require.Equal(t, colour(first, 1), colour(second, 1))
-	require.NotEqual(t, colour(second, 0), colour(second, 1))
+	color := func(label string) string { return colorOf(PlotRow{Label: label}) }
+	require.Equal(t, color("VR"), color("vr/wal"))
+	require.Equal(t, color("hashicorp/raft"), color("raft/wal"))
+	require.NotEqual(t, color("VR"), color("Raft"))
+	require.Equal(t, "#000000", colorOf(PlotRow{Label: "VR", Color: "#000000"}))
 }
