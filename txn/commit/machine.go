@@ -128,7 +128,7 @@ func (m *Machine) send(kind Kind, shard txn.ShardID, attempt txn.Attempt, part *
 
 // afterBackoff schedules do, with the backoff for this number of tries.
 func (m *Machine) afterBackoff(tries int, do func()) {
-	millis := delivery.BackoffMillis(tries, m.options.backoffMillisMin, m.options.backoffMillisMax)
+	millis := delivery.BackoffMillis(tries, DefaultBackoffMillisMin, DefaultBackoffMillisMax)
 	if m.timers == nil {
 		m.timers = map[uint64]func(){} // most transactions need none
 	}

@@ -285,7 +285,6 @@ func TestNewRejectsInvalidArguments(t *testing.T) {
 		{"attempts", Options{AttemptsMax: -1}, []Part{{Shard: 1}}, errOptions},
 		{"copies", Options{CopiesMax: 9}, []Part{{Shard: 1}}, errOptions},
 		{"tries", Options{TriesMax: -1}, []Part{{Shard: 1}}, errOptions},
-		{"backoff", Options{backoffMillisMin: 2000, backoffMillisMax: 1000}, []Part{{Shard: 1}}, errOptions},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := New(test.options, id, test.parts, 1)

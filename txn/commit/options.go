@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The defaults of Options.
+// The defaults of Options, and the bounds of the backoff before a retry, which doubles each time.
 const (
 	DefaultAttemptsMax      = 8
 	defaultCopiesMax        = 1
@@ -32,10 +32,6 @@ type Options struct {
 	// TriesMax limits the tries of each CommitTxn and AbortTxn, and of each fence once the caller has its answer; the
 	// terminators finish the rest. Until then a fence is retried without limit. 0 means 20.
 	TriesMax int
-	// backoffMillisMin and backoffMillisMax bound the backoff before a retry, which doubles each time. 0 means 10 and
-	// 1000.
-	backoffMillisMin uint32
-	backoffMillisMax uint32
 }
 
 // errOptions matches every error of Validate.
@@ -51,8 +47,6 @@ func (o Options) Validate() error {
 		return fmt.Errorf("%w: CopiesMax is %d, it must be 1 to 8", errOptions, o.CopiesMax)
 	case o.TriesMax < 1:
 		return fmt.Errorf("%w: TriesMax is %d, at least 1 is needed", errOptions, o.TriesMax)
-	case o.backoffMillisMin > o.backoffMillisMax:
-		return fmt.Errorf("%w: BackoffMillisMin %d is above BackoffMillisMax %d", errOptions, o.backoffMillisMin, o.backoffMillisMax)
 	default:
 		return nil
 	}
@@ -63,8 +57,6 @@ func (o Options) withDefaults() Options {
 	o.AttemptSpan = cmp.Or(o.AttemptSpan, txn.AttemptSpan)
 	o.CopiesMax = cmp.Or(o.CopiesMax, defaultCopiesMax)
 	o.TriesMax = cmp.Or(o.TriesMax, defaultTriesMax)
-	o.backoffMillisMin = cmp.Or(o.backoffMillisMin, DefaultBackoffMillisMin)
-	o.backoffMillisMax = cmp.Or(o.backoffMillisMax, max(DefaultBackoffMillisMax, o.backoffMillisMin))
 	return o
 }
 

@@ -207,7 +207,7 @@ func (m *Machine) onFailed(send Send) {
 func (m *Machine) startBackoff(shard txn.ShardID, tries int) {
 	m.tokens++
 	m.timers[m.tokens] = shard
-	millis := delivery.BackoffMillis(tries, m.options.backoffMillisMin, m.options.backoffMillisMax)
+	millis := delivery.BackoffMillis(tries, defaultBackoffMillisMin, defaultBackoffMillisMax)
 	m.out = append(m.out, WantTimer{Millis: millis, Token: m.tokens})
 }
 

@@ -185,7 +185,6 @@ func TestNewRejectsInvalidArguments(t *testing.T) {
 		{"not itself", Options{}, []txn.ShardID{2}, errParticipants},
 		{"twice", Options{}, []txn.ShardID{1, 1}, errParticipants},
 		{"tries", Options{TriesMax: -1}, []txn.ShardID{1}, errOptions},
-		{"backoff", Options{backoffMillisMin: 2000, backoffMillisMax: 1000}, []txn.ShardID{1}, errOptions},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := New(test.options, 1, asked, test.participants)

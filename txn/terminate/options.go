@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The defaults of Options.
+// The defaults of Options, and the bounds of the backoff before a retry, which doubles each time.
 const (
 	defaultTriesMax         = 10
 	defaultBackoffMillisMin = 20
@@ -21,10 +21,6 @@ type Options struct {
 	// prepared or lacks its EndTxn. The fences of NewOutcome are retried without limit while the caller waits. 0 means
 	// 10.
 	TriesMax int
-	// backoffMillisMin and backoffMillisMax bound the backoff before a retry, which doubles each time. 0 means 20 and
-	// 1000.
-	backoffMillisMin uint32
-	backoffMillisMax uint32
 }
 
 // errOptions matches every error of Validate.
@@ -32,21 +28,14 @@ var errOptions = errors.New("terminate: bad options")
 
 // Validate reports the first field that is out of range, as an errOptions.
 func (o Options) Validate() error {
-	o = o.withDefaults()
-	switch {
-	case o.TriesMax < 1:
+	if o.TriesMax < 0 {
 		return fmt.Errorf("%w: TriesMax is %d, at least 1 is needed", errOptions, o.TriesMax)
-	case o.backoffMillisMin > o.backoffMillisMax:
-		return fmt.Errorf("%w: BackoffMillisMin %d is above BackoffMillisMax %d", errOptions, o.backoffMillisMin, o.backoffMillisMax)
-	default:
-		return nil
 	}
+	return nil
 }
 
 func (o Options) withDefaults() Options {
 	o.TriesMax = cmp.Or(o.TriesMax, defaultTriesMax)
-	o.backoffMillisMin = cmp.Or(o.backoffMillisMin, defaultBackoffMillisMin)
-	o.backoffMillisMax = cmp.Or(o.backoffMillisMax, max(defaultBackoffMillisMax, o.backoffMillisMin))
 	return o
 }
 
