@@ -275,7 +275,7 @@ func (s *clientStream) newFrame(items []*pb.Response) *pb.SessionResponse {
 func (s *clientStream) handshake(first *pb.SessionRequest, sendsReceipts bool) error {
 	greeting := &pb.SessionResponse{Version: StreamVersion, Cluster: s.node.options.Cluster[:], WatchesMax: streamWatchesMax}
 	greeting.ShardFormat = wire.FormatServed
-	if sendsReceipts {
+	if sendsReceipts { // For 1.4.0: its clerks expect receipts only after this one.
 		greeting.FramesReceived = 1
 	}
 	if err := s.stream.Send(greeting); err != nil {
