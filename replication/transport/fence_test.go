@@ -6,6 +6,7 @@ import (
 	"io"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -27,7 +28,9 @@ func (n *testNode) joinFenced(t *testing.T, replica uint32, peers map[uint32]str
 
 // greetAsOlderRelease opens a stream with the handshake of 1.4.0.
 func greetAsOlderRelease(t *testing.T, address string) pb.PeerService_ExchangeClient {
-	stream, err := dial(t, address).Exchange(t.Context())
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	stream, err := dial(t, address).Exchange(ctx)
 	require.NoError(t, err)
 	id := cluster(1)
 	require.NoError(t, stream.Send(&pb.ExchangeRequest{Hello: &pb.PeerHello{Version: 2, Cluster: id[:]}}))
