@@ -19,15 +19,7 @@ import (
 // EnableMoves allows slots to move, which all changes of shards require. It cannot be undone, needs every replica to be
 // running, and is safe to repeat. It is refused with durability async.
 func (c *Client) EnableMoves(ctx context.Context, options ChangeOptions) error {
-	current := c.router.SettledMap(ctx)
-	var groups []operator.Group
-	for _, id := range append([]txn.ShardID{route.CoordinatorGroup}, current.Shards()...) {
-		group := operator.Group{ID: uint32(id), Cluster: fmt.Sprintf("%x", current.Cluster)}
-		for _, m := range current.Members(group.ID) {
-			group.Members = append(group.Members, operator.Member(m))
-		}
-		groups = append(groups, group)
-	}
+	groups := operator.GroupsOf(c.router.SettledMap(ctx))
 	_, err := operator.Upgrade(ctx, groups, operator.UpgradeOptions{
 		Moves: true, OnlyMoves: true, DryRun: options.DryRun, Dial: c.dial,
 	})

@@ -148,12 +148,18 @@ run() { # run BINARY MACHINE ARGUMENT...
   nodes[$2]=$!
 }
 
+listening() { # waits until the first coordinator accepts connections; a command gives up after 3 s of refusals
+  local first=${VIEWLINE_COORDINATORS%%,*}
+  timeout 60 bash -c 'until (: <"/dev/tcp/$0") 2>/dev/null; do sleep 0.1; done' "${first/://}"
+}
+
 wire() { # wire BACKEND
   local client group replica
   set_up "$old" "$1"
   start "$old" 1
   start "$new" 2
   start "$old" 3
+  listening
   "$old" put --timeout 30s first value
   "$new" put --timeout 30s second value
   for replica in 2 3; do
@@ -186,7 +192,7 @@ stop_loads() {
 
 check_histories() { # stops the loads and checks all histories
   stop_loads
-  "$new-load" check "$everybody" "${histories[@]}"
+  "$new-load" check "${histories[@]}"
 }
 
 halt() { # halt MACHINE
@@ -291,7 +297,6 @@ joined() { # joined BACKEND
 
   joining=("${joining[@]:0:4}")
   start "$old" 4
-  everybody+=,127.0.0.1:${ports[4]}
   timeout 60 bash -c 'until grep -q "Ready at $1;" "$0"; do sleep 0.1; done' "$directory/log" "127.0.0.1:${ports[4]}"
   timeout 120 "$old" plan --wait
   replace "$new" 4
@@ -377,6 +382,7 @@ migration() { # migration BACKEND
 
   for machine in 1 2 3; do halt "$machine"; done
   for machine in 1 2; do start "$new" "$machine"; done
+  listening
   settled "$new" put --timeout 1m key migrated
   start "$oldest" 3
   timeout 60 bash -c 'until grep -q "peer refuses our frames.*this cluster was migrated" "$0"; do sleep 0.1; done' "$directory/log"
@@ -399,6 +405,7 @@ backup() { # backup NODE-BINARY CLIENT-BINARY BACKEND
   local destination=$directory/backups machine
   set_up "$1" "$3"
   for machine in 1 2 3; do start "$1" "$machine"; done
+  listening
   "$1" put --timeout 30s first 1
   VIEWLINE_IDEMPOTENCY_KEY=first "$1" backup "$destination"
   "$1" put second 0
@@ -411,6 +418,7 @@ backup() { # backup NODE-BINARY CLIENT-BINARY BACKEND
   directory+=/restored
   set_up "$1" "$3" --for-restore
   for machine in 1 2 3; do start "$1" "$machine"; done
+  listening
   "$2" restore --timeout 30s "$destination"
   test "$("$1" get first) $("$1" get second)" = "1 2"
   echo "$(basename "$2") restored a backup that both versions wrote into nodes of $(basename "$1") on $3"

@@ -12,8 +12,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/parts/health"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
 )
 
 // requestTimeout limits a status request, and statesTimeout one for which the node also hashes its replicas' states.
@@ -43,6 +45,18 @@ type Member struct {
 	Address string
 	// Witness is set for a replica that has no state machine and is never primary.
 	Witness bool
+}
+
+// GroupsOf returns the groups of a shard map. The first is the coordinator.
+func GroupsOf(current *route.Map) (groups []Group) {
+	for _, id := range append([]txn.ShardID{route.CoordinatorGroup}, current.Shards()...) {
+		group := Group{ID: uint32(id), Cluster: fmt.Sprintf("%x", current.Cluster)}
+		for _, member := range current.Members(group.ID) {
+			group.Members = append(group.Members, Member(member))
+		}
+		groups = append(groups, group)
+	}
+	return groups
 }
 
 // Replica is the status of one replica. If its node did not respond, only the fields up to Error are set.

@@ -2,11 +2,11 @@
 // release has.
 //
 //	releases load NAME HISTORY         run transactions until SIGTERM, and write their history into a file
-//	releases check NODES HISTORY...    read all keys, check all histories as one, and compare the replicas' states
+//	releases check HISTORY...          read all keys, check all histories as one, and compare the replicas' states
 //	releases ports COUNT               print free loopback ports, one per line
 //
-// NODES is a comma-separated list of the addresses of all nodes. VIEWLINE_COORDINATORS holds the coordinator's
-// addresses, and VIEWLINE_IDENTITY the identity directory of an administrator if the cluster has TLS.
+// VIEWLINE_COORDINATORS holds the coordinator's addresses, and VIEWLINE_IDENTITY the identity directory of an
+// administrator if the cluster has TLS.
 package main
 
 import (
@@ -25,7 +25,7 @@ import (
 // timeout limits each transaction. None may take longer while every group has a quorum.
 const timeout = 15 * time.Second
 
-var errUsage = errors.New("usage: releases load NAME HISTORY | check NODES HISTORY... | ports COUNT")
+var errUsage = errors.New("usage: releases load NAME HISTORY | check HISTORY... | ports COUNT")
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -41,8 +41,8 @@ func run(ctx context.Context, arguments []string) error {
 	switch {
 	case len(arguments) == 3 && arguments[0] == "load":
 		return load(ctx, arguments[1], arguments[2])
-	case len(arguments) > 2 && arguments[0] == "check":
-		return verify(ctx, strings.Split(arguments[1], ","), arguments[2:])
+	case len(arguments) > 1 && arguments[0] == "check":
+		return verify(ctx, arguments[1:])
 	case len(arguments) == 2 && arguments[0] == "ports":
 		return printPorts(arguments[1])
 	default:
@@ -50,11 +50,13 @@ func run(ctx context.Context, arguments []string) error {
 	}
 }
 
+func coordinators() []string { return strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ",") }
+
 func dial(ctx context.Context, recorder *recorder) (*clerk.Clerk, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return clerk.Dial(ctx, clerk.Options{
-		Coordinators:    strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","),
+		Coordinators:    coordinators(),
 		Identity:        os.Getenv("VIEWLINE_IDENTITY"),
 		ConsistentReads: os.Getenv("VIEWLINE_TEST_CONSISTENT_READS") != "",
 		Hooks:           clerk.Hooks{Committed: recorder.committed, Viewed: recorder.viewed},

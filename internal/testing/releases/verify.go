@@ -1,25 +1,18 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
-	"sync"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
-
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/parts/access/certs"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/verify/check"
-	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // transactionsMin is the length of the shortest history that proves anything.
@@ -29,16 +22,13 @@ const transactionsMin = 20
 const compareTimeout = 2 * time.Minute
 
 var (
-	errShort    = errors.New("too few transactions to prove anything")
-	errDiverged = errors.New("replicas of one group have different states")
-	errBehind   = errors.New("replicas of one group have not applied the same operations")
-	errSum      = errors.New("the counter does not match the number of additions")
-	errNoStates = errors.New("a replica has no state hash")
+	errShort = errors.New("too few transactions to prove anything")
+	errSum   = errors.New("the counter does not match the number of additions")
 )
 
 // verify checks that the histories together are strictly serializable. It appends a read of all keys, so that a lost
 // write is found even if no transaction read it. Then it checks the counter and compares the replicas' states.
-func verify(ctx context.Context, nodes, histories []string) error {
+func verify(ctx context.Context, histories []string) error {
 	recorder := &recorder{}
 	for _, path := range histories {
 		before := recorder.count()
@@ -58,7 +48,7 @@ func verify(ctx context.Context, nodes, histories []string) error {
 	if err := compareSum(ctx, recorder.Added); err != nil {
 		return err
 	}
-	if err := awaitEqualStates(ctx, nodes); err != nil {
+	if err := awaitEqualStates(ctx); err != nil {
 		return err
 	}
 	fmt.Printf("SERIALIZABLE: %d transactions, %d additions; all states are equal\n", recorder.count(), recorder.Added)
@@ -102,78 +92,24 @@ func compareSum(ctx context.Context, added int) error {
 }
 
 // awaitEqualStates waits until the replicas of each group have applied the same operations, and compares their states.
-func awaitEqualStates(ctx context.Context, nodes []string) error {
+func awaitEqualStates(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	for {
-		err := compareStates(ctx, nodes)
-		if !errors.Is(err, errBehind) || ctx.Err() != nil {
+	options := route.Options{Coordinators: coordinators()}
+	if identity := os.Getenv("VIEWLINE_IDENTITY"); identity != "" {
+		source, err := certs.Open(identity, nil)
+		if err != nil {
 			return err
 		}
-		time.Sleep(100 * time.Millisecond)
+		options.Dial = append(options.Dial, source.DialOption(certs.ClientOptions{}))
 	}
-}
-
-// compareStates asks all nodes at once, because even an idle group applies operations from time to time.
-func compareStates(ctx context.Context, nodes []string) error {
-	states := make([][]*pb.ReplicaStatus, len(nodes))
-	errs := make([]error, len(nodes))
-	var requests sync.WaitGroup
-	for i, address := range nodes {
-		requests.Go(func() { states[i], errs[i] = statesOf(ctx, address) })
-	}
-	requests.Wait()
-	first := map[uint32]*pb.ReplicaStatus{} // by group
-	for i, address := range nodes {
-		if errs[i] != nil {
-			return fmt.Errorf("%s: %w", address, errs[i])
-		}
-		for _, replica := range states[i] {
-			group := replica.GetGroup()
-			other := first[group]
-			switch {
-			case len(replica.GetStateHash()) == 0:
-				return fmt.Errorf("%s: %w", address, errNoStates)
-			case other == nil:
-				first[group] = replica
-			case other.GetApplied() != replica.GetApplied():
-				return fmt.Errorf("%w: group %d: %d and %d", errBehind, group, other.GetApplied(), replica.GetApplied())
-			case !bytes.Equal(other.GetStateHash(), replica.GetStateHash()):
-				return fmt.Errorf("%w: group %d, replicas %d and %d, after operation %d",
-					errDiverged, group, other.GetReplica(), replica.GetReplica(), replica.GetApplied())
-			}
-		}
-	}
-	return nil
-}
-
-// statesOf returns the status of a node's replicas, with the hashes of their states.
-func statesOf(ctx context.Context, address string) (replicas []*pb.ReplicaStatus, err error) {
-	security, err := transportCredentials()
+	router, err := route.Open(ctx, options)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	connection, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(security), grpc.WithNoProxy())
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, connection.Close()) }()
-	status, err := pb.NewAdminServiceClient(connection).NodeStatus(ctx, &pb.NodeStatusRequest{StateHash: true})
-	return status.GetReplicas(), err
-}
-
-// transportCredentials uses VIEWLINE_IDENTITY, or plaintext if that is not set.
-func transportCredentials() (credentials.TransportCredentials, error) {
-	identity := os.Getenv("VIEWLINE_IDENTITY")
-	if identity == "" {
-		return insecure.NewCredentials(), nil
-	}
-	authorities, err := os.ReadFile(filepath.Join(identity, "ca.crt"))
-	if err != nil {
-		return nil, err
-	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(authorities)
-	own, err := tls.LoadX509KeyPair(filepath.Join(identity, "tls.crt"), filepath.Join(identity, "tls.key"))
-	return credentials.NewTLS(&tls.Config{RootCAs: roots, Certificates: []tls.Certificate{own}}), err
+	err = operator.Poll(ctx, func() error {
+		groups := operator.GroupsOf(router.SettledMap(ctx))
+		return operator.CompareStates(operator.SurveyStates(ctx, groups, options.Dial...))
+	})
+	return errors.Join(err, router.Close())
 }

@@ -31,10 +31,10 @@ func TestCheckNeedsAllHistories(t *testing.T) {
 	}
 	require.NoError(t, <-errs)
 	require.NoError(t, <-errs)
-	require.NoError(t, run(t.Context(), []string{"check", coordinators, first, second}))
+	require.NoError(t, run(t.Context(), []string{"check", first, second}))
 
 	var found *check.Counterexample
-	require.ErrorAs(t, run(t.Context(), []string{"check", coordinators, first}), &found)
+	require.ErrorAs(t, run(t.Context(), []string{"check", first}), &found)
 	require.ErrorIs(t, run(t.Context(), []string{"check"}), errUsage)
 	require.ErrorIs(t, compareSum(t.Context(), 1), errSum)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/verify/bank"
 	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/registers"
@@ -98,7 +99,7 @@ var (
 	// ErrStale: a replica returned an overwritten value or an old timestamp.
 	ErrStale = errors.New("chaos: stale response")
 	// ErrDiverged: two replicas have different states after the same operations.
-	ErrDiverged = errors.New("chaos: replicas diverged")
+	ErrDiverged = operator.ErrDiverged
 	// ErrMembers: a membership change timed out or had the wrong result, or a removed replica served a request.
 	ErrMembers = errors.New("chaos: membership change failed")
 	// ErrMoves: a move was refused, or did not finish after the faults were healed.

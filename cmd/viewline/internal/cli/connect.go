@@ -211,7 +211,7 @@ func (a *App) Topology(ctx context.Context) (groups []operator.Group, placement 
 		return nil, nil, err
 	}
 	current := router.SettledMap(ctx)
-	return groupsOfMap(current), placementOfMap(current), router.Close()
+	return operator.GroupsOf(current), placementOfMap(current), router.Close()
 }
 
 // WatchGroups is Groups for a command that keeps running: groups returns the current members until stop is called. --timeout
@@ -223,7 +223,7 @@ func (a *App) WatchGroups(ctx context.Context) (groups func() []operator.Group, 
 	if err != nil {
 		return nil, nil, InterruptedRequest(ctx, err)
 	}
-	return func() []operator.Group { return groupsOfMap(router.Map()) }, router.Close, nil
+	return func() []operator.Group { return operator.GroupsOf(router.Map()) }, router.Close, nil
 }
 
 // DialManager connects to the cluster for administration. --timeout limits the connecting.
@@ -256,21 +256,6 @@ func (a *App) openRouter(ctx context.Context) (*route.Router, error) {
 	default:
 		return nil, unreachableError{a.Coordinators, err}
 	}
-}
-
-func groupsOfMap(current *route.Map) (groups []operator.Group) {
-	add := func(id uint32) {
-		group := operator.Group{ID: id, Cluster: fmt.Sprintf("%x", current.Cluster)}
-		for _, member := range current.Members(id) {
-			group.Members = append(group.Members, operator.Member{Replica: member.Replica, Address: member.Address, Witness: member.Witness})
-		}
-		groups = append(groups, group)
-	}
-	add(route.CoordinatorGroup)
-	for _, shard := range current.Shards() {
-		add(uint32(shard))
-	}
-	return groups
 }
 
 // CoordinatorError converts a rejection by the coordinator to the matching sentinel error with the coordinator's
