@@ -525,7 +525,7 @@ done
 
 build . "$new" ./cmd/viewline
 build . "$new-load" ./internal/testing/releases
-build . "$new-tables" ./internal/testing/tableload
+build . "$new-tables" "$work/$latest/internal/testkit/tableload/main.go" # the same program, with today's library
 build "$work/$latest" "$old" ./cmd/viewline
 build "$work/$latest" "$old-load" ./internal/testkit/releases
 build "$work/$latest" "$old-tables" ./internal/testkit/tableload
