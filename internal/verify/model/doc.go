@@ -12,5 +12,6 @@
 //
 // The caller supplies the cluster and its faults. A Workload needs a cluster of its own: see TestMixedWorkload in
 // internal/node/server, and TestModelOfAllFeatures in sim/servers. A Load runs beside other workloads, as in
-// `viewline chaos`. A seed does not fix the order of goroutines, so a failure may need several runs to recur.
+// `viewline chaos`. A seed does not fix the order of goroutines, so a failure may need several runs to recur. RunAlone
+// has one caller, and tolerates no abort.
 package model

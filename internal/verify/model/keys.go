@@ -20,6 +20,9 @@ const (
 	ballastBytes  = 8 << 10
 	// quotaWindowMax lets several windows of a quota end in one phase.
 	quotaWindowMax = 300 * time.Millisecond
+	// The keys of RunAlone do not expire while it runs.
+	longTTL       = 1000 * time.Hour
+	distantMillis = 1 << 42
 )
 
 // plainKeys returns the keys that transactions write directly. The second letter after the prefix says whether a key
@@ -33,7 +36,13 @@ func plainKeys(prefix string) (keys []string) {
 
 func prefixOf(key string) string { return key[:len(strings.TrimSuffix(key, "e"))-2] }
 
-func holdsText(key string) bool { return key[len(prefixOf(key))+1] == 't' }
+// holdsText reports whether to treat a key as text. RunAlone also applies operations that do not fit.
+func (r *run) holdsText(key string) bool {
+	if r.w.alone {
+		return r.w.below(4) == 0
+	}
+	return key[len(prefixOf(key))+1] == 't'
+}
 
 func mayExpire(key string) bool { return strings.HasSuffix(key, "e") }
 
@@ -71,7 +80,7 @@ func (r *run) get(ctx context.Context) error {
 	values, err := read(ctx, keys...)
 	for i, v := range values {
 		r.add("get", keys[i], describeValue(v.Present, string(v.Bytes)), func(s *state) any {
-			c, present := s.keys[keys[i]]
+			c, present := s.read(keys[i])
 			return describeValue(present, c.value)
 		})
 	}
@@ -90,12 +99,15 @@ func (r *run) getOne(ctx context.Context, keys ...string) ([]clerk.Value, error)
 func (r *run) scan(ctx context.Context) error {
 	within, most := r.keyRange(), 1+r.w.below(8)
 	options := clerk.ScanOptions{Limit: r.w.below(4), Reverse: r.w.below(2) == 0, KeysOnly: r.w.below(3) == 0}
+	describe := func(key string, c cell) string {
+		return fmt.Sprint(key, "=", c.value, " ", r.w.alone && c.expires != 0)
+	}
 	var got []string
 	for object, err := range r.reader.Scan(ctx, within, options) {
 		if err != nil {
 			return err
 		}
-		got = append(got, object.OID+"="+string(object.Value))
+		got = append(got, describe(object.OID, cell{string(object.Value), object.Expires}))
 		if len(got) == most {
 			break
 		}
@@ -103,11 +115,11 @@ func (r *run) scan(ctx context.Context) error {
 	r.add("scan", fmt.Sprintf("%q %+v", within, options), got, func(s *state) any {
 		var want []string
 		for _, key := range s.keysIn(within) {
-			if options.KeysOnly {
-				want = append(want, key+"=")
-			} else {
-				want = append(want, key+"="+s.keys[key].value)
+			var c cell
+			if !options.KeysOnly {
+				c, _ = s.read(key)
 			}
+			want = append(want, describe(key, c))
 		}
 		return page(want, options.Reverse, min(most, cmp.Or(options.Limit, most)))
 	})
@@ -125,6 +137,9 @@ func page[T any](items []T, reverse bool, limit int) []T {
 func (r *run) expect(ctx context.Context) error {
 	key := r.key()
 	value, _ := r.client.GetLatest(ctx, key) // any value will do
+	if r.w.alone {
+		value = pick(r.w, value, value, nil, []byte(r.text(0)))
+	}
 	r.add("expect", key, describeValue(value != nil, string(value)), func(s *state) any {
 		c, present := s.beforeWrites(key)
 		return describeValue(present, c.value)
@@ -143,17 +158,28 @@ func (r *run) noteWrite(key string) (first bool) {
 	return first
 }
 
-// ttlFor returns a random TTL for a key that may expire, and otherwise 0.
+// ttlFor returns a random TTL for a key that may expire, and otherwise 0. In RunAlone, any key may get a long one.
 func (r *run) ttlFor(key string) time.Duration {
+	if r.w.alone {
+		return pick(r.w, 0, longTTL)
+	}
 	if r.plain || !mayExpire(key) {
 		return 0
 	}
 	return time.Duration(1+r.w.below(pick(r.w, 20, 300, 8000, 60_000, 60_000))) * time.Millisecond
 }
 
+// text formats a number. RunAlone also writes other values.
+func (r *run) text(n int) string {
+	if r.w.alone && r.w.below(3) == 0 {
+		return pick(r.w, "", "x")
+	}
+	return strconv.Itoa(n)
+}
+
 // write puts or deletes a key.
 func (r *run) write(context.Context) error {
-	key, value := r.key(), strconv.Itoa(r.w.below(2000)-1000)
+	key, value := r.key(), r.text(r.w.below(2000)-1000)
 	first := r.noteWrite(key)
 	switch choice := r.w.below(6); {
 	case choice == 0:
@@ -162,6 +188,9 @@ func (r *run) write(context.Context) error {
 	case choice == 1 && !r.plain:
 		r.startsIfAbsent[key] = r.startsIfAbsent[key] || first
 		return r.setIfAbsent(key, value, r.ttlFor(key))
+	case choice == 2 && r.w.alone:
+		r.addWrite("put with an expiry", key+" "+value, func(s *state) { s.put(key, value, txn.TimestampAt(distantMillis)) })
+		return r.tx.PutUntil(key, []byte(value), txn.TimestampAt(distantMillis))
 	default:
 		return r.put(key, value, r.ttlFor(key))
 	}
@@ -173,13 +202,14 @@ func (r *run) change(ctx context.Context) error {
 		return r.write(ctx)
 	}
 	key, n := r.key(), int64(r.w.below(2000)-1000)
-	if holdsText(key) && mayExpire(key) && r.startsIfAbsent[key] {
+	isText := r.holdsText(key)
+	if isText && mayExpire(key) && r.startsIfAbsent[key] {
 		return nil // the clerk would send a put, which keeps the expiry only to the millisecond
 	}
 	r.noteWrite(key)
 	switch choice := r.w.below(6); {
-	case holdsText(key):
-		text := strconv.FormatInt(n, 10)
+	case isText:
+		text := r.text(int(n))
 		r.addWrite("append", key+" "+text, func(s *state) { s.set(key, s.keys[key].value+text, s.keys[key].expires) })
 		return r.tx.Append(key, []byte(text))
 	case choice == 0:
@@ -220,23 +250,25 @@ func (r *run) addBounded(key string, n int64, bounds txn.Bounds) error {
 // addBoundedStep adds a step that the model rejects if the sum is out of bounds, because the run must not commit then.
 func (r *run) addBoundedStep(key string, n int64, bounds txn.Bounds) {
 	r.add("bounded add", []any{key, n, bounds}, nil, func(s *state) any {
-		c := s.keys[key]
-		sum := c.number() + n
+		sum := s.number(key) + n
+		s.bounded[key] = true
+		s.set(key, strconv.FormatInt(sum, 10), s.keys[key].expires)
 		if sum < bounds.Lower || sum > bounds.Upper {
-			s.outOfBounds = append(s.outOfBounds, clerk.BoundsError{OID: key, Sum: sum, Bounds: bounds})
+			failed := clerk.BoundsError{OID: key, Sum: sum, Bounds: bounds}
+			s.outOfBounds = append(s.outOfBounds, failed)
+			s.invalidate(key, &failed)
 			return clerk.ErrBounds
 		}
-		s.set(key, strconv.FormatInt(sum, 10), c.expires)
 		return nil
 	})
 }
 
 func (r *run) put(key, value string, ttl time.Duration) error {
 	if ttl == 0 {
-		r.addWrite("put", key+" "+abbreviate(value), func(s *state) { s.set(key, value, 0) })
+		r.addWrite("put", key+" "+abbreviate(value), func(s *state) { s.put(key, value, 0) })
 		return r.tx.Put(key, []byte(value))
 	}
-	r.addWrite("put with a TTL", []any{key, abbreviate(value), ttl}, func(s *state) { s.set(key, value, s.after(ttl)) })
+	r.addWrite("put with a TTL", []any{key, abbreviate(value), ttl}, func(s *state) { s.put(key, value, s.after(ttl)) })
 	return r.tx.PutFor(key, []byte(value), ttl)
 }
 
@@ -264,7 +296,7 @@ func (r *run) addArithmetic(kind, key string, n int64, apply func(old int64) int
 		c, present := s.keys[key]
 		result := n
 		if present {
-			result = apply(c.number())
+			result = apply(s.number(key))
 		}
 		s.set(key, strconv.FormatInt(result, 10), c.expires)
 	})
@@ -272,7 +304,7 @@ func (r *run) addArithmetic(kind, key string, n int64, apply func(old int64) int
 
 // readAndWrite makes a write that depends on a read.
 func (r *run) readAndWrite(ctx context.Context) error {
-	if key := r.key(); !holdsText(key) {
+	if key := r.key(); !r.holdsText(key) {
 		return r.addWithin(ctx, key)
 	}
 	if r.w.below(4) > 0 {
@@ -295,13 +327,15 @@ func (r *run) addWithin(ctx context.Context, key string) error {
 	r.noteWrite(key)
 	n := int64(r.w.below(2*bound) - bound)
 	sum, err := r.tx.AddWithin(ctx, key, n, -bound, bound)
+	if errors.Is(err, clerk.ErrUnfit) {
+		r.addWrite("add to text", key, func(s *state) { s.number(key) })
+	}
 	return r.addResult("add within bounds", []any{key, n}, sum, err, func(s *state) any {
-		c := s.keys[key]
-		want := c.number() + n
+		want := s.number(key) + n
 		if want < -bound || want > bound {
 			return clerk.ErrBounds
 		}
-		s.set(key, strconv.FormatInt(want, 10), c.expires)
+		s.set(key, strconv.FormatInt(want, 10), s.keys[key].expires)
 		return want
 	})
 }

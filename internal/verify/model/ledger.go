@@ -31,8 +31,8 @@ type ledgerEntry struct {
 }
 
 func isLibraryKey(key string) bool {
-	return !slices.Contains(plainKeys(""), key) && !strings.HasPrefix(key, ballastPrefix) &&
-		!stampedLog.Range().Contains(key)
+	return !slices.Contains(plainKeys(""), strings.TrimPrefix(key, hashTag)) &&
+		!strings.HasPrefix(key, ballastPrefix) && !stampedLog.Range().Contains(key)
 }
 
 // observe records the writes of a request.

@@ -56,6 +56,19 @@ func calls() []call {
 	}
 }
 
+// callsAlone returns the calls of RunAlone, without those that need goroutines or a clock.
+func callsAlone() (all []call) {
+	for _, do := range []func(*run, context.Context) error{
+		(*run).get, (*run).get, (*run).scan, (*run).scan, (*run).readSnapshot, (*run).expect, (*run).expect,
+		(*run).write, (*run).write, (*run).write, (*run).change, (*run).change, (*run).change, (*run).change,
+		(*run).change, (*run).readAndWrite, (*run).readAndWrite, (*run).giveUp,
+		(*run).readRows, (*run).writeRow, (*run).readNodes, (*run).writeNode,
+	} {
+		all = append(all, call{do: do})
+	}
+	return all
+}
+
 func (w *Workload) chooseMix(isBurst bool) *mix {
 	m := &mix{keys: w.keys, fullCallers: callers, pauseMax: w.options.Pause, thinkTimeMax: 30 * time.Millisecond}
 	common, rare := []int{2, 4}, []int{1, 1, 4}

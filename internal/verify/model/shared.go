@@ -27,6 +27,9 @@ func (r *run) startReaders(ctx context.Context, group *errgroup.Group, m *mix) (
 
 // readTogether lets goroutines get and scan at the same time. Reads commute, so the model may replay them in any order.
 func (r *run) readTogether(ctx context.Context) error {
+	if r.w.alone {
+		return r.scan(ctx)
+	}
 	var group errgroup.Group
 	steps := r.startReaders(ctx, &group, r.mix)
 	err := group.Wait()
@@ -46,7 +49,7 @@ func (r *run) readBesidePut(ctx context.Context) error {
 	r.add("reads beside a put", key+" "+value, []string{}, func(s *state) any {
 		isRight := func(read step) bool { return read.replay(s) == read.got }
 		later := slices.DeleteFunc(slices.Clone(reads), isRight)
-		s.set(key, value, 0)
+		s.put(key, value, 0)
 		var wrong []string
 		for _, read := range slices.DeleteFunc(later, isRight) {
 			wrong = append(wrong, read.arguments+": "+read.got)

@@ -1,8 +1,10 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"strconv"
 	"strings"
 
@@ -17,11 +19,6 @@ import (
 type cell struct {
 	value   string
 	expires txn.Timestamp
-}
-
-func (c cell) number() int64 {
-	n, _ := strconv.ParseInt(c.value, 10, 64) // 0 if the key is absent
-	return n
 }
 
 // String is for messages.
@@ -58,6 +55,11 @@ type state struct {
 	// versions has the past of every key, and outOfBounds the errors of the bounded adds that were replayed.
 	versions    map[string][]version
 	outOfBounds []clerk.BoundsError
+	// invalid has the first invalid operation at ts on each key. It shows when the key is read, or at the commit. But
+	// the clerk knows the value of a key that was overwritten, so it returns that error at once, as immediate.
+	invalid              map[string]error
+	immediate            error
+	overwritten, bounded map[string]bool
 
 	events       map[eventID]event
 	watchedNodes map[string]node // the children of the root, as of the last events
@@ -75,7 +77,59 @@ func newState() *state {
 		keys: map[string]cell{}, rows: map[int]row{}, nodes: map[string]node{"/": {version: tree.Version{ID: "root"}}},
 		replaced: map[string]*cell{}, sessionEnds: map[string]txn.Timestamp{}, events: map[eventID]event{},
 		versions: map[string][]version{}, expiring: map[string]txn.Timestamp{},
+		invalid: map[string]error{}, overwritten: map[string]bool{}, bounded: map[string]bool{},
 	}
+}
+
+// fork returns a state with the same content and no past.
+func (s *state) fork() *state {
+	next := newState()
+	next.rows, next.nodes = maps.Clone(s.rows), maps.Clone(s.nodes)
+	for key, c := range s.keys {
+		next.set(key, c.value, c.expires)
+	}
+	next.advance(1)
+	return next
+}
+
+// read returns the cell of a key. After an invalid operation, the error takes the place of the value.
+func (s *state) read(key string) (c cell, present bool) {
+	if err := s.invalid[key]; err != nil && !s.overwritten[key] {
+		return cell{value: err.Error()}, true
+	}
+	c, present = s.keys[key]
+	return c, present
+}
+
+// number returns the operand of an arithmetic operation, or 0 if the key is absent.
+func (s *state) number(key string) int64 {
+	c, present := s.read(key)
+	n, err := strconv.ParseInt(c.value, 10, 64)
+	if present && err != nil {
+		s.invalidate(key, &clerk.UnfitError{OID: key, Found: []byte(c.value)})
+	}
+	return n
+}
+
+func (s *state) invalidate(key string, err error) {
+	if s.overwritten[key] {
+		s.immediate = cmp.Or(s.immediate, err)
+	} else {
+		s.invalid[key] = cmp.Or(s.invalid[key], err)
+	}
+}
+
+// overwrite discards the earlier operations on a key, unless one of them has bounds.
+func (s *state) overwrite(key string) {
+	if !s.overwritten[key] && !s.bounded[key] {
+		delete(s.invalid, key)
+	}
+	s.overwritten[key] = true
+}
+
+func (s *state) put(key, value string, expires txn.Timestamp) {
+	s.overwrite(key)
+	s.set(key, value, expires)
 }
 
 func (s *state) keysIn(within clerk.Range) (keys []string) {
@@ -118,6 +172,7 @@ func (s *state) set(key, value string, expires txn.Timestamp) {
 }
 
 func (s *state) remove(key string) {
+	s.overwrite(key)
 	s.remember(key)
 	s.drop(key)
 	s.emit(keyFeed, key, describeValue(false, ""))
@@ -148,6 +203,8 @@ func (s *state) advance(to txn.Timestamp) {
 	for s.ts < to {
 		s.emitTreeEvents()
 		clear(s.replaced)
+		clear(s.overwritten)
+		clear(s.bounded)
 		s.ts = to
 		for _, expires := range s.expiring {
 			s.ts = min(s.ts, expires)

@@ -114,6 +114,9 @@ type run struct {
 	// plain restricts the writes to puts and deletes.
 	plain bool
 	blind bool // see mix.blindCallers
+	// For RunAlone: the run is from Begin, the error of its function, and the one that giveUp has chosen.
+	began           bool
+	failure, reason error
 }
 
 // perform makes a number of random calls. Some runs pause after each, so that other transactions commit meanwhile.
@@ -167,6 +170,9 @@ func (r *run) update(ctx context.Context, tx *clerk.Txn) error {
 	}
 	if r.w.options.Libraries {
 		r.nodes = &r.client.tree.In(tx).Reader
+	}
+	if r.w.alone {
+		return r.perform(ctx, 1+r.w.below(10))
 	}
 	return r.perform(ctx, 1+r.w.below(pick(r.w, 3, 6)))
 }

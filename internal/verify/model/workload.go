@@ -45,6 +45,7 @@ type Options struct {
 type Workload struct {
 	options Options
 	load    *LoadOptions // nil unless the workload is part of a Load
+	alone   bool         // see RunAlone
 	// keys are the plain keys with their prefixes. ranges have all keys of the workload.
 	keys    []string
 	ranges  []clerk.Range
@@ -189,7 +190,11 @@ func (w *Workload) connect(ctx context.Context, committed func(clerk.Committed))
 	if c.tree, err = tree.New(c.Clerk, treeName); err != nil {
 		return nil, err
 	}
-	c.table, err = table.Open[row](ctx, c.Clerk, tableDefinition())
+	definition := tableDefinition()
+	if w.alone {
+		definition.Version = w.below(2)
+	}
+	c.table, err = table.Open[row](ctx, c.Clerk, definition)
 	return c, err
 }
 

@@ -2,14 +2,16 @@ package servers_test
 
 import (
 	"fmt"
+	"maps"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/testing/sequential"
 	"github.com/viewline/viewline/internal/testing/testutil"
+	"github.com/viewline/viewline/internal/verify/model"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -37,10 +39,7 @@ func (w *world) placeForOnlyCaller(placement string) {
 		w.layout.Placement = &pb.Placement{Tags: true}
 	case "range":
 		w.layout.Technique = pb.Technique_TECHNIQUE_NAMES
-		w.layout.Placement = &pb.Placement{}
-		for _, split := range sequential.Splits() {
-			w.layout.Placement.Splits = append(w.layout.Placement.Splits, []byte(split))
-		}
+		w.layout.Placement = &pb.Placement{Splits: [][]byte{[]byte("c"), []byte("i")}}
 		for slot := range w.layout.Slots {
 			w.layout.Slots[slot] = uint32(min(slot+1, w.shards))
 		}
@@ -57,17 +56,22 @@ func runOnlyCaller(t *testing.T, w *world, seed uint64) {
 	w.start()
 	defer w.close()
 	time.Sleep(time.Second)
-	c := w.clerk(t, "only", func(o *clerk.Options) {
-		o.CacheBytes = cacheBytes
-		o.ConsistentReads = seed%4 >= 2
-		if distance > 0 {
-			w.withLink(distance, 0)(o)
-		}
-	})
+	var c *clerk.Clerk
+	dial := func(_ int, configure func(*clerk.Options)) *clerk.Clerk {
+		c = w.clerk(t, "only", configure, func(o *clerk.Options) {
+			o.CacheBytes = cacheBytes
+			o.ConsistentReads = seed%4 >= 2
+			if distance > 0 {
+				w.withLink(distance, 0)(o)
+			}
+		})
+		return c
+	}
+	counts, err := model.RunAlone(limit(t, time.Hour), model.Options{Seed: seed, Dial: dial}, testutil.Size(50, 400))
 	defer c.Close()
-	counts, err := sequential.Check(limit(t, time.Hour), c, seed, testutil.Size(50, 400))
 	require.NoError(t, err)
 	t.Log(counts)
-	require.Positive(t, counts["ok"])
+	require.Positive(t, counts["outcome: <nil>"])
+	maps.DeleteFunc(counts, func(event string, _ int) bool { return !strings.HasPrefix(event, "outcome: ") })
 	require.Greater(t, len(counts), 2, "kinds of outcomes")
 }
