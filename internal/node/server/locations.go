@@ -67,29 +67,10 @@ func (n *RunningNode) storedAddress(group, replica uint32) string {
 	return ""
 }
 
-// locationsAfter converts moves to locations. Older releases send only moves.
-func (n *RunningNode) locationsAfter(moves []*pb.AddressChange) (found []*pb.ReplicaLocation) {
-	for _, move := range moves {
-		for _, r := range n.local() {
-			for _, member := range r.addresses.membership().Members {
-				if r.addresses.lookup(member.ID) == move.GetFrom() {
-					found = append(found, &pb.ReplicaLocation{
-						Group: r.config.Group, Replica: uint32(member.ID), Address: move.GetTo(),
-					})
-				}
-			}
-		}
-	}
-	return found
-}
-
 // locateFromCoordinator takes the locations from the response to a heartbeat. Of the others, it keeps those that differ
 // from the stored address: their nodes may be part of the coordinator's majority before they are registered.
 func (a *agent) locateFromCoordinator(response *pb.HeartbeatResponse) {
 	next := locations{}
-	for _, l := range a.node.locationsAfter(response.GetMoves()) {
-		next.set(l.GetGroup(), l.GetReplica(), l.GetAddress())
-	}
 	for group, replicas := range a.locations {
 		for replica, address := range replicas {
 			if stored := a.node.storedAddress(group, replica); stored != "" && stored != address {
@@ -162,9 +143,6 @@ func (a *agent) probeCluster(ctx context.Context, addresses []string) []probeRes
 func (a *agent) claims(results []probeResult) (claims []*pb.ReplicaLocation) {
 	for _, result := range results {
 		claims = append(claims, result.response.GetLocations()...)
-		if result.response.GetNode() == 0 {
-			claims = append(claims, a.node.locationsAfter(result.response.GetMoves())...)
-		}
 	}
 	return slices.DeleteFunc(claims, func(l *pb.ReplicaLocation) bool {
 		return l.GetGroup() != config.CoordinatorGroup && a.node.localOf(l.GetGroup()) == nil
