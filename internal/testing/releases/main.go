@@ -13,13 +13,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/node/config"
 )
 
 // timeout limits each transaction. None may take longer while every group has a quorum.
@@ -61,4 +64,20 @@ func dial(ctx context.Context, recorder *recorder) (*clerk.Clerk, error) {
 		ConsistentReads: os.Getenv("VIEWLINE_TEST_CONSISTENT_READS") != "",
 		Hooks:           clerk.Hooks{Committed: recorder.committed, Viewed: recorder.viewed},
 	})
+}
+
+// printPorts prints distinct ports that are free now.
+func printPorts(count string) error {
+	n, err := strconv.Atoi(count)
+	if err != nil {
+		return errUsage
+	}
+	for range n {
+		address, err := config.FreeAddress()
+		if err != nil {
+			return err
+		}
+		fmt.Println(netip.MustParseAddrPort(address).Port())
+	}
+	return nil
 }

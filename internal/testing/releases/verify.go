@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/parts/access/certs"
 	"github.com/viewline/viewline/internal/parts/route"
@@ -45,9 +44,6 @@ func verify(ctx context.Context, histories []string) error {
 	if err := check.Strict(recorder.History); err != nil {
 		return err
 	}
-	if err := compareSum(ctx, recorder.Added); err != nil {
-		return err
-	}
 	if err := awaitEqualStates(ctx); err != nil {
 		return err
 	}
@@ -55,6 +51,7 @@ func verify(ctx context.Context, histories []string) error {
 	return nil
 }
 
+// readAll adds a read of all keys to the history, and checks that each addition was applied exactly once.
 func readAll(ctx context.Context, recorder *recorder) error {
 	c, err := dial(ctx, recorder)
 	if err != nil {
@@ -66,29 +63,14 @@ func readAll(ctx context.Context, recorder *recorder) error {
 	for n := range oids {
 		oids[n] = oid(n)
 	}
-	err = c.View(ctx, func(s *clerk.Snapshot) error {
-		_, err := s.GetMulti(ctx, oids...)
-		return err
-	})
-	return errors.Join(err, c.Close())
-}
-
-// compareSum checks that each addition was applied exactly once.
-func compareSum(ctx context.Context, added int) error {
-	c, err := dial(ctx, &recorder{})
-	if err != nil {
-		return err
+	_, err = c.GetMulti(ctx, oids...)
+	history := recorder.History // the counter is not part of it
+	value, sumErr := c.Get(ctx, sum)
+	recorder.History = history
+	if sumErr == nil && string(value) != strconv.Itoa(recorder.Added) {
+		sumErr = fmt.Errorf("%w: it is %s, but %d were acknowledged", errSum, value, recorder.Added)
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	value, err := c.Get(ctx, sum)
-	if errors.Is(err, clerk.ErrNotFound) {
-		value, err = []byte("0"), nil
-	}
-	if err == nil && string(value) != strconv.Itoa(added) {
-		err = fmt.Errorf("%w: it is %s, but %d were acknowledged", errSum, value, added)
-	}
-	return errors.Join(err, c.Close())
+	return errors.Join(err, sumErr, c.Close())
 }
 
 // awaitEqualStates waits until the replicas of each group have applied the same operations, and compares their states.

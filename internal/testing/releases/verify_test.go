@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/verify/check"
 )
 
-// The check accepts the histories of two concurrent loads, and fails if one history is missing.
+// The check accepts the histories of two concurrent loads, and fails if transactions are missing.
 func TestCheckNeedsAllHistories(t *testing.T) {
 	started := clustertest.Start(t, cluster.Options{})
 	coordinators := strings.Join(started.Endpoints(), ",")
@@ -33,8 +33,14 @@ func TestCheckNeedsAllHistories(t *testing.T) {
 	require.NoError(t, <-errs)
 	require.NoError(t, run(t.Context(), []string{"check", first, second}))
 
+	require.ErrorIs(t, run(t.Context(), []string{"check", first}), errSum)
+	partial := &recorder{}
+	require.NoError(t, partial.read(first))
+	history := partial.History
+	require.NoError(t, partial.read(second))
+	partial.History = history // without the transactions of the second load, but with its additions
+	require.NoError(t, partial.write(first))
 	var found *check.Counterexample
 	require.ErrorAs(t, run(t.Context(), []string{"check", first}), &found)
 	require.ErrorIs(t, run(t.Context(), []string{"check"}), errUsage)
-	require.ErrorIs(t, compareSum(t.Context(), 1), errSum)
 }
