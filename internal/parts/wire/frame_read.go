@@ -419,13 +419,6 @@ func RequestBytes(request *pb.Request) int {
 		encoded = unwrapEncoded(body.CommitNow.GetTransaction())
 	case *pb.Request_CommitTxn, *pb.Request_Timestamps, *pb.Request_Bound:
 		return fields
-	case *pb.Request_EndTxn:
-		size := fields
-		for _, id := range body.EndTxn.GetIds() {
-			size += protofield.SizeMessage(endIDs, protofield.SizeBytes(idClerk, len(id.GetClerk()))+protofield.SizeVarint(idSequence, id.GetSequence())+
-				protofield.SizeVarint(idHome, uint64(id.GetHome())))
-		}
-		return size
 	}
 	if encoded == nil {
 		return fields + proto.Size(request)
