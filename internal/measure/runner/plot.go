@@ -43,7 +43,10 @@ func (p RowPlot) SVG() string {
 	}
 	x := func(value float64) float64 { return rowBarLeft + rowBarWidth*value/max(highest, 1e-9) }
 	c := &canvas{}
-	c.begin(int(bottom) + rowsBottom + rowHeight*len(p.Footer))
+	height := int(bottom) + rowsBottom + rowHeight*len(p.Footer)
+	c.add(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
+		`font-family="sans-serif" font-size="12">`, plotWidth, height)
+	c.add(`<rect width="%d" height="%d" fill="#ffffff"/>`, plotWidth, height)
 	c.text(rowGroupLeft, 18, "start", p.Title)
 	c.text(rowNoteLeft, rowsTop-8, "start", p.NoteHeading)
 	for value, step := 0.0, gridStep(highest); value <= highest; value += step {
@@ -67,26 +70,17 @@ func (p RowPlot) SVG() string {
 	for i, line := range p.Footer {
 		c.text(rowGroupLeft, bottom+float64(rowsBottom+rowBarHeight+i*rowHeight), "start", line)
 	}
-	return c.finish()
+	return c.svg.String() + "</svg>\n"
 }
 
 // canvas is an SVG file.
 type canvas struct{ svg strings.Builder }
-
-// begin starts a file with a white background.
-func (c *canvas) begin(height int) {
-	c.add(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
-		`font-family="sans-serif" font-size="12">`, plotWidth, height)
-	c.add(`<rect width="%d" height="%d" fill="#ffffff"/>`, plotWidth, height)
-}
 
 func (c *canvas) add(format string, arguments ...any) { fmt.Fprintf(&c.svg, format+"\n", arguments...) }
 
 func (c *canvas) text(x, y float64, anchor, label string) {
 	c.add(`<text x="%.1f" y="%.1f" text-anchor="%s" fill="#222222">%s</text>`, x, y, anchor, html.EscapeString(label))
 }
-
-func (c *canvas) finish() string { return c.svg.String() + "</svg>\n" }
 
 // colorOf returns the color of a row. A label that starts with the name of a system has the same hue in every plot.
 func colorOf(row PlotRow) string {
