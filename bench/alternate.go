@@ -68,7 +68,7 @@ func (s *runSide) record(begun time.Time, took time.Duration, o outcome) {
 // Turn implements alternate.Side.
 func (s *runSide) Turn(ctx context.Context, request alternate.Request) (alternate.Response, error) {
 	s.began = time.Time{}
-	response, err := alternate.RunTurn(s.run.withCallOptions(ctx), s.callers, request)
+	response, err := alternate.RunTurn(ctx, s.callers, request)
 	if err != nil && ctx.Err() == nil {
 		return response, fmt.Errorf("%w: a turn has failed: %w", ErrVoid, err)
 	}

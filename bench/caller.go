@@ -97,7 +97,9 @@ func (c *caller) getToWrite(ctx context.Context, tx *clerk.Txn, oid string) ([]b
 // read reads keys in one round or, with Options.Sequential, one after another. Only the modes with locks are told which
 // keys the transaction writes.
 func (c *caller) read(ctx context.Context, tx *clerk.Txn, oids, writes []string) (values []clerk.Value, err error) {
-	ctx = callopt.Declare(ctx, callopt.Keys{Reads: oids, Writes: writes})
+	if c.usesLocks {
+		ctx = callopt.Declare(ctx, callopt.Keys{Reads: oids, Writes: writes})
+	}
 	if len(oids) > 0 && !c.options.Sequential {
 		return tx.GetMulti(ctx, oids...)
 	}

@@ -27,7 +27,7 @@ func concurrencies(modes []benchmode.Mode) (names []bench.Concurrency) {
 func TestEveryConstantHasItsRow(t *testing.T) {
 	for constant, want := range map[bench.Concurrency]callopt.Mode{
 		bench.OCC: callopt.ModeOCC, bench.Queues: callopt.ModeQueues, bench.Dependencies: callopt.ModeDependencies,
-		bench.NoWait: callopt.ModeNoWait, bench.WaitDie: callopt.ModeWaitDie,
+		bench.NoWait: callopt.ModeNoWait, bench.WaitDie: callopt.ModeWaitDie, bench.Default: callopt.ModeOneState,
 	} {
 		m, found := benchmode.Find(string(constant))
 		require.True(t, found, constant)

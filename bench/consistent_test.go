@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,15 +37,17 @@ func TestEveryKindRunsWithConsistentReads(t *testing.T) {
 	})
 }
 
-func TestConsistentReadsAreRefusedWhereTheyCannotApply(t *testing.T) {
+func TestClerkOptionsAreRefusedWhereTheyCannotApply(t *testing.T) {
 	options := bench.Options{ConsistentReads: true, Keys: 100, Operations: 1}
 	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
 		target := targetOf(c)
 		target.Dial = func(ctx context.Context, _ clerk.Hooks) (*clerk.Clerk, error) {
 			return clerk.Dial(ctx, c.ClerkOptions())
 		}
-		_, err := bench.Run(t.Context(), target, options)
-		require.ErrorContains(t, err, "a target from bench.TargetOf")
+		for _, options := range []bench.Options{options, {Concurrency: bench.OCC}, {Backoff: time.Millisecond}} {
+			_, err := bench.Run(t.Context(), target, options)
+			require.ErrorContains(t, err, "a target from bench.TargetOf")
+		}
 	})
 	options.Concurrency = bench.NoWait
 	require.ErrorContains(t, options.Validate(), "cannot be combined with two-phase locking")
@@ -56,7 +59,8 @@ func TestConsistentReadsReachTheClerk(t *testing.T) {
 		ctx := t.Context()
 		writer := clustertest.Clerk(t, c)
 		plain := targetOf(c).Dial
-		for want, dial := range map[int]benchload.DialFunc{1: benchload.WithConsistentReads(plain), 2: plain} {
+		consistent := benchload.WithOptions(plain, benchload.ClerkOptions{ConsistentReads: true})
+		for want, dial := range map[int]benchload.DialFunc{1: consistent, 2: plain} {
 			reader, err := dial(ctx, clerk.Hooks{})
 			require.NoError(t, err)
 			key := strconv.Itoa(want)

@@ -165,7 +165,7 @@ func (r *run) inspect(ctx context.Context, c *clerk.Clerk, visit func([]clerk.Ob
 
 // inspectFinal is inspect as a part of the history, so that the checker detects lost writes.
 func (r *run) inspectFinal(ctx context.Context) (inspection, error) {
-	return r.inspect(ctx, r.clerks[0], func([]clerk.Object) { r.verifyRecorded() })
+	return r.inspect(ctx, r.loader, func([]clerk.Object) { r.verifyRecorded() })
 }
 
 // verifyRecorded checks the history so far, while no operation is running. verify reports an error later.

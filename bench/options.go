@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/measure/benchmode"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -59,7 +59,7 @@ const (
 	thetaMax   = 100
 	rateMax    = 1_000_000
 	pauseMax   = operationTimeout / 3
-	backoffMax = pauseMax / callopt.BackoffGrowth
+	backoffMax = pauseMax / benchmode.BackoffGrowth
 )
 
 // ErrOptions matches every error of Options.Validate.
@@ -104,9 +104,10 @@ type Options struct {
 	// HashTags gives every ten keys a common hash tag, as in PREFIX/{0000000}0, and a transaction the keys of one tag on
 	// each of its shards. The cluster must use hash tags.
 	HashTags bool `json:"hash_tags,omitempty"`
-	// Concurrency selects the mechanisms for hot keys; empty means Dependencies.
+	// Concurrency selects the mechanisms for hot keys; empty means Default. With another mode, ConsistentReads or a
+	// backoff, the Target must come from TargetOf or StartCluster.
 	Concurrency Concurrency `json:"concurrency,omitempty"`
-	// ConsistentReads sets clerk.Options.ConsistentReads. The Target must come from TargetOf or StartCluster.
+	// ConsistentReads sets clerk.Options.ConsistentReads.
 	ConsistentReads bool `json:"consistent_reads,omitempty"`
 	// Backoff is the limit of the random pause before the first retry that does not wait in a queue. The limit doubles
 	// with each retry, up to BackoffLimit. 0 selects the default of the mode.

@@ -50,6 +50,7 @@ type run struct {
 	stopped  chan struct{} // closed when the callers must stop
 	measured *Result       // Check adds the verdict
 	clerks   []*clerk.Clerk
+	loader   *clerk.Clerk // for Setup and Check
 	recorder *Recorder
 	verifier *verifier
 	timeline *timeline
@@ -88,7 +89,7 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 		r.verifier.replayWith(newSparseReplay(w).apply)
 	}
 	// The run uses new keys, so that its history starts empty.
-	if err := r.Setup(ctx, r.clerks[0]); err != nil {
+	if err := r.Setup(ctx, r.loader); err != nil {
 		return nil, err
 	}
 	if err := r.wait(ctx, r.options.staleness()); err != nil { // until stale snapshots contain the keys
@@ -102,7 +103,7 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 			return nil, fmt.Errorf("bench: after the faults: %w", err)
 		}
 	}
-	return r.measured, r.Check(ctx, r.clerks[0])
+	return r.measured, r.Check(ctx, r.loader)
 }
 
 // newRun validates the options, connects the clerks and creates the workload.
@@ -125,30 +126,39 @@ func newRun(ctx context.Context, target Target, options Options) (_ *run, err er
 			r.close()
 		}
 	}()
-	if r.options.ConsistentReads {
-		target.Dial = benchload.WithConsistentReads(target.Dial)
-	}
-	for range r.options.Clerks {
-		c, err := target.Dial(ctx, r.timeline.withTiming(r.recorder.Hooks()))
-		if err != nil {
-			return nil, err
-		}
-		r.clerks = append(r.clerks, c)
+	if err := r.connect(ctx, target); err != nil {
+		return nil, err
 	}
 	r.workload, err = newRunWorkload(r.options, r.clerks)
 	return r, err
+}
+
+// connect dials the callers' clerks. If those use locks, which do not support every transaction, the keys are loaded
+// and checked by another.
+func (r *run) connect(ctx context.Context, target Target) (err error) {
+	hooks := r.timeline.withTiming(r.recorder.Hooks())
+	dial := benchload.WithOptions(target.Dial, r.options.clerkOptions())
+	for range r.options.Clerks {
+		c, err := dial(ctx, hooks)
+		if err != nil {
+			return err
+		}
+		r.clerks = append(r.clerks, c)
+	}
+	r.loader = r.clerks[0]
+	if r.options.Concurrency.UsesLocks() {
+		r.loader, err = target.Dial(ctx, hooks)
+	}
+	return err
 }
 
 func (r *run) close() {
 	for _, c := range r.clerks {
 		_ = c.Close()
 	}
-}
-
-// withCallOptions returns the context of the callers.
-func (r *run) withCallOptions(ctx context.Context) context.Context {
-	ctx = callopt.WithMode(ctx, r.options.Concurrency.clerkMode())
-	return callopt.WithBackoffLimit(callopt.WithBackoff(ctx, r.options.Backoff), r.options.BackoffLimit)
+	if r.loader != nil {
+		_ = r.loader.Close()
+	}
 }
 
 // measure starts the callers, and measures them after the warm-up.
@@ -159,12 +169,11 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+r.options.Deadline+operationTimeout)
 	defer cancel()
 	defer r.startVerifier(limited)()
-	calling := r.withCallOptions(limited)
-	driver := workload.NewDriver(calling)
+	driver := workload.NewDriver(limited)
 	r.callers, r.stopped = make([]*caller, r.options.Callers), make(chan struct{})
 	stop := sync.OnceFunc(func() { r.stopCallers(driver) })
 	defer stop()
-	start := sync.OnceFunc(func() { r.startCallers(calling, driver) })
+	start := sync.OnceFunc(func() { r.startCallers(limited, driver) })
 	if r.options.WarmUp > 0 { // otherwise no operation may precede the measurement
 		start()
 	}

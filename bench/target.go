@@ -13,16 +13,16 @@ import (
 	"github.com/viewline/viewline/internal/parts/health/counters"
 )
 
-// TargetOf returns a Target for a running cluster. options configure the clerks. The meter queries the replicas of
-// groups, and adds dial to its connection options.
+// TargetOf returns a Target for a running cluster. options configure the clerks, except that each run selects their
+// Concurrency. The meter queries the replicas of groups, and adds dial to its connection options.
 func TargetOf(options clerk.Options, groups []operator.Group, dial ...grpc.DialOption) Target {
 	return Target{
 		Dial: func(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error) {
 			options := options
 			options.Hooks = hooks
-			if benchload.AcceptConsistentReads(ctx) {
-				options.ConsistentReads = true
-			}
+			wanted := benchload.AcceptOptions(ctx)
+			options.ConsistentReads = options.ConsistentReads || wanted.ConsistentReads
+			Concurrency(wanted.Concurrency).mode().Configure(&options, wanted.Backoff, wanted.BackoffLimit)
 			return clerk.Dial(ctx, options)
 		},
 		Meter: func(ctx context.Context) (Cost, error) { return MeterOf(operator.Survey(ctx, groups, dial...)) },

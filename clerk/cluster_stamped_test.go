@@ -186,8 +186,8 @@ func TestFailedStampedCommitHasNoEffect(t *testing.T) {
 	}
 	onStages(t, "", func(t *testing.T, s *turnStage) {
 		for _, c := range cases {
-			ctx := callopt.WithMode(t.Context(), c.mode)
-			call := s.startIn(ctx, s.own, 0, write("log/plain"), appendEntry(nil), c.action).wait()
+			k := clustertest.ClerkWith(t, s.cluster, clerk.Options{Concurrency: clerk.Concurrency(c.mode)})
+			call := s.start(k, 0, write("log/plain"), appendEntry(nil), c.action).wait()
 			require.ErrorIs(t, call.err, c.err, c.name)
 			require.Equal(t, 1, call.runs, c.name)
 			require.Empty(t, s.logAfter(""), c.name)

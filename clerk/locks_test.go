@@ -13,10 +13,14 @@ import (
 )
 
 // Every run has a claim of its own and the age of the first, locks its blind writes with its read, and backs off as its
-// context says.
+// options say.
 func TestLockRequestsOfRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, c := startTimestampShard(t)
+		const backoffMax = 100 * time.Microsecond
+		s := &timestampShard{fake: &fake{}}
+		c := dialFakeWith(t, s.fake, Options{
+			Concurrency: Concurrency(callopt.ModeWaitDie), BackoffMin: time.Microsecond, BackoffMax: backoffMax,
+		})
 		var requests []*pb.LockRequest
 		s.shard = func(request *pb.Request) *pb.Response {
 			response := s.serve(request)
@@ -28,15 +32,14 @@ func TestLockRequestsOfRetries(t *testing.T) {
 			}
 			return response
 		}
-		ctx := callopt.WithBackoff(callopt.WithMode(t.Context(), callopt.ModeWaitDie), time.Microsecond)
-		ctx = callopt.Declare(ctx, callopt.Keys{Reads: []string{"a"}, Writes: []string{"b"}})
+		ctx := callopt.Declare(t.Context(), callopt.Keys{Reads: []string{"a"}, Writes: []string{"b"}})
 		began := time.Now()
 		require.NoError(t, c.Update(ctx, func(tx *Txn) error {
 			_, err := tx.Get(ctx, "a")
 			return errors.Join(err, tx.Put("b", nil))
 		}))
 		synctest.Wait()
-		require.Less(t, time.Since(began), 20*callopt.BackoffGrowth*time.Microsecond)
+		require.Less(t, time.Since(began), 20*backoffMax)
 		require.Len(t, requests, 20, "the shard releases the locks itself")
 		first, last := requests[0], requests[19]
 		require.NotEqual(t, first.GetClaim(), last.GetClaim())

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/parts/access"
 	"github.com/viewline/viewline/internal/parts/access/certs"
 	"github.com/viewline/viewline/internal/parts/access/grants"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -44,6 +45,10 @@ type Options struct {
 	// SlowUpdate is the duration above which a call of Update is logged at level Info, at most 10 times a minute. The
 	// default is 1 s; a negative value disables the log.
 	SlowUpdate time.Duration
+	// Concurrency selects how calls of Update avoid conflicts. By default they take turns at hot keys, and every run
+	// sees one state. Speculative and Optimistic give up that guarantee. Clerks with different values may share a
+	// cluster, and committed transactions are strictly serializable with all of them.
+	Concurrency Concurrency
 	// BackoffMin and BackoffMax bound the backoff before a retry that does not wait in a shard's queue. The backoff is
 	// random, below a limit that doubles from BackoffMin to BackoffMax. The defaults are 1 ms and 100 ms.
 	BackoffMin, BackoffMax time.Duration
@@ -87,6 +92,20 @@ type Options struct {
 
 	certificates *certs.Source // loaded from Identity
 }
+
+// Concurrency is a kind of concurrency control. The zero value is the default; see Options.Concurrency.
+type Concurrency uint8
+
+const (
+	// Speculative is faster than the default if transactions use hot keys on several shards, because a run reads the
+	// writes of transactions that another shard may still reject. It gives up the guarantee that every run sees one
+	// state: a run that will not commit can see a state that never existed, such as half of a transfer.
+	Speculative = Concurrency(callopt.ModeDependencies)
+	// Optimistic is plain optimistic concurrency control. Calls do not take turns: after a conflict, a call backs off
+	// and runs again, any number of times. As with Speculative, a run that will not commit can see a state that never
+	// existed.
+	Optimistic = Concurrency(callopt.ModeOCC)
+)
 
 // Hooks observe transactions. They are called from the goroutine that runs the transaction and must not block. Each
 // may be nil.
@@ -167,6 +186,10 @@ func (o *Options) Validate() error {
 	}
 	if o.Token != "" && o.Identity == "" && len(o.DialOptions) == 0 {
 		return fmt.Errorf("%w: a Token needs TLS: set Identity to a directory with the cluster's ca.crt", ErrOptions)
+	}
+	if !callopt.Mode(o.Concurrency).IsValid() {
+		return fmt.Errorf("%w: unknown Concurrency %d; use Speculative, Optimistic, or 0 for the default",
+			ErrOptions, o.Concurrency)
 	}
 	if o.BackoffMin < 0 || o.BackoffMax < 0 || o.BackoffMax != 0 && o.BackoffMin > o.BackoffMax {
 		return fmt.Errorf("%w: BackoffMin %v, BackoffMax %v", ErrOptions, o.BackoffMin, o.BackoffMax)

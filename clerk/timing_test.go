@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/parts/callopt"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -76,12 +75,12 @@ func TestTiming(t *testing.T) {
 
 func TestOCCReservesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, shard, runs := callopt.WithMode(t.Context(), callopt.ModeOCC), slowShard(0), 0
-		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response {
+		ctx, shard, runs := t.Context(), slowShard(0), 0
+		c := dialFakeWith(t, &fake{shard: func(request *pb.Request) *pb.Response {
 			assert.Zero(t, request.GetPriority()|request.GetRead().GetClaim()|request.GetCommitOnePhase().GetClaim())
 			assert.Nil(t, request.GetReserve())
 			return shard(request)
-		}})
+		}}, Options{Concurrency: Optimistic})
 		require.NoError(t, c.Update(ctx, func(tx *Txn) error {
 			runs++
 			_, err := tx.GetForUpdate(ctx, "a")

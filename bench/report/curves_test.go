@@ -162,5 +162,5 @@ func TestACurveOfManyModesNamesOnlyTheBest(t *testing.T) {
 		"With 2 reads, throughput is highest with dependencies: 300 commits/s, against 200 for the next best. "+
 			"With 8 reads, throughput is highest with dependencies: 30 commits/s, against 20 for the next best.",
 		page.Plots[0].Answer)
-	require.Regexp(t, `the default mode, [^.]* take turns`, page.Plots[0].Notes[0])
+	require.Regexp(t, `With dependencies, [^.]* take turns`, page.Plots[0].Notes[0])
 }

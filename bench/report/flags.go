@@ -81,7 +81,7 @@ func flagsOf(setting sweep.Setting) []option {
 		{"spread", given(keyed && builtIn && !load.AnyShards, load.Shards)},
 		{"any-shards", given(load.AnyShards, true)},
 		{"one-shard", given(keyed && load.OneShard > 0, load.OneShard)},
-		{knobConcurrency, string(cmp.Or(load.Concurrency, bench.Dependencies))},
+		{knobConcurrency, string(cmp.Or(load.Concurrency, bench.Default))},
 		{"consistent-reads", given(load.ConsistentReads, true)},
 		{"backoff", given(load.Backoff > 0, load.Backoff)},
 		{"backoff-limit", given(load.BackoffLimit > 0, load.BackoffLimit)},

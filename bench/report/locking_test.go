@@ -59,7 +59,8 @@ func TestLockingStatesItsTermsAndStaleReads(t *testing.T) {
 // Every release stores a default backoff as 0. If a default changes, their results must still show these values.
 func TestDefaultBackoffsAreNamed(t *testing.T) {
 	for mode, want := range map[bench.Concurrency]string{
-		"": "1ms for dependencies", bench.OCC: "1ms for occ", bench.Queues: "1ms for queues",
+		"": "1ms for default", bench.Dependencies: "1ms for dependencies",
+		bench.OCC: "1ms for occ", bench.Queues: "1ms for queues",
 		bench.NoWait: "300µs for no-wait", bench.WaitDie: "1ms for wait-die",
 	} {
 		s := backoffSweep(t, mode, "0s")

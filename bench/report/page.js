@@ -13,8 +13,8 @@
 (() => {
   // colors.go assigns these to systems. Lines also differ in their dashes and symbols, for colour-blind readers.
   const palettes = {
-    light: ["#0072b2", "#d55e00", "#cc79a7", "#7a5fd0", "#009e73", "#b08900", "#a11d33", "#56b4e9", "#8c6d31", "#7f8c00"],
-    dark: ["#56b4e9", "#e69f00", "#e58fbd", "#a08cf0", "#1fbf8f", "#e8d44d", "#f0705f", "#a6e3f0", "#c49c6b", "#b5c230"],
+    light: ["#0072b2", "#d55e00", "#cc79a7", "#7a5fd0", "#009e73", "#b08900", "#a11d33", "#173f4f", "#56b4e9", "#8c6d31", "#7f8c00"],
+    dark: ["#56b4e9", "#e69f00", "#e58fbd", "#a08cf0", "#1fbf8f", "#e8d44d", "#f0705f", "#e6edf3", "#a6e3f0", "#c49c6b", "#b5c230"],
   };
   // Stacked bars do not show systems, so they have other colours. Useful work is grey, and contention is not.
   const partColours = ["#3f4750", "#c5cbd2", "#636d78", "#98a1ab", "#f0c929", "#f2a69b", "#b2182b", "#6b4a2b"];

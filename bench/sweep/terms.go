@@ -46,7 +46,7 @@ func (b backoffSetting) String() string {
 func Backoffs(runs []Run) string {
 	byMode := map[bench.Concurrency][]backoffSetting{}
 	for _, run := range runs {
-		mode := cmp.Or(run.Load.Concurrency, bench.Dependencies)
+		mode := cmp.Or(run.Load.Concurrency, bench.Default)
 		byMode[mode] = append(byMode[mode], backoffSetting{run.Load.EffectiveBackoff(), run.Load.BackoffLimit})
 	}
 	var parts []string

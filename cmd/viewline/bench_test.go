@@ -65,7 +65,7 @@ func TestBenchRejectsInvalidFlags(t *testing.T) {
 		{[]string{"--kind", "queue", "--keys", "3"}, "--keys cannot be used with --kind queue"},
 		{[]string{"--kind", "counter", "--reads", "3"}, "--reads requires --kind txn, not --kind counter"},
 		{[]string{"--kind", "counter", "--spread", "2"}, "an operation of kind counter has too few keys for 2 shards"},
-		{[]string{"--concurrency", "2pl"}, `unknown concurrency mode "2pl"; use occ, queues, dependencies, no-wait or wait-die`},
+		{[]string{"--concurrency", "2pl"}, `unknown concurrency mode "2pl"; use occ, queues, dependencies, no-wait, wait-die or default`},
 		{[]string{"--replicas", "8"}, "8 replicas, need 1 to 7"},
 		{[]string{"--replicas", "5", "--regions", "../../examples/near-backup.txt"}, "the regions place 3 replicas"},
 		{[]string{"--fault", "kill replica 4 at 1s"}, "there is no replica 4: they are 1 to 3"},

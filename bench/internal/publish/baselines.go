@@ -18,7 +18,6 @@ import (
 )
 
 const (
-	defaultMode = benchmode.Default
 	// backoffKnob joins the flags that select a mode and its backoff.
 	backoffKnob = "concurrency+backoff+backoff-limit"
 	// chosenNote precedes a baseline's setting in a result file, and its backoff.
@@ -41,7 +40,7 @@ func (m measurement) modes() []string {
 	if m.name == contention {
 		return contentionModes()
 	}
-	return append([]string{defaultMode}, baselineModes()...)
+	return append([]string{benchmode.Default}, baselineModes()...)
 }
 
 // skews returns the skews for each of which the baselines get their own backoff. It is "" if the flags set the skew.

@@ -120,15 +120,16 @@ func TestTablesHaveTheChosenBackoffsInNewRounds(t *testing.T) {
 	require.NoError(t, p.publishRuns(p.path("copy"), measurements))
 	_, runs, err := sweep.Read(p.path("copy/docs/results/runs/contention"))
 	require.NoError(t, err)
-	require.Len(t, runs, 90)
+	require.Len(t, runs, 108)
 	page, err := os.ReadFile(p.path("copy/docs/measure/BENCHMARKS.md"))
 	require.NoError(t, err)
 	for _, row := range []string{
 		"| 0 | occ | 1,000 | 3ms/300ms | 0 | 2,000 |",
 		"| 1.2 | occ | 1,000 | 3s/10s | 50 | ≥2,000 |",
 		"| 1.2 | dependencies | 800 | - | 0 | 2,000 |",
+		"| 1.2 | default | 800 | - | 0 | 2,000 |",
 		"| occ | 1,000 | 0.80 | 1,000 | 3ms/300ms | 0 | 2,000 |",
-		"contention.csv) (12 of 90 runs starved callers): 6 runs of 10s",
+		"contention.csv) (12 of 108 runs starved callers): 6 runs of 10s",
 	} {
 		assert.Contains(t, string(page), row)
 	}
@@ -136,7 +137,7 @@ func TestTablesHaveTheChosenBackoffsInNewRounds(t *testing.T) {
 	plot, err := os.ReadFile(p.path("copy/docs/plots/contention.svg"))
 	require.NoError(t, err)
 	assert.Equal(t, 9, strings.Count(string(plot), ">0.80<"))
-	assert.Equal(t, len(skews()), strings.Count(string(plot), modeColor(defaultMode)))
+	assert.Equal(t, len(skews()), strings.Count(string(plot), modeColor(string(bench.Default))))
 }
 
 func TestSearchNeedsEveryRun(t *testing.T) {

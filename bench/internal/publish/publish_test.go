@@ -41,7 +41,7 @@ func TestReadmeSweepHasTheBackoffsOfItsPlot(t *testing.T) {
 		FindStringSubmatch(string(readme))
 	require.NotNil(t, match, "the README's sweep sets no backoffs")
 	f := (&resultSet{root: root}).read(contention)
-	published := []string{defaultMode + "/" + untuned().String()}
+	published := []string{f.defaultMode() + "/" + untuned().String()}
 	for _, mode := range baselineModes() {
 		published = append(published, mode+"/"+f.rowsOf(mode, match[1]).backoff())
 	}
@@ -86,7 +86,7 @@ func TestPlan(t *testing.T) {
 	require.Less(t, estimate(all...), 100*time.Minute, "the documents say about 100 minutes")
 	headline, err := selected(all, "etcd,postgres,contention,backends,failure,metadata-etcd,metadata-postgres")
 	require.NoError(t, err)
-	require.Equal(t, []int{108, 72, 90}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
+	require.Equal(t, []int{108, 72, 108}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
 	for _, m := range headline {
 		require.GreaterOrEqual(t, m.duration, 5*time.Second, m.name)
 		require.GreaterOrEqual(t, m.repeats, 6, m.name)

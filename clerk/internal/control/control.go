@@ -52,13 +52,13 @@ type Storage struct{ turns Turns }
 
 // Select returns the control of a new call.
 func (s *Shared) Select(ctx context.Context, storage *Storage) Control {
-	switch mode := callopt.ModeOf(ctx); mode {
+	switch s.Mode {
 	case callopt.ModeOCC:
 		return Plain{s}
 	case callopt.ModeNoWait, callopt.ModeWaitDie:
-		return newLocks(s, mode == callopt.ModeWaitDie)
+		return newLocks(s, s.Mode == callopt.ModeWaitDie)
 	default:
-		storage.turns.begin(ctx, s, mode == callopt.ModeDependencies)
+		storage.turns.begin(ctx, s, s.Mode != callopt.ModeQueues)
 		return &storage.turns
 	}
 }

@@ -20,6 +20,7 @@ import (
 // Shared is what all controls of a clerk use.
 type Shared struct {
 	*link.Link
+	Mode callopt.Mode // clerk.Options.Concurrency
 	// OnRead is called with each value that a read without a lock returns.
 	OnRead func(workset.Read)
 	// Abort returns the clerk's error for a run that ends with a verdict, or else for a cause that prevents its retry.

@@ -3,37 +3,65 @@ package benchload
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/viewline/viewline/clerk"
 )
 
-// errNoConsistentReads means that a DialFunc ignored the request for consistent reads.
-var errNoConsistentReads = errors.New(
-	"consistent reads need a build that has the option, and a target from bench.TargetOf or bench.StartCluster")
+// errOptionsIgnored means that a DialFunc ignored the ClerkOptions of its context.
+var errOptionsIgnored = errors.New("consistent reads, a concurrency mode and a backoff need " +
+	"a build that has the option, and a target from bench.TargetOf or bench.StartCluster")
 
 // DialFunc is the type of bench.Target.Dial.
 type DialFunc func(context.Context, clerk.Hooks) (*clerk.Clerk, error)
 
-type consistentReadsKey struct{}
+// ClerkOptions are the fields of bench.Options that configure a clerk.
+type ClerkOptions struct {
+	ConsistentReads       bool
+	Concurrency           string // empty for the default
+	Backoff, BackoffLimit time.Duration
+}
 
-// WithConsistentReads returns a function that dials clerks with Options.ConsistentReads. The request travels in the
-// context, because the signature of dial is fixed. dial must accept it, so that no result claims an unused option.
-func WithConsistentReads(dial DialFunc) DialFunc {
+type dialRequest struct {
+	options    ClerkOptions
+	isAccepted bool
+}
+
+type dialRequestKey struct{}
+
+// WithOptions returns a function that dials clerks with some options. They travel in the context, because the signature
+// of dial is fixed. dial must accept them, so that no result claims an unused option.
+func WithOptions(dial DialFunc, options ClerkOptions) DialFunc {
+	if options == (ClerkOptions{}) {
+		return dial
+	}
 	return func(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error) {
-		accepted := false
-		c, err := dial(context.WithValue(ctx, consistentReadsKey{}, &accepted), hooks)
-		if err == nil && !accepted {
-			return nil, errors.Join(errNoConsistentReads, c.Close())
+		request := &dialRequest{options: options}
+		c, err := dial(context.WithValue(ctx, dialRequestKey{}, request), hooks)
+		if err == nil && !request.isAccepted {
+			return nil, errors.Join(errOptionsIgnored, c.Close())
 		}
 		return c, err
 	}
 }
 
-// AcceptConsistentReads reports whether the calling DialFunc must set the option, and records that it will.
-func AcceptConsistentReads(ctx context.Context) bool {
-	accepted, requested := ctx.Value(consistentReadsKey{}).(*bool)
-	if requested {
-		*accepted = true
+// AcceptOptions returns the options that the calling DialFunc must set, and records that it will.
+func AcceptOptions(ctx context.Context) ClerkOptions {
+	request, found := ctx.Value(dialRequestKey{}).(*dialRequest)
+	if !found {
+		return ClerkOptions{}
 	}
-	return requested
+	request.isAccepted = true
+	return request.options
 }
+
+// For 1.4.0: until clerk.Options had Concurrency, package bench called the next two functions. A comparison with such
+// a commit compiles it with this package.
+
+// WithConsistentReads is WithOptions for consistent reads.
+func WithConsistentReads(dial DialFunc) DialFunc {
+	return WithOptions(dial, ClerkOptions{ConsistentReads: true})
+}
+
+// AcceptConsistentReads is AcceptOptions for consistent reads.
+func AcceptConsistentReads(ctx context.Context) bool { return AcceptOptions(ctx).ConsistentReads }

@@ -2,9 +2,12 @@ package benchmode
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
 )
 
 func TestEveryRowIsComplete(t *testing.T) {
@@ -39,6 +42,26 @@ func TestDefaultIsTheModeOfApplications(t *testing.T) {
 	require.Zero(t, m.Clerk)
 	require.True(t, m.Published)
 	require.False(t, m.Baseline, "the default mode is measured without tuning")
+}
+
+func TestConfigure(t *testing.T) {
+	const ms = time.Millisecond
+	for _, test := range []struct {
+		name                     string
+		backoff, limit, min, max time.Duration
+	}{
+		{"occ", 0, 0, 2 * ms, 7 * ms},
+		{"occ", 3 * ms, 0, 3 * ms, 300 * ms},
+		{"occ", 0, 9 * ms, 2 * ms, 9 * ms},
+		{"no-wait", 0, 0, 300 * time.Microsecond, 30 * ms},
+		{"no-wait", 3 * ms, 9 * ms, 3 * ms, 9 * ms},
+	} {
+		m, _ := Find(test.name)
+		options := clerk.Options{BackoffMin: 2 * ms, BackoffMax: 7 * ms}
+		m.Configure(&options, test.backoff, test.limit)
+		want := clerk.Options{Concurrency: clerk.Concurrency(m.Clerk), BackoffMin: test.min, BackoffMax: test.max}
+		assert.Equal(t, want, options, test)
+	}
 }
 
 func TestAlternatives(t *testing.T) {

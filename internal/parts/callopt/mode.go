@@ -2,14 +2,16 @@ package callopt
 
 import "context"
 
-// Mode selects the mechanisms for hot keys that a transaction uses. A benchmark disables them to measure what each
-// contributes, or replaces them with locks. Validation is the same in every mode, so transactions of different modes
-// may share a cluster.
+// Mode is the concurrency control of a clerk: the value of clerk.Options.Concurrency, including those that only the
+// benchmark uses. Validation is the same in every mode, so clerks of different modes may share a cluster.
 type Mode uint8
 
 const (
-	// ModeDependencies is the default: wait queues and commit dependencies.
-	ModeDependencies Mode = iota
+	// ModeOneState is the default: wait queues and commit dependencies, and every run sees one state.
+	ModeOneState Mode = iota
+	// ModeDependencies uses wait queues and commit dependencies. In it and in the modes below, only a run that commits
+	// is certain to have seen one state.
+	ModeDependencies
 	// ModeQueues uses wait queues, but a commit waits for the decisions of the writers that it has read from.
 	ModeQueues
 	// ModeOCC uses neither: after a conflict, the transaction backs off and runs again.
@@ -18,23 +20,15 @@ const (
 	ModeNoWait
 	// ModeWaitDie is ModeNoWait, except that a transaction waits for the locks of younger ones.
 	ModeWaitDie
+
+	modeCount
 )
+
+// IsValid reports whether the mode is one of the constants.
+func (m Mode) IsValid() bool { return m < modeCount }
 
 // UsesLocks reports whether the mode is a form of two-phase locking.
 func (m Mode) UsesLocks() bool { return m == ModeNoWait || m == ModeWaitDie }
-
-type modeKey struct{}
-
-// WithMode returns a context in which calls of Update use the mode.
-func WithMode(ctx context.Context, mode Mode) context.Context {
-	return context.WithValue(ctx, modeKey{}, mode)
-}
-
-// ModeOf returns the mode that was passed to WithMode, or the default.
-func ModeOf(ctx context.Context) Mode {
-	mode, _ := ctx.Value(modeKey{}).(Mode)
-	return mode
-}
 
 type readOnlyKey struct{}
 

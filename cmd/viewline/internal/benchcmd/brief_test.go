@@ -29,7 +29,7 @@ func TestBriefOutput(t *testing.T) {
 func TestCallsAndRatesThatWereNotReached(t *testing.T) {
 	for want, result := range map[string]bench.Result{
 		`(?s)DROPPED\n200 +50 +25.00 % +50.00 % +20.00 % +5.00 % +0.00 %\n\n` +
-			`Backoff: 1ms for dependencies.\n\nThe cluster made`: {
+			`Backoff: 1ms for default.\n\nThe cluster made`: {
 			Options: bench.Options{Offered: 200},
 			Calls:   &bench.CallStats{Offered: 200, InTime: 50, Refused: 100, Late: 40, Unknown: 10},
 		},
@@ -41,7 +41,7 @@ func TestCallsAndRatesThatWereNotReached(t *testing.T) {
 			Options: bench.Options{Rate: 200}, Calls: &bench.CallStats{Offered: 200, InTime: 50, Late: 150},
 		},
 		`\nThe rate of 20,000 operations per second was not reached: 50 per second completed.\n`: {Options: bench.Options{Rate: 20000}},
-		`SERIALIZABLE\n\nBackoff: 1ms for dependencies.\n\nThe cluster made`:                     {Options: bench.Options{Rate: 51}},
+		`SERIALIZABLE\n\nBackoff: 1ms for default.\n\nThe cluster made`:                          {Options: bench.Options{Rate: 51}},
 	} {
 		var text strings.Builder
 		a := &app{&cli.App{Streams: cli.Streams{Out: &text, Err: &text}}}

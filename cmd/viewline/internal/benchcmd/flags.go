@@ -95,7 +95,7 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.AnyShards, "any-shards", false, "instead of --spread, draw the keys regardless of their shards")
 	flags.IntVar(&f.Shards, "spread", 1, "number of shards that a transaction touches; at most its number of keys")
 	flags.Float64Var(&f.OneShard, "one-shard", 0, "fraction of transactions (0 to 1) that touch one shard regardless of --spread")
-	flags.StringVar((*string)(&f.Concurrency), "concurrency", string(bench.Dependencies),
+	flags.StringVar((*string)(&f.Concurrency), "concurrency", string(bench.Default),
 		"handling of hot keys: "+benchmode.Help())
 	flags.BoolVar(&f.ConsistentReads, "consistent-reads", false,
 		"let every run of a read-write transaction see one consistent state (clerk.Options.ConsistentReads)")

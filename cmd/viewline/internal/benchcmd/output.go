@@ -322,7 +322,7 @@ func addLoadSettings(o bench.Options, setting func(name string, value any)) {
 	if o.Warehouses > 0 {
 		setting("warehouses", o.Warehouses)
 	}
-	if cmp.Or(o.Concurrency, bench.Dependencies) != bench.Dependencies {
+	if cmp.Or(o.Concurrency, bench.Default) != bench.Default {
 		setting("concurrency", o.Concurrency)
 	}
 }

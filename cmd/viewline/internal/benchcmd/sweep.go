@@ -27,7 +27,7 @@ import (
 
 // The defaults under --quick. Explicit flags override them.
 const (
-	quickRuns     = 48 // total budget of runs; each combination still runs once
+	quickRuns     = 64 // total budget of runs; each combination still runs once
 	quickKeys     = 10_000
 	quickDuration = time.Second
 	quickWarmUp   = time.Second // the callers need time to collect on the hot keys
@@ -81,8 +81,8 @@ column divides each row's throughput by that with the first value, paired by rou
 if its 95% confidence interval excludes 1. Otherwise it is equal if the interval is within 10% of 1,
 or else inconclusive. --wide prints the intervals, and more figures. In JSON, a ratio divides the value
 that it names "first" by "second".`,
-		Example: `  viewline bench sweep results --quick   # both backends and three modes, within three minutes
-  viewline bench sweep results --vary concurrency=occ,dependencies --theta 0.9 --precision 5% --budget 10m
+		Example: `  viewline bench sweep results --quick   # both backends and four modes, within four minutes
+  viewline bench sweep results --vary concurrency=occ,default --theta 0.9 --precision 5% --budget 10m
   viewline bench sweep results --vary ` + quickSkews + ` --vary callers=1,16,64 --duration 3s \
     --vary ` + bothBackends,
 		Args: cobra.ExactArgs(1),

@@ -17,10 +17,10 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// TestQuickRepeats: the more combinations, the fewer repeats, so that the runs take less than three minutes.
+// TestQuickRepeats: the more combinations, the fewer repeats, so that the runs take less than four minutes.
 func TestQuickRepeats(t *testing.T) {
 	two := []string{"a", "b"}
-	for axes, want := range map[int]int{0: 3, 2: 3, 3: 3, 4: 3, 5: 1, 6: 1} {
+	for axes, want := range map[int]int{0: 3, 2: 3, 3: 3, 4: 3, 5: 2, 6: 1} {
 		require.Equal(t, want, quickRepeats(slices.Repeat([]sweep.Axis{{Values: two}}, axes)), axes)
 	}
 }
@@ -104,7 +104,7 @@ func TestQuickSweepCoversBothBackends(t *testing.T) {
 	axes, err := f.axes(func(string) bool { return false })
 	require.NoError(t, err)
 	require.Len(t, axes, 3)
-	require.Equal(t, []string{"occ", "queues", "dependencies"}, axes[1].Values)
+	require.Equal(t, []string{"occ", "queues", "dependencies", "default"}, axes[1].Values)
 	require.Equal(t, sweep.Axis{Knob: "theta", Values: []string{"0", "0.6", "0.9", "1.2"}}, axes[2])
 	var runs []sweep.Run
 	for _, value := range axes[0].Values {

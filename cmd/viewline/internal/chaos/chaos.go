@@ -60,6 +60,7 @@ type run struct {
 	registers   *registers.History
 	mixed       *model.Load
 	mixedClerks []*clerk.Clerk // with the hooks of the mixed workload
+	optimistic  *clerk.Clerk   // see conflictingLedger
 	probe       *probe         // of the primary that is being deposed, if any
 	jobs        []job
 	driver      *workload.Driver
@@ -253,6 +254,9 @@ func (r *run) close() error {
 	}
 	for _, c := range slices.Concat(r.clerks, r.mixedClerks) {
 		err = errors.Join(err, c.Close())
+	}
+	if r.optimistic != nil {
+		err = errors.Join(err, r.optimistic.Close())
 	}
 	if r.pending != nil {
 		r.pending.cancel()

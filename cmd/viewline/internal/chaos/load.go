@@ -9,7 +9,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/env"
-	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/verify/bank"
 	"github.com/viewline/viewline/internal/verify/model"
 	"github.com/viewline/viewline/internal/verify/registers"
@@ -92,8 +91,9 @@ func (r *run) setUpLoad(ctx context.Context) error {
 			return err
 		}
 	}
+	transfers := conflictingLedger{r.ledger, r.optimistic}
 	r.jobs = []job{
-		{conflictingLedger{r.ledger}, workload.Options{Clerks: r.clerks, Timeout: transferTimeout, Pause: 4 * r.pause}},
+		{transfers, workload.Options{Clerks: r.clerks, Timeout: transferTimeout, Pause: 4 * r.pause}},
 		{r.registers, workload.Options{Clerks: r.clerks, Clients: registerClients, Timeout: registerTimeout, Pause: registerPause}},
 		{r.mixed, workload.Options{Clerks: r.mixedClerks, Clients: mixedClients, Timeout: mixedTimeout, Pause: mixedPause}},
 	}
@@ -155,12 +155,17 @@ const unqueuedEvery = 8
 
 // conflictingLedger lets some transfers bypass the wait queues. On one shard, those prevent nearly all conflicts, so a
 // run would hardly test validation, and be void.
-type conflictingLedger struct{ *bank.Ledger }
+type conflictingLedger struct {
+	*bank.Ledger
+	optimistic *clerk.Clerk
+}
 
 // Step implements workload.Workload.
 func (l conflictingLedger) Step(ctx context.Context, client *workload.Client) error {
 	if client.Steps%unqueuedEvery == 0 {
-		ctx = callopt.WithMode(ctx, callopt.ModeOCC)
+		unqueued := *client
+		unqueued.Clerk = l.optimistic
+		client = &unqueued
 	}
 	return l.Ledger.Step(ctx, client)
 }

@@ -75,7 +75,10 @@ func (r *run) dialClerks(ctx context.Context) (err error) {
 		}
 		r.clerks = append(r.clerks, c)
 	}
-	return nil
+	options := r.clerkOptions()
+	options.Hooks, options.Concurrency = r.hooks(), clerk.Optimistic
+	r.optimistic, err = clerk.Dial(ctx, options)
+	return err
 }
 
 // openNetwork creates the links, and reports their kind.

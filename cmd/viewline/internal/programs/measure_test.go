@@ -44,6 +44,7 @@ type testbed struct {
 	t       *testing.T
 	cluster *cluster.Cluster
 	network *memnet.Network
+	options clerk.Options // of the clients
 	runs    int
 	// prepare returns the context of a call in a closed loop. slowest is the longest of those calls.
 	prepare func(context.Context, *call) context.Context
@@ -57,8 +58,9 @@ func newTestbed(t *testing.T, p program) *testbed {
 	options := cluster.Options{
 		Coordinators: 1, Shards: p.Shards, Replicas: p.Replicas, Backend: p.Backend, Network: network,
 	}
+	started := clustertest.Start(t, options)
 	return &testbed{
-		program: p, t: t, network: network, cluster: clustertest.Start(t, options),
+		program: p, t: t, network: network, cluster: started, options: started.ClerkOptions(),
 		prepare: func(ctx context.Context, _ *call) context.Context { return ctx },
 	}
 }
@@ -74,7 +76,7 @@ type run struct {
 
 // begin connects the clients. Each has committed a call on other keys, so no measured call waits for a connection.
 func (b *testbed) begin(wrapped bool) *run {
-	shared, options := &link{perByte: b.PerByte}, b.cluster.ClerkOptions()
+	shared, options := &link{perByte: b.PerByte}, b.options
 	options.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
 		conn, err := b.network.Dial(ctx, "client", to)
 		return linkConn{conn, shared}, err

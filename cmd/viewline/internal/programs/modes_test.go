@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/measure/benchmode"
 	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
@@ -31,17 +32,17 @@ type contention struct {
 }
 
 // measure returns the rate of commits in a concurrency mode, and the longest call. A backoff of 0 is the default.
-func (c contention) measure(
-	t *testing.T, mode callopt.Mode, backoff time.Duration,
-) (rate float64, slowest time.Duration) {
+func (c contention) measure(t *testing.T, name string, backoff time.Duration) (rate float64, slowest time.Duration) {
+	mode, found := benchmode.Find(name)
+	require.True(t, found, name)
 	c.Weight = 1
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestbed(t, program{
 			Backend: cluster.BackendVR, Shards: c.shards, Replicas: 1, RoundTrip: c.roundTrip, Keys: c.keys, Clerks: 4,
 			Functions: []function{c.function},
 		})
+		mode.Configure(&b.options, backoff, 0)
 		b.prepare = func(ctx context.Context, next *call) context.Context {
-			ctx = callopt.WithBackoff(callopt.WithMode(ctx, mode), backoff)
 			return callopt.Declare(ctx, callopt.Keys{Reads: next.keys, Writes: next.keys[:next.Writes]})
 		}
 		rate = b.closedLoop(c.callers, confirmationWindows)
@@ -69,8 +70,8 @@ func TestTurnsAgainstOCC(t *testing.T) {
 		"refresh if stale":          {contention{refresh, 1, 4, 32, ms}, 0.85},
 	} {
 		t.Run(name, func(t *testing.T) {
-			plain, _ := test.load.measure(t, callopt.ModeOCC, 0)
-			turns, _ := test.load.measure(t, callopt.ModeDependencies, 0)
+			plain, _ := test.load.measure(t, "occ", 0)
+			turns, _ := test.load.measure(t, benchmode.Default, 0)
 			t.Logf("%.2f of OCC", turns/plain)
 			assert.Greater(t, turns/plain, test.least)
 		})
@@ -85,7 +86,7 @@ func distantHotKeys() contention {
 // Under wait-die a call keeps its age, so the slowest one takes about a second. With a new age for each run, it takes
 // two or more.
 func TestWaitDieBoundsTheWait(t *testing.T) {
-	_, slowest := distantHotKeys().measure(t, callopt.ModeWaitDie, 0)
+	_, slowest := distantHotKeys().measure(t, "wait-die", 0)
 	assert.Less(t, slowest, 1600*ms)
 }
 
@@ -101,22 +102,22 @@ func TestLockingBackoff(t *testing.T) {
 		{function{Reads: 4, Writes: 2, Rounds: 1, Think: 20 * ms}, 200, 2, 32, ms},
 		distantHotKeys(),
 	}
-	geometricMean := func(name string, mode callopt.Mode, backoff time.Duration) float64 {
+	geometricMean := func(name string, backoff time.Duration) float64 {
 		mean, row := 1.0, ""
 		for _, load := range loads {
-			rate, _ := load.measure(t, mode, backoff)
+			rate, _ := load.measure(t, name, backoff)
 			mean *= math.Pow(rate, 1/float64(len(loads)))
 			row += fmt.Sprintf(" %.0f", rate)
 		}
 		t.Logf("%s, backoff %v:%s; mean %.0f", name, backoff, row, mean)
 		return mean
 	}
-	for name, mode := range map[string]callopt.Mode{"no-wait": callopt.ModeNoWait, "wait-die": callopt.ModeWaitDie} {
-		standard := geometricMean(name, mode, 0)
+	for _, name := range benchmode.Names(benchmode.Locking()) {
+		standard := geometricMean(name, 0)
 		for text := range strings.FieldsSeq(*backoffsFlag) {
 			backoff, err := time.ParseDuration(text)
 			require.NoError(t, err)
-			assert.Greater(t, standard, 0.9*geometricMean(name, mode, backoff), "%s, backoff %v", name, backoff)
+			assert.Greater(t, standard, 0.9*geometricMean(name, backoff), "%s, backoff %v", name, backoff)
 		}
 	}
 }

@@ -97,12 +97,17 @@ func (s *scriptedClerk) start() {
 	}
 	process.Go(func() {
 		options := clerk.Options{Coordinators: []string{address(0, 1)}, Hooks: clerk.Hooks{Committed: committed}}
-		client := s.clerkOver(s.connect(process), options)
+		router := s.connect(process)
+		clerks := map[clerk.Concurrency]*clerk.Clerk{0: s.clerkOver(router, options)}
 		for ; ; s.next++ {
 			process.Block(func() bool { return s.next < len(s.commands) })
 			c := s.commands[s.next]
 			c.State = statePending
-			output, err := s.execute(client, c)
+			if clerks[c.concurrency] == nil {
+				options.Concurrency = c.concurrency
+				clerks[c.concurrency] = s.clerkOver(router, options)
+			}
+			output, err := s.execute(clerks[c.concurrency], c)
 			s.finishCommand(c, output, err)
 		}
 	})

@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 const incrementWritersMax = 16
@@ -16,14 +15,14 @@ const incrementWritersMax = 16
 // increment holds the options of the command `increment KEY WRITERS [occ]`, which makes a key hot: each writer adds 1
 // to it in a concurrent call of Update. With occ, the calls do not use wait queues.
 type increment struct {
-	writers int
-	mode    callopt.Mode
+	writers     int
+	concurrency clerk.Concurrency
 }
 
 // parseIncrement parses the words after the verb.
 func parseIncrement(words []string) (key string, parsed increment, _ error) {
 	if len(words) == 3 && words[2] == "occ" {
-		words, parsed.mode = words[:2], callopt.ModeOCC
+		words, parsed.concurrency = words[:2], clerk.Optimistic
 	}
 	if len(words) == 2 {
 		parsed.writers, _ = strconv.Atoi(words[1]) // out of range after an error
@@ -37,7 +36,7 @@ func parseIncrement(words []string) (key string, parsed increment, _ error) {
 
 // executeIncrement returns when all writers have.
 func (s *scriptedClerk) executeIncrement(client *clerk.Clerk, c *command) (_ string, failure error) {
-	ctx, process := callopt.WithMode(context.Background(), c.mode), s.machine.Process()
+	ctx, process := context.Background(), s.machine.Process()
 	began, runs, returned := s.micros(), 0, 0
 	for range c.writers {
 		process.Go(func() {
