@@ -55,6 +55,12 @@ func (c *comparison) driverFlags(r benchload.Row, pair, build int) []string {
 	if r.Mix != "" {
 		flags = append(flags, "--mix", string(r.Mix))
 	}
+	if r.SuccessiveGets > 0 {
+		flags = append(flags, "--sequential", "--reads", strconv.Itoa(r.SuccessiveGets), "--writes", "1")
+	}
+	if r.Speculative {
+		flags = append(flags, "--speculative")
+	}
 	if r.WatchAll {
 		flags = append(flags, "--watch-all")
 	}

@@ -90,9 +90,10 @@ func TestDriverFlags(t *testing.T) {
 	require.Equal(t, strings.Fields(common+" --tls"), c.driverFlags(c.rows[0], 2, newBuild))
 }
 
-func TestDriverFlagsOfWatches(t *testing.T) {
+func TestDriverFlagsOfSpecialRows(t *testing.T) {
 	for row, want := range map[string]string{
 		"txn2-watched": "--watch-all", "txn2-idle-watches": "--idle-watches 1000", "lease": "--kind lease",
+		"txn2-gets10": "--spread 2 --sequential --reads 10 --writes 1", "transfer-speculative": "--speculative",
 	} {
 		c, err := parse(strings.Fields("--old a --new b --rows " + row))
 		require.NoError(t, err)

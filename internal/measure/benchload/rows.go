@@ -68,6 +68,9 @@ type Row struct {
 	HTTP              bool   // the operations go through the HTTP gateway
 	Backend           string // vr or raft
 
+	SuccessiveGets int  // if set, a transaction reads this many keys one after another, and writes the first
+	Speculative    bool // the clerks use clerk.Speculative
+
 	WatchAll    bool // a watch follows all keys
 	IdleWatches int  // the number of watches of single keys that nothing writes
 
@@ -83,9 +86,11 @@ func (r Row) String() string { return r.Name }
 // Spread returns the number of shards that a transaction touches.
 func (r Row) Spread() int { return min(r.Shards, 2) }
 
+// hot is the Zipf skew of hot keys, as in YCSB.
+const hot = 0.99
+
 // Rows returns the loads of a comparison.
 func Rows(c Comparison) []Row {
-	const hot = 0.99 // as in YCSB
 	const oneShard, twoShards = "read 2 write 2, one shard", "read 2 write 2, two shards"
 	rows := []Row{
 		{Name: "txn1", Description: oneShard},
@@ -131,13 +136,25 @@ func Rows(c Comparison) []Row {
 		{Name: "txn1-raft", Backend: "raft", only: Release},
 		{Name: "txn2-raft", Shards: 2, Backend: "raft", only: Release},
 	}
-	rows = append(rows, watchRows()...)
+	rows = slices.Concat(rows, concurrencyRows(), watchRows())
 	for i := range rows {
 		r := &rows[i]
 		r.Kind, r.Backend = cmp.Or(r.Kind, Txn), cmp.Or(r.Backend, "vr")
 		r.Callers, r.Keys, r.Shards = cmp.Or(r.Callers, Callers), cmp.Or(r.Keys, Keys), cmp.Or(r.Shards, 1)
 	}
 	return slices.DeleteFunc(rows, func(r Row) bool { return r.only != "" && r.only != c })
+}
+
+// concurrencyRows returns the loads that show what it costs that every run sees one state.
+func concurrencyRows() []Row {
+	return []Row{
+		{Name: "txn1-gets2", SuccessiveGets: 2, only: Release},
+		{Name: "txn1-gets10", SuccessiveGets: 10, only: Release},
+		{Name: "txn2-gets2", Shards: 2, SuccessiveGets: 2, only: Release},
+		{Name: "txn2-gets10", Shards: 2, SuccessiveGets: 10, only: Release},
+		{Name: "txn2-zipf-speculative", Shards: 2, Theta: hot, Speculative: true, only: Release},
+		{Name: "transfer-speculative", Shards: 2, Keys: 10, Ranged: true, Speculative: true, only: Release},
+	}
 }
 
 // watchRows returns the loads with watches.

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/measure/benchload"
 	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 )
@@ -16,6 +18,7 @@ type config struct {
 	program     string
 	cluster     bench.OwnOptions
 	load        bench.Options
+	speculative bool
 	watchAll    bool
 	idleWatches uint
 	log         logKeys
@@ -30,6 +33,17 @@ func (c config) hasProbe() bool {
 // hasOwnKind reports whether the load's kind is one that package bench lacks.
 func (c config) hasOwnKind() bool {
 	return c.hasProbe() || slices.Contains([]bench.Kind{metadataKind, scanKind, idleKind}, c.load.Kind)
+}
+
+// clerkOptions returns the options of all clerks.
+func (c config) clerkOptions() benchload.ClerkOptions {
+	options := benchload.ClerkOptions{ConsistentReads: c.load.ConsistentReads}
+	// For 1.4.0: its clerk lacks the option, and is always speculative.
+	_, hasOption := reflect.TypeFor[clerk.Options]().FieldByName("Concurrency")
+	if c.speculative && hasOption {
+		options.Concurrency = string(bench.Dependencies)
+	}
+	return options
 }
 
 // parse reads a subset of the flags of `viewline bench`. The load's defaults are set here, and so equal in all builds.
@@ -49,6 +63,8 @@ func parse(arguments []string) (c config, err error) {
 	flags.UintVar(&c.idleWatches, "idle-watches", 0, "add this many watches of keys that nothing writes")
 	flags.StringVar(&c.load.Mix, "mix", "", "operations of metadata: all, list or list-view")
 	flags.BoolVar(&c.load.ConsistentReads, "consistent-reads", false, "set clerk.Options.ConsistentReads")
+	flags.BoolVar(&c.speculative, "speculative", false, "set clerk.Options.Concurrency to Speculative")
+	flags.BoolVar(&c.load.Sequential, "sequential", false, "with kind txn: read the keys one after another")
 	flags.StringVar((*string)(&c.log), "append", "", "with kind txn: append to a log with stamped or unordered keys")
 	flags.IntVar(&c.load.Callers, "callers", benchload.Callers, "concurrent operations")
 	flags.IntVar(&c.load.Clerks, "clerks", 4, "clerks that the callers share, at most one per caller")
@@ -78,6 +94,8 @@ func parse(arguments []string) (c config, err error) {
 		return c, fmt.Errorf("unsupported keys of a log %q", c.log)
 	case c.log != "" && c.load.Kind != bench.Transaction:
 		return c, fmt.Errorf("kind %s cannot append to a log", c.load.Kind)
+	case c.log != "" && c.load.Sequential:
+		return c, errors.New("a transaction that appends to a log cannot read in sequence")
 	case min(c.load.Clerks, c.load.Keys, c.load.ValueBytes, c.load.Shards, c.load.Reads+c.load.Writes) < 1:
 		return c, errors.New("callers, clerks, keys, value bytes, spread, and reads or writes must be positive")
 	case *placement == "range":

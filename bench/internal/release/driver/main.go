@@ -51,9 +51,7 @@ func serve(c config) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.load.ConsistentReads {
-		cluster.Dial = benchload.WithConsistentReads(cluster.Dial)
-	}
+	cluster.Dial = benchload.WithOptions(cluster.Dial, c.clerkOptions())
 	w := &workload{options: c.load, log: c.log}
 	defer func() { err = errors.Join(err, w.close(), cluster.Close()) }()
 	callers, err := w.setUp(ctx, cluster.Target)

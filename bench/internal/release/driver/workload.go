@@ -111,6 +111,9 @@ func (w *workload) operation(ctx context.Context, c *clerk.Clerk, zipf *bench.Zi
 		if w.log != "" {
 			return w.updateAndAppend(ctx, c, keys[:o.Reads], keys[:o.Writes], random)
 		}
+		if o.Sequential {
+			return w.updateInSequence(ctx, c, keys[:o.Reads], keys[:o.Writes], random)
+		}
 		return w.update(ctx, c, keys[:o.Reads], keys[:o.Writes], random)
 	}
 }
@@ -119,6 +122,24 @@ func (w *workload) operation(ctx context.Context, c *clerk.Clerk, zipf *bench.Zi
 func (w *workload) update(ctx context.Context, c *clerk.Clerk, reads, writes []string, random *rand.Rand) error {
 	value := benchload.Value(random, w.options.ValueBytes)
 	return benchload.Update(ctx, c, reads, writes, func() []byte { return value })
+}
+
+// updateInSequence is update with one Get for each read.
+func (w *workload) updateInSequence(
+	ctx context.Context, c *clerk.Clerk, reads, writes []string, random *rand.Rand,
+) error {
+	value := benchload.Value(random, w.options.ValueBytes)
+	return c.Update(ctx, func(tx *clerk.Txn) (err error) {
+		for _, key := range reads {
+			if _, err := tx.Get(ctx, key); err != nil {
+				return err
+			}
+		}
+		for _, key := range writes {
+			err = errors.Join(err, tx.Put(key, value))
+		}
+		return err
+	})
 }
 
 func (w *workload) close() (err error) {
