@@ -130,6 +130,7 @@ func (r *Result) addClient(c *Result) {
 		r.Seconds, r.Unmeasured = c.Seconds, c.Unmeasured
 		r.FsyncsPerCommit, r.FramesPerCommit = share*c.FsyncsPerCommit, share*c.FramesPerCommit
 		r.CPUPerThousand = share * c.CPUPerThousand
+		r.LeaseReads, r.RoundReads = c.LeaseReads, c.RoundReads
 	}
 	for reason, count := range c.Aborts {
 		r.Aborts[reason] += count

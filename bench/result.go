@@ -12,6 +12,10 @@ type Cost struct {
 	Fsyncs     uint64  `json:"fsyncs"`
 	Frames     uint64  `json:"frames"`
 	CPUSeconds float64 `json:"cpu_seconds"`
+	// LeaseReads and RoundReads count the reads and batches of timestamps that a lease and a quorum round have
+	// confirmed. Nodes before 1.5.0 report neither.
+	LeaseReads uint64 `json:"lease_reads,omitempty"`
+	RoundReads uint64 `json:"round_reads,omitempty"`
 }
 
 // Result is the result of a run.
@@ -64,6 +68,9 @@ type Result struct {
 	FramesPerCommit float64 `json:"frames_per_commit"`
 	// CPUPerThousand is the CPU time of the cluster's processes per 1,000 commits, in seconds.
 	CPUPerThousand float64 `json:"cpu_seconds_per_1000"`
+	// LeaseReads and RoundReads are the increases of those in Cost. They show whether the cluster has used leases.
+	LeaseReads uint64 `json:"lease_reads,omitempty"`
+	RoundReads uint64 `json:"round_reads,omitempty"`
 	// Unmeasured explains why fsyncs, frames and CPU time are missing: a replica did not respond.
 	Unmeasured string `json:"unmeasured,omitempty"`
 	Failures   uint64 `json:"failures"`

@@ -44,7 +44,10 @@ func MeterOf(replicas []operator.Replica) (Cost, error) {
 			}
 			return Cost{}, fmt.Errorf("%w: replica %d of %s: %s", ErrUnmeasured, r.Replica, group, r.Error)
 		}
-		cost.Fsyncs += counters.OfReplication(r.Counters).Fsyncs
+		replication := counters.OfReplication(r.Counters)
+		cost.Fsyncs += replication.Fsyncs
+		cost.LeaseReads += replication.LeaseReads
+		cost.RoundReads += replication.RoundReads
 	}
 	for _, r := range operator.OnePerProcess(replicas) {
 		cost.Frames += counters.OfNode(r.NodeCounters).Frames

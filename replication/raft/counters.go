@@ -136,6 +136,8 @@ func (c *counters) all() map[string]uint64 {
 		"checkpoint_fetches":           c.fetches.Load(),
 		"checkpoint_fetch_done_bytes":  c.fetchDone.Load(),
 		"checkpoint_fetch_total_bytes": c.fetchTotal.Load(),
+		"reads.lease":                  c.readsByLease.Load(),
+		"reads.round":                  c.readsByRound.Load(),
 		"overloads":                    c.overloads.Load(),
 	}
 }
@@ -157,8 +159,6 @@ func (c *counters) describe(values map[string]uint64) {
 		{"checkpoint_fetches_begun", &c.fetchesBegun},
 		{"checkpoint_fetches_failed", &c.fetchesFailed},
 		{"checkpoint_fetch_bytes", &c.fetchBytes},
-		{"reads.round", &c.readsByRound},
-		{"reads.lease", &c.readsByLease},
 		{"leases_granted", &c.leasesGranted},
 		{"stale_reads.at_once", &c.staleAtOnce},
 		{"stale_reads.waited", &c.staleWaited},

@@ -108,6 +108,16 @@ func TestNewFlagsOverrideTheMix(t *testing.T) {
 	require.Regexp(t, "^--kind metadata .* --shards 4 .* --mix list .* --mix=all$", flags)
 }
 
+func TestLeaseShare(t *testing.T) {
+	for want, sides := range map[string][]totals{
+		"-":      {{}},
+		"0.0 %":  {{RoundReads: 7}},
+		"75.0 %": {{LeaseReads: 2, RoundReads: 1}, {LeaseReads: 1}},
+	} {
+		require.Equal(t, want, leaseShare(sides))
+	}
+}
+
 func TestRatioText(t *testing.T) {
 	for want, ratios := range map[string][]float64{
 		"-":                     nil,

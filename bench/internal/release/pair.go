@@ -17,6 +17,9 @@ type totals struct {
 	P50    time.Duration `json:"p50_ns"`
 	P99    time.Duration `json:"p99_ns"`
 	Fsyncs uint64        `json:"fsyncs"`
+	// LeaseReads and RoundReads are as in bench.Cost.
+	LeaseReads uint64 `json:"lease_reads,omitempty"`
+	RoundReads uint64 `json:"round_reads,omitempty"`
 }
 
 // measurement is the result of one pair of clusters.
@@ -69,9 +72,11 @@ func (c *comparison) measurePair(
 	m.Stolen = hostload.ReadHost().StolenSince(host)
 	after, err := statusOf(drivers)
 	for build, sum := range sums {
+		from, to := before[build].Cost, after[build].Cost
 		m.Builds[build] = totals{
 			Totals: sum, P50: sum.Percentile(50), P99: sum.Percentile(99),
-			Fsyncs: after[build].Fsyncs - before[build].Fsyncs,
+			Fsyncs:     to.Fsyncs - from.Fsyncs,
+			LeaseReads: to.LeaseReads - from.LeaseReads, RoundReads: to.RoundReads - from.RoundReads,
 		}
 	}
 	return m, err

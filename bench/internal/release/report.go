@@ -34,7 +34,7 @@ func (c *comparison) report(records []record, inconclusive bool) string {
 	if len(records) == 0 {
 		return ""
 	}
-	means := []string{"row\tbuild\t" + figureHeader + "\tcores used at rest"}
+	means := []string{"row\tbuild\t" + figureHeader + "\tcores used at rest\treads under a lease"}
 	ratios := []string{"new : old\tpairs\t" + figureHeader + "\tstolen time\tpairs repeated"}
 	for _, row := range c.rows {
 		pairs := slices.DeleteFunc(slices.Clone(records), func(r record) bool { return r.Row != row.Name })
@@ -65,7 +65,20 @@ func meansLine(pairs []record, build int) string {
 		cells = append(cells, runner.Number(stats.Mean(values)))
 	}
 	rest := runner.Values(sides, totals.RestCores)
-	return fmt.Sprintf("%s\t%.2f", strings.Join(cells, "\t"), stats.Mean(rest))
+	return fmt.Sprintf("%s\t%.2f\t%s", strings.Join(cells, "\t"), stats.Mean(rest), leaseShare(sides))
+}
+
+// leaseShare formats the share of the read barriers that needed no quorum round, as the nodes have counted them.
+func leaseShare(sides []totals) string {
+	var leased, all uint64
+	for _, t := range sides {
+		leased += t.LeaseReads
+		all += t.LeaseReads + t.RoundReads
+	}
+	if all == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.1f %%", 100*float64(leased)/float64(all))
 }
 
 func ratiosLine(pairs []record) string {

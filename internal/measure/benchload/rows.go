@@ -108,6 +108,7 @@ func Rows(c Comparison) []Row {
 		{Name: "put", Description: "put", Kind: Put, Callers: 256, only: Peers},
 		{Name: "get", Description: "get", Kind: Get, Callers: 256, only: Peers},
 		{Name: "put1", Description: "put", Kind: Put, Callers: 1},
+		{Name: "get1", Kind: Get, Callers: 1, only: Release},
 		{Name: "txn1-lone", Description: oneShard, Callers: 1},
 		{
 			Name: "scan", Description: "YCSB E: 95 % scans of 1 to 100 keys, 5 % inserts, Zipf 0.99",

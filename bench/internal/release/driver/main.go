@@ -73,7 +73,7 @@ func serve(c config) (err error) {
 			var cost bench.Cost
 			cost, err = cluster.Meter(ctx)
 			err = errors.Join(err, w.checkWatchers(ctx))
-			response = protocol.Response{Callers: len(callers), Fsyncs: cost.Fsyncs}
+			response = protocol.Response{Callers: len(callers), Cost: cost}
 		}
 		if err != nil {
 			return err

@@ -181,6 +181,8 @@ type Replication struct {
 
 	FetchedBytes, FetchTotalBytes uint64 // of the checkpoint that it is fetching
 	Fsyncs                        uint64
+	// LeaseReads and RoundReads count the read barriers that a lease and a quorum round have confirmed.
+	LeaseReads, RoundReads uint64
 }
 
 // OfReplication converts the counters or the measures of a replica.
@@ -190,7 +192,7 @@ func OfReplication(values map[string]uint64) Replication {
 		Lag: values["lag"], StateAgeMillis: age, HasStateAge: hasAge,
 		StateHash: values["state_hash"], StateHashAt: values["state_hash_at"], WasForced: values["forced"] > 0,
 		FetchedBytes: values["checkpoint_fetch_done_bytes"], FetchTotalBytes: values["checkpoint_fetch_total_bytes"],
-		Fsyncs: values["fsyncs"],
+		Fsyncs: values["fsyncs"], LeaseReads: values["reads.lease"], RoundReads: values["reads.round"],
 	}
 }
 

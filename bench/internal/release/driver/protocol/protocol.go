@@ -2,13 +2,16 @@
 // Response, and the zero request asks for the driver's status. A driver that fails exits instead.
 package protocol
 
-import "github.com/viewline/viewline/bench/internal/alternate"
+import (
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/alternate"
+)
 
 // Response is the result of a turn, or the status.
 type Response struct {
 	alternate.Response
 
-	// Callers and Fsyncs are the status. Fsyncs counts from the start of the cluster.
+	// Callers and Cost are the status. Cost has the fields that the driver's build knows.
 	Callers int
-	Fsyncs  uint64
+	Cost    bench.Cost
 }
