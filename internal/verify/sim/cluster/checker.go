@@ -616,7 +616,7 @@ func (l *latestRead) fits(versions []keyVersion, low, earliest, latest txn.Times
 }
 
 // timestampsBetween returns the range of the timestamps that may be issued between two moments. They follow real time only if all
-// clocks are correct, and to the millisecond.
+// clocks are correct, and to the millisecond. They may be behind by the time for which clocks have stood still.
 func (c *cluster) timestampsBetween(start, end uint64) (earliest, latest txn.Timestamp) {
 	if c.params.ClockOffset != 0 || c.params.ClockPPM != 0 {
 		return 0, forever
@@ -624,7 +624,7 @@ func (c *cluster) timestampsBetween(start, end uint64) (earliest, latest txn.Tim
 	at := func(moment uint64, slack time.Duration) txn.Timestamp {
 		return txn.TimestampAt(uint64(c.operator.Now().Add(time.Duration(moment) - c.world.Now() + slack).UnixMilli()))
 	}
-	return at(start, -2*time.Millisecond), at(end, time.Millisecond)
+	return at(start, -2*time.Millisecond-c.suspended), at(end, time.Millisecond)
 }
 
 // checkTime checks that the timestamp of each acknowledged update lies within its call, so that no key expires early or late.

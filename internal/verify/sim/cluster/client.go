@@ -193,12 +193,12 @@ func (c *cluster) now() uint64 { return uint64(c.world.Now()) + 1 }
 
 // staleReadStart returns the time up to which a snapshot of the given age must contain all writes, allowing for small
 // clock errors. With clock errors, a snapshot may be much older after the coordinator's primary has changed; the result
-// is then 0.
+// is then 0. An age does not include the time for which a clock has stood still.
 func (c *cluster) staleReadStart(age time.Duration) uint64 {
 	if c.groups[0].starts > 1 && (c.params.ClockOffset != 0 || c.params.ClockPPM != 0) {
 		return 0
 	}
-	return uint64(max(0, c.world.Now()-age-age/16-time.Millisecond))
+	return uint64(max(0, c.world.Now()-age-age/16-time.Millisecond-c.suspended))
 }
 
 func (c *cluster) view(ctx context.Context, p *virtual.Process, k *clerk.Clerk) {

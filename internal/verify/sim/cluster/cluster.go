@@ -47,6 +47,8 @@ type cluster struct {
 	healers     []func() // heal the faults that were injected
 	// cuts counts the overlapping partitions of each machine.
 	cuts map[*virtual.Machine]int
+	// suspended is the sum of all suspensions, and so bounds the time that any clock has lost.
+	suspended time.Duration
 	// gate carries the replication messages of a playground; nil otherwise.
 	gate *playNetwork
 

@@ -3,8 +3,10 @@
 // disk and randomness are replaced, which a test enforces.
 //
 // Run runs one seed with a fault profile: machines that crash between any two steps, pause or have wrong clocks,
-// partitioned and slow links, failing disks, crashing clerks, callers that time out, and handovers. Then all faults are
-// healed, and all work must finish. Finally the checker compares the logs of all shards with what the callers saw: the
+// partitioned and slow links, failing disks, crashing clerks, callers that time out, and handovers. Unless the seed has
+// leases, some pauses also stop the machine's clock. Then all faults are healed, and all work must finish.
+//
+// Finally the checker compares the logs of all shards with what the callers saw: the
 // history must be strictly serializable in timestamp order (package check), every reported outcome must be true, the
 // shards must agree on every transaction, and no transaction may be in doubt. The checker builds the history from the
 // logs, and not with the clerk's hooks alone, so that it does not depend on the clerk being correct.

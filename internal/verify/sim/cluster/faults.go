@@ -25,24 +25,22 @@ const (
 	faultHandover
 	faultClerkCrash
 	faultClerkCut
+	faultSuspend
 	faultCount
 )
 
 // injectFaults injects random faults, which may overlap, until the fault phase is over.
 func (c *cluster) injectFaults() {
 	p, end := &c.params, c.world.Now()+c.params.Trouble
+	weights, sum := p.faultWeights()
 	for c.world.Now() < end && !c.callersDone() {
 		c.sleep(c.random.Span(0, 2*p.FaultEvery))
-		sum := 0
-		for _, weight := range p.Faults {
-			sum += weight
-		}
 		if sum == 0 || c.callersDone() {
 			continue
 		}
 		draw, kind := c.random.Below(sum), fault(0)
-		for ; draw >= p.Faults[kind]; kind++ {
-			draw -= p.Faults[kind]
+		for ; draw >= weights[kind]; kind++ {
+			draw -= weights[kind]
 		}
 		c.covered[eventFault+Event(kind)]++
 		c.inject(kind, c.random.Span(p.AwayMax/10, p.AwayMax))
@@ -50,6 +48,21 @@ func (c *cluster) injectFaults() {
 			c.readFuture()
 		}
 	}
+}
+
+// faultWeights returns the weight of each kind of fault, and their sum. Without leases, every profile also suspends
+// machines. Leases assume that clocks do not stop.
+func (p *Params) faultWeights() (weights [faultCount]int, sum int) {
+	weights = p.Faults
+	for _, weight := range weights {
+		sum += weight
+	}
+	if p.Leases {
+		return weights, sum
+	}
+	added := (sum + 5) / 6
+	weights[faultSuspend] += added
+	return weights, sum + added
 }
 
 func (c *cluster) sleep(wait time.Duration) { _ = env.Sleep(context.Background(), c.operator, wait) }
@@ -111,6 +124,8 @@ func (c *cluster) inject(kind fault, duration time.Duration) {
 		c.world.Sever(n.machine, other)
 	case faultFreeze:
 		c.freeze(n.machine, duration)
+	case faultSuspend:
+		c.suspend(n, duration)
 	case faultHandover:
 		c.handOver(n)
 	case faultClerkCrash:
@@ -165,6 +180,23 @@ func (c *cluster) cut(m *virtual.Machine, in, out bool, duration time.Duration) 
 			c.traceFault(m, "heal", "has one cut less")
 		}
 	})
+}
+
+// suspend pauses a replica's machine together with its clock. In half of the cases, the machine then serves clients for
+// a while before it hears from its group again.
+func (c *cluster) suspend(n *node, duration time.Duration) {
+	c.suspended += duration
+	n.machine.Suspend(duration)
+	c.freeze(n.machine, duration)
+	if c.random.Below(2) == 0 {
+		return
+	}
+	for _, other := range n.group.nodes {
+		if from, to := other.machine, n.machine; from != to {
+			c.world.Block(from, to)
+			c.healAfter(duration+duration/4, func() { c.world.Unblock(from, to) })
+		}
+	}
 }
 
 // handOver asks a primary to hand its role over.

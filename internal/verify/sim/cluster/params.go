@@ -125,7 +125,7 @@ func DrawBaseParams(seed uint64) Params {
 		},
 		Stutter: sometimes(3), ClockOffset: time.Duration(sometimes(3000)) * ms, ClockPPM: int64(sometimes(20_000)),
 		SlowDisk: sometimes(100), CrashInWrite: sometimes(4), FailingWrite: sometimes(2),
-		CheckpointEvery: uint64(r.Between(5, 200)), Leases: r.Below(2) == 0,
+		CheckpointEvery: uint64(r.Between(5, 200)), Leases: r.Below(4) == 0,
 		InDoubtAge: r.Span(50*ms, 300*ms), RedriveAge: r.Span(100*ms, 300*ms),
 	}
 	for i := range p.Replicas {
@@ -134,7 +134,7 @@ func DrawBaseParams(seed uint64) Params {
 			p.Replicas[i] = 1
 		}
 	}
-	for i := range p.Faults {
+	for i := range faultSuspend { // faultWeights adds that one
 		p.Faults[i] = sometimes(100)
 	}
 	p.Objects = r.Between(p.Shards, p.Shards+3)

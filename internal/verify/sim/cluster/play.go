@@ -122,7 +122,7 @@ func (s *Script) validate() error {
 func newPlayground(script *Script) *playground {
 	params := Params{
 		Shards: script.Shards, Objects: script.Shards, Replicas: [4]int{1, script.Replicas, script.Replicas, script.Replicas},
-		Network: virtual.Network{LatencyMin: playLatency, LatencyMax: playLatency}, Leases: true,
+		Network:         virtual.Network{LatencyMin: playLatency, LatencyMax: playLatency},
 		CheckpointEvery: 1 << 20, Threshold: playLag, Versions: playLag, Records: playLag,
 	}
 	const seed = 1

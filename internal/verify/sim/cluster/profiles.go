@@ -87,6 +87,14 @@ func failovers(p *Params) {
 	p.Faults = [faultCount]int{faultIsolate: 10, faultOneWay: 10, faultFreeze: 10, faultHandover: 30}
 }
 
+// suspensions: primaries are suspended for longer than a failover takes, while many clerks read.
+func suspensions(p *Params) {
+	failovers(p)
+	p.Leases, p.Clerks, p.Callers, p.Calls, p.Views, p.Latest, p.Ago = false, 4, 3, 30, 200, 500, 0
+	p.Trouble, p.FaultEvery, p.AwayMax = 3*time.Second, 400*time.Millisecond, 1500*time.Millisecond
+	p.PauseMax, p.Faults = 200*time.Millisecond, [faultCount]int{faultSuspend: 10}
+}
+
 // fullShards: shards with capacity for only a few transactions.
 func fullShards(p *Params) {
 	p.Threshold = boundAhead

@@ -118,7 +118,7 @@ func (e Event) String() string {
 		"refused: fenced", "refused: superseded",
 		"fault: replica crashed", "fault: group crashed", "fault: all servers crashed", "fault: replica cut off", "fault: replica cut off in one direction",
 		"fault: group stood still", "fault: connections broken", "fault: replica stood still", "fault: role to be handed over", "fault: clerk died",
-		"fault: clerk cut off",
+		"fault: clerk cut off", "fault: replica suspended with its clock",
 	}[e]
 }
 

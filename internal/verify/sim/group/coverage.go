@@ -46,6 +46,7 @@ const (
 	EventWritesLostAtCrash
 	EventWritesKeptAtCrash
 	EventPause
+	EventClockStopped
 	EventClocksDrift
 	EventSlowWrite
 	EventDeferred
@@ -229,7 +230,7 @@ func eventNames() [eventCount]string {
 		"crash before write", "crash before sync", "crash before late sends", "crash among late sends",
 		"crash before fetch", "crash before apply", "crash before answers", "crash before Advance",
 		"crash during checkpoint", "crash during transfer", "writes lost at crash", "writes kept at crash",
-		"pause", "clocks drift", "slow write", "write behind the replica", "inbox overflowed", "inputs gathered", "restart",
+		"pause", "clock stopped", "clocks drift", "slow write", "write behind the replica", "inbox overflowed", "inputs gathered", "restart",
 		"restart in view change", "restart of a primary", "restart with checkpoint above log",
 		"transfer lost", "transfer done", "crash after install",
 		"chunk taken", "chunk refused", "part of a checkpoint cut at a restart", "transfer goes on with the same replica",

@@ -115,8 +115,8 @@ func (s *simulation) pause(h *host) {
 	}
 	s.covered.count(EventPause)
 	s.trace(h, "pause")
-	h.paused = true
-	s.after(s.faultRandom.span(1, instant(s.profile.process.pauseTickMax))*momentsPerTick, eventResume, h, 0)
+	duration := s.faultRandom.span(1, instant(s.profile.process.pauseTickMax)) * momentsPerTick
+	s.pauseFor(h, duration, s.profile.leases.stopsClocks && s.leaseRandom.chance(500))
 }
 
 func (s *simulation) resume(h *host) {
@@ -125,6 +125,7 @@ func (s *simulation) resume(h *host) {
 	}
 	s.trace(h, "resumes")
 	h.paused = false
+	s.restartClock(h)
 	s.pump(h)
 }
 

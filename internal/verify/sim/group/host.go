@@ -77,6 +77,10 @@ type host struct {
 	clockRate, clockOffset uint64
 	// clockStopped is the reading of the clock when the process last ended.
 	clockStopped uint64
+	// suspended means that the clock has stood still since suspendedAt. clockStops are the process's earlier stops.
+	suspended   bool
+	suspendedAt instant
+	clockStops  []clockStop
 	// sent is what this replica has sent to each other replica.
 	sent [hostsMax]lastSent
 }
@@ -291,7 +295,8 @@ func (s *simulation) endProcess(h *host, restart bool) {
 	h.busy, h.paused, h.creating, h.fetching, h.leading = false, false, false, false, false
 	h.crashStep = -1
 	h.generation++
-	h.clockStopped = s.clock(h)
+	s.restartClock(h)
+	h.clockStopped, h.clockStops = s.clock(h), nil
 	if restart {
 		down := s.faultRandom.span(0, instant(s.profile.process.downTickMax)*momentsPerTick)
 		s.after(down, eventRestart, h, 0)

@@ -2,8 +2,7 @@ package group
 
 import "github.com/viewline/viewline/replication/vr/core"
 
-// leaseProfile describes leases and reads. It has its own random stream, so that it does not change the runs of seeds
-// without leases.
+// leaseProfile describes leases, and the faults that endanger reads. It has its own random stream.
 type leaseProfile struct {
 	// duration is the lease duration; 0 means that every read needs a quorum round. margin is the fraction, per
 	// thousand, by which primaries shorten a lease. drift is the fraction by which clock rates differ; it equals margin
@@ -17,12 +16,15 @@ type leaseProfile struct {
 	// It then continues as if nothing had happened. In restarted per thousand of these cases, all other replicas
 	// restart meanwhile and forget the leases that they granted.
 	frozen, restarted int
+	// stopsClocks means that the clock of a frozen primary stands still, as in a suspended virtual machine, and that of
+	// every second other paused replica. A freeze then lasts about as long as a view change.
+	stopsClocks bool
 }
 
 // LeaseChoice decides whether a run has leases.
 type LeaseChoice uint8
 
-// The choices. With LeasesDrawn three quarters of the seeds have them.
+// The choices. With LeasesDrawn a third of the seeds have them.
 const (
 	LeasesDrawn LeaseChoice = iota
 	LeasesOff
@@ -36,7 +38,7 @@ const clockRate = 1000
 // expose bugs best.
 func (p *faultProfile) drawLeases(options *Options) {
 	s := newStream(options.Seed, streamLeases)
-	on, long, focused := s.chance(750), s.chance(400), s.chance(250)
+	on, long, focused := s.chance(333), s.chance(400), s.chance(250)
 	config := &p.limits.config
 	least, most := config.HeartbeatTicks, config.ViewChangeTicksMin
 	switch {
@@ -57,8 +59,10 @@ func (p *faultProfile) drawLeases(options *Options) {
 		drawn.drift = drawn.margin + 300
 	}
 	if options.Leases == LeasesOff || options.Leases == LeasesDrawn && !on {
+		p.leases = leaseProfile{former: drawn.former, frozen: drawn.frozen, stopsClocks: true}
 		return
 	}
+	drawn.stopsClocks = options.StopClocks
 	p.leases = drawn
 	if focused {
 		p.focusOnLeases(&s)
@@ -100,6 +104,29 @@ func (s *simulation) drawClock() (rate, ahead uint64) {
 
 func (s *simulation) clock(h *host) uint64 { return h.clockOffset + uint64(s.now)*h.clockRate }
 
+// clockStop is a period in which a host's clock stood still.
+type clockStop struct{ from, until instant }
+
+// pauseFor pauses a host, and optionally its clock.
+func (s *simulation) pauseFor(h *host, duration instant, stopsClock bool) {
+	h.paused = true
+	s.after(duration, eventResume, h, 0)
+	if stopsClock {
+		s.covered.count(EventClockStopped)
+		h.suspended, h.suspendedAt = true, s.now
+	}
+}
+
+// restartClock ends the stop of a host's clock, if there is one.
+func (s *simulation) restartClock(h *host) {
+	if !h.suspended {
+		return
+	}
+	h.suspended = false
+	h.clockOffset -= uint64(s.now-h.suspendedAt) * h.clockRate
+	h.clockStops = append(h.clockStops, clockStop{from: h.suspendedAt, until: s.now})
+}
+
 // leaseConfig sets the options about leases in a replica's configuration.
 func (s *simulation) leaseConfig(h *host, config *core.Config) {
 	drawn := &s.profile.leases
@@ -113,7 +140,7 @@ func (s *simulation) leaseConfig(h *host, config *core.Config) {
 // injectPrimaryFreeze sometimes pauses and isolates a primary. It serves the requests that queued up when it continues.
 func (s *simulation) injectPrimaryFreeze() {
 	drawn, r := &s.profile.leases, &s.leaseRandom
-	if drawn.duration == 0 || !r.chance(drawn.frozen) {
+	if !r.chance(drawn.frozen) {
 		return
 	}
 	found := s.primaries()
@@ -126,14 +153,9 @@ func (s *simulation) injectPrimaryFreeze() {
 	}
 	s.covered.count(EventPrimaryFrozen)
 	number := s.network.cut(func(replica int) bool { return replica == h.number }, false)
-	// Pause until the lease is over by the fastest clock, or later but before it would be over by the slowest.
-	asleep, late := r.span(drawn.duration/4, drawn.duration), r.span(drawn.duration, drawn.duration*1000/instant(1000-drawn.drift))
-	if r.chance(500) {
-		asleep = late
-	}
+	asleep := s.drawFreeze()
 	s.trace(h, "is paused and isolated (%d)", number)
-	h.paused = true
-	s.after(asleep, eventResume, h, 0)
+	s.pauseFor(h, asleep, drawn.stopsClocks)
 	alone := asleep + r.span(0, instant(s.profile.limits.config.ViewChangeTicksMax)*momentsPerTick)
 	s.events.push(event{at: s.now + alone, kind: eventHealPartition, argument: number})
 	if !r.chance(drawn.restarted) {
@@ -147,10 +169,26 @@ func (s *simulation) injectPrimaryFreeze() {
 	}
 }
 
+// drawFreeze returns how long a primary is frozen.
+func (s *simulation) drawFreeze() instant {
+	drawn, r := &s.profile.leases, &s.leaseRandom
+	if drawn.stopsClocks {
+		timeout := instant(s.profile.limits.config.ViewChangeTicksMax) * momentsPerTick
+		return drawn.duration + r.span(timeout/2, 2*timeout)
+	}
+	// Pause until the lease is over by the fastest clock, or later but before it would be over by the slowest.
+	early := r.span(drawn.duration/4, drawn.duration)
+	late := r.span(drawn.duration, drawn.duration*1000/instant(1000-drawn.drift))
+	if r.chance(500) {
+		return late
+	}
+	return early
+}
+
 // readAtFormerPrimary reads at a replica in the last view that it led, as a client would that has not learned of the
 // view change.
 func (s *simulation) readAtFormerPrimary() bool {
-	if s.profile.leases.duration == 0 || !s.leaseRandom.chance(s.profile.leases.former) {
+	if !s.leaseRandom.chance(s.profile.leases.former) {
 		return false
 	}
 	h := s.hosts[s.leaseRandom.below(len(s.hosts))]

@@ -55,3 +55,19 @@ func TestTimeoutsAdaptToSlowLinks(t *testing.T) {
 		require.Nil(t, report.Violation, "seed %d", seed)
 	}
 }
+
+// A primary whose clock has stood still takes its lease for valid, and serves a stale read. The same seeds pass without
+// leases, where pauses always stop clocks.
+func TestStoppedClocksBreakOnlyLeases(t *testing.T) {
+	options := Options{Leases: LeasesOn, StopClocks: true, Durability: ChoiceSync, Calm: without(t, "stale")}
+	totals := Batch{Options: options, Start: 1, Count: 2000, FailuresMax: 1}.Run(t.Context())
+	require.NotEmpty(t, totals.Failures)
+	failure := totals.Failures[0]
+	t.Logf("with leases, seed %d: %v", failure.Seed, failure.Violation)
+	require.Equal(t, claimReads, failure.Violation.Claim)
+
+	options.Leases, options.StopClocks = LeasesOff, false
+	totals = Batch{Options: options, Start: 1, Count: failure.Seed}.Run(t.Context())
+	require.Empty(t, totals.Failures)
+	require.NotContains(t, totals.Coverage.Missing(), EventClockStopped)
+}

@@ -27,9 +27,9 @@ type Options struct {
 	// detects the rollback.
 	OldCopies bool
 	// Leases selects whether primaries use leases; by default the seed chooses. ClocksApart lets clock rates differ by
-	// more than the lease margin, which makes reads unsafe.
-	Leases      LeaseChoice
-	ClocksApart bool
+	// more than the lease margin, and StopClocks lets pauses stop clocks in spite of leases. Both make reads unsafe.
+	Leases                  LeaseChoice
+	ClocksApart, StopClocks bool
 	// Unprepared makes the round-trip time of all links longer than the shortest timeout, without changing the
 	// configuration. The replicas must adapt their timeouts.
 	Unprepared bool

@@ -23,6 +23,7 @@ var (
 	beyondFlag     = flag.Bool("beyond", false, "let more than f lose what they acknowledged")
 	leasesFlag     = flag.Uint("leases", 0, "0: as each seed draws it; 1 without, 2 with")
 	apartFlag      = flag.Bool("clocks-apart", false, "let clocks differ by more than leases allow for")
+	stopFlag       = flag.Bool("stop-clocks", false, "let pauses stop clocks in runs with leases too")
 	omitFlag       = flag.String("omit", "", "the rules that TestSeed disables, separated by commas")
 	calmFlag       = flag.String("calm", "", "faults that TestSeed disables; -reduce finds them")
 	ticksFlag      = flag.Int("trouble-ticks", 0, "maximum length of TestSeed's safety phase, in ticks")
@@ -38,7 +39,7 @@ func TestSeed(t *testing.T) {
 	require.NoError(t, err)
 	options := Options{
 		Seed: *seedFlag, Omit: omit.Set(*omitFlag), Durability: Choice(*durabilityFlag), BeyondF: *beyondFlag, Calm: calm, TroubleTicks: *ticksFlag,
-		Leases: LeaseChoice(*leasesFlag), ClocksApart: *apartFlag,
+		Leases: LeaseChoice(*leasesFlag), ClocksApart: *apartFlag, StopClocks: *stopFlag,
 	}
 	if *reduceFlag > 0 {
 		options, _ = Reduce(options, *reduceFlag)
@@ -81,6 +82,7 @@ func TestSeeds(t *testing.T) {
 	began := time.Now()
 	totals, failures := runSeeds(t, *startFlag, count, Options{
 		Durability: Choice(*durabilityFlag), BeyondF: *beyondFlag, Leases: LeaseChoice(*leasesFlag), ClocksApart: *apartFlag,
+		StopClocks: *stopFlag,
 	})
 	took := time.Since(began)
 	seeds := float64(max(totals.Seeds, 1))
@@ -114,6 +116,9 @@ func flagsOf(options Options) string {
 	}
 	if options.ClocksApart {
 		text += " -clocks-apart"
+	}
+	if options.StopClocks {
+		text += " -stop-clocks"
 	}
 	if options.Omit != "" {
 		text += fmt.Sprintf(" -omit=%s", options.Omit)

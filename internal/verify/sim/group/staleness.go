@@ -2,6 +2,7 @@ package group
 
 import (
 	"math"
+	"slices"
 
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -157,10 +158,24 @@ func (s *simulation) checkStaleRead(h *host, read *core.StaleRead) {
 	if read.Age > pending.bound {
 		s.violated(claimStale, "r%d serves stale read %d with age %d, but the bound is %d", h.id, read.Token, read.Age, pending.bound)
 	}
-	if floor := s.checker.visibleBefore(pending.at, read.Age); h.machine.applied < floor {
+	if floor := s.checker.visibleBefore(pending.at, h.realAge(pending, read.Age)); h.machine.applied < floor {
 		s.violated(claimStale, "r%d serves stale read %d at %d with age %d, but %d was visible before that", h.id, read.Token, h.machine.applied, read.Age, floor)
 	}
 	s.checker.markVisible(h.machine.applied)
+}
+
+// realAge adds to the age of a read the stops of the clock that fall into it, which no replica can measure. A read
+// with a bound of zero must not depend on a clock.
+func (h *host) realAge(read pendingStaleRead, age uint64) uint64 {
+	if read.bound == 0 {
+		return age
+	}
+	for _, stop := range slices.Backward(h.clockStops) {
+		if stop.until <= read.at && uint64(read.at-stop.until)*clockRate <= age {
+			age += uint64(stop.until-stop.from) * clockRate
+		}
+	}
+	return age
 }
 
 // markVisible records that a client knows of everything up to an op-number.

@@ -29,7 +29,17 @@ func TestCheckerOnStaleReads(t *testing.T) {
 			s.checkStaleRead(h, &core.StaleRead{Token: token, OK: true, Age: uint64(age) * clockRate})
 		}
 	}
+	afterStop := func(stop clockStop, applied core.OpNumber, age instant) func(*testing.T, *simulation) {
+		return func(t *testing.T, s *simulation) {
+			s.hosts[0].clockStops = []clockStop{stop}
+			answer(7, applied, age, age)(t, s)
+		}
+	}
 	runCheckerCases(t, []checkerCase{
+		{"older by a stop of its clock", "", afterStop(clockStop{25, 38}, 2, 5)},
+		{"older than a stop explains", claimStale, afterStop(clockStop{25, 38}, 1, 5)},
+		{"older by a stop before its state", claimStale, afterStop(clockStop{5, 25}, 2, 5)},
+		{"a bound of zero after a stop", claimStale, afterStop(clockStop{25, 40}, 2, 0)},
 		{"as old as it says", "", answer(7, 2, 10, 10)},
 		{"older than it says", claimStale, answer(7, 2, 9, 10)},
 		{"much older than it says", claimStale, answer(7, 0, 29, 100)},

@@ -49,10 +49,10 @@ func (w *world) placeForOnlyCaller(placement string) {
 func runOnlyCaller(t *testing.T, w *world, seed uint64) {
 	w.slow = map[uint32]time.Duration{}
 	w.slow[uint32(w.below(w.shards+1))] = w.between(0, 100*time.Millisecond)
-	w.leases = time.Duration(-w.below(2))
+	w.leases = w.below(2) == 0
 	cacheBytes := w.below(2) << 20
 	distance := time.Duration(w.below(2)) * w.between(time.Millisecond, 30*time.Millisecond)
-	t.Logf("slow groups %v, leases %t, cache %d, distance %v", w.slow, w.leases == 0, cacheBytes, distance)
+	t.Logf("slow groups %v, leases %t, cache %d, distance %v", w.slow, w.leases, cacheBytes, distance)
 	w.start()
 	defer w.close()
 	time.Sleep(time.Second)

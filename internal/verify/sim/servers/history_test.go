@@ -134,9 +134,7 @@ func (h *history) checkLatest(t *testing.T) {
 }
 
 func runHistory(t *testing.T, w *world, seed uint64) {
-	if w.below(2) == 0 {
-		w.leases = -1
-	}
+	w.leases = w.below(3) == 0
 	for range 3 {
 		w.skews = append(w.skews, w.between(-3*time.Second, 3*time.Second))
 	}
@@ -324,9 +322,13 @@ func injectFaults(ctx context.Context, t *testing.T, w *world, h *history, durat
 			n = w.nodes[address(group, uint32(1+w.below(3)))]
 		}
 		faultDuration := w.between(50*time.Millisecond, 2*time.Second)
-		kind := w.below(10)
+		kind := w.below(11)
+		if kind == 10 && w.leases { // they assume that clocks do not stop
+			kind = 6
+		}
 		h.count([]string{
 			"isolate", "freeze", "stall", "restart", "sever", "transfer", "freeze and stall", "mute", "restart a group", "restart all",
+			"suspend",
 		}[kind])
 		switch kind {
 		case 0:
@@ -366,6 +368,9 @@ func injectFaults(ctx context.Context, t *testing.T, w *world, h *history, durat
 			w.restart(faultDuration, group)
 		case 9:
 			w.restart(faultDuration, 0, 1, 2)
+		case 10:
+			w.suspend(n, faultDuration)
+			time.Sleep(faultDuration)
 		}
 		time.Sleep(w.between(0, 2*time.Second))
 	}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/coordinator"
+	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/base/sys/transit"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/parts/route"
@@ -45,7 +46,7 @@ type world struct {
 	t        *testing.T
 	shards   int
 	replicas uint32 // of each group; see setReplicas
-	leases   time.Duration
+	leases   bool
 	skews    []time.Duration
 	layout   *pb.ShardMap
 	slow     map[uint32]time.Duration // how much longer a group's messages take; set before start
@@ -133,6 +134,7 @@ func (w *world) startNodes() {
 		}
 		for r := uint32(1); r <= w.replicas; r++ {
 			n := &node{w: w, group: g, id: r, address: address(g, r), storage: storage.NewMemory(), raftStorage: raft.NewMemoryStorage()}
+			n.clock.Env = env.Machine()
 			w.nodes[n.address] = n
 			n.start()
 		}
@@ -367,6 +369,7 @@ type node struct {
 	storage   *storage.Memory
 
 	raftStorage *raft.Storage
+	clock       stoppingClock
 
 	mu      sync.Mutex
 	running bool
@@ -392,7 +395,7 @@ func (n *node) start() {
 		if len(w.skews) > 0 {
 			skew = w.skews[n.id-1]
 		}
-		s, err := coordinator.New(coordinator.Options{Cluster: clusterID, Layout: w.layout, Now: func() time.Time { return time.Now().Add(skew) }})
+		s, err := coordinator.New(coordinator.Options{Cluster: clusterID, Layout: w.layout, Now: func() time.Time { return n.clock.Now().Add(skew) }})
 		require.NoError(w.t, err)
 		s.RegisterMapService(server)
 		machine, serving, attach = s.StateMachine(), s, s.Attach
@@ -439,16 +442,20 @@ func (n *node) open(lag *delayedSender, machine replication.StateMachine) member
 		replica, err := raft.Open(raft.Options{
 			Group: replication.GroupID(n.group), Self: self, Members: members, Transport: raftEnd{end, lag},
 			Storage: n.raftStorage, StateMachine: machine, CheckpointEvery: cmp.Or(w.checkpointEvery, 100),
-			Leases: w.leases >= 0,
+			Leases: w.leases,
 		})
 		require.NoError(w.t, err)
 		return replica
 	}
 	end := w.nets[n.group].(*vrtest.Network).Join(self)
 	lag.pass = func(to uint32, payload []byte) { end.Send(core.ReplicaID(to), payload) }
-	replica, err := vr.Open(vr.Options{
+	lease := time.Duration(-1)
+	if w.leases {
+		lease = vr.ViewChangeTimeoutMinDefault * 2 / 3
+	}
+	replica, err := vr.OpenIn(&n.clock, vr.Options{
 		Group: replication.GroupID(n.group), Self: self, Members: members, Transport: vrEnd{end, lag}, Storage: n.storage,
-		StateMachine: machine, CheckpointEvery: cmp.Or(w.checkpointEvery, 100), LeaseDuration: w.leases,
+		StateMachine: machine, CheckpointEvery: cmp.Or(w.checkpointEvery, 100), LeaseDuration: lease,
 	})
 	require.NoError(w.t, err)
 	return replica

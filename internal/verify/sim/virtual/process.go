@@ -27,6 +27,8 @@ type Machine struct {
 	clock  Clock
 	// frozen is the time until which nothing runs here. Messages still arrive.
 	frozen int64
+	// stopped is the time until which the clock stands still, and lost the length of all its stops up to then.
+	stopped, lost int64
 	// stutter is the rate, per thousand steps, of pauses of up to stutterMax.
 	stutter    int
 	stutterMax time.Duration
@@ -59,9 +61,23 @@ func (m *Machine) Freeze(duration time.Duration) {
 	}
 }
 
+// Suspend is Freeze with a stopped clock, as in a suspended virtual machine. Afterwards the clock is behind by the
+// duration, and the timers are late by it.
+func (m *Machine) Suspend(duration time.Duration) {
+	from, end := max(m.stopped, m.world.now), m.world.now+int64(duration)
+	if end > from {
+		m.stopped, m.lost = end, m.lost+end-from
+	}
+	m.Freeze(duration)
+}
+
+// uptime returns the exact time for which the clock has run.
+func (m *Machine) uptime() int64 { return max(m.world.now, m.stopped) - m.lost }
+
 // Thaw ends the current pause.
 func (m *Machine) Thaw() {
-	m.frozen = 0
+	m.lost -= max(0, m.stopped-m.world.now)
+	m.frozen, m.stopped = 0, 0
 	if p := m.process; p != nil {
 		m.world.after(0, p, true, func() {})
 	}
@@ -116,6 +132,8 @@ type Process struct {
 	sessions []*session
 	calls    []*clientStream // whose contexts may end
 	services map[string]service
+	// early holds the events of the timers that came due while the clock stood still.
+	early []event
 }
 
 // waiter is a suspended task and its wake-up condition, which is nil if the task has not started. The condition is
@@ -134,7 +152,7 @@ func (p *Process) Dead() bool { return p.dead }
 // Now implements env.Env.
 func (p *Process) Now() time.Time {
 	c := &p.machine.clock
-	now := p.world.now
+	now := p.machine.uptime()
 	return time.Unix(epoch, now+now*c.PPM/1_000_000+int64(c.Offset))
 }
 
@@ -163,8 +181,21 @@ func (c *clockTimer) Reset(wait time.Duration) bool {
 		wait = time.Duration(float64(wait)*1e6/float64(1_000_000+ppm)) + 1000
 	}
 	(*timer)(c).set(wait)
-	c.waiting = true
+	c.waiting, c.due = true, c.process.machine.uptime()+max(0, int64(wait))
 	return was
+}
+
+// postponeEarlyTimers sets the timers in early to the time that they have left, once the clock runs again.
+func (p *Process) postponeEarlyTimers() {
+	if p.machine.stopped > p.world.now {
+		return
+	}
+	for _, e := range p.early {
+		if t := e.timer; t.generation == e.generation {
+			t.set(time.Duration(t.due - p.machine.uptime()))
+		}
+	}
+	p.early = nil
 }
 
 // Go implements env.Env.
@@ -215,6 +246,7 @@ func (p *Process) begin(run func()) {
 // runUntilBlocked runs tasks until all of them are blocked.
 func (p *Process) runUntilBlocked() {
 	w, m := p.world, p.machine
+	p.postponeEarlyTimers()
 	for !p.dead && w.failure == nil && m.frozen <= w.now {
 		t := p.takeRunnable()
 		if t == nil {

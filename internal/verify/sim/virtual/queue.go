@@ -10,6 +10,7 @@ type timer struct {
 	run        func()
 	generation uint32 // events of earlier generations are canceled
 	waiting    bool
+	due        int64 // the uptime of its machine before which a clockTimer must not fire
 }
 
 // set schedules the timer after a duration of exact time.

@@ -149,6 +149,29 @@ func TestAFrozenMachineRunsNothing(t *testing.T) {
 	require.Equal(t, 5*time.Second, at)
 }
 
+func TestASuspendedMachineLosesTime(t *testing.T) {
+	for _, thawed := range []time.Duration{3 * time.Second, 5 * time.Second} {
+		w := newWorld(t, 1)
+		m := w.Machine("one", Clock{})
+		p := m.Start()
+		began := p.Now()
+		var fired, read []time.Duration
+		for _, wait := range []time.Duration{time.Second, 10 * time.Second} {
+			p.AfterFunc(wait, func() { fired, read = append(fired, w.Now()), append(read, p.Now().Sub(began)) })
+		}
+		canceled := p.AfterFunc(time.Second, func() { t.Error("a stopped timer has fired") })
+		m.Suspend(2 * time.Second)
+		m.Suspend(5 * time.Second)
+		require.NoError(t, w.Run(thawed))
+		require.Equal(t, began, p.Now())
+		require.True(t, canceled.Stop())
+		m.Thaw()
+		require.NoError(t, w.Run(time.Minute))
+		require.Equal(t, []time.Duration{thawed + time.Second, thawed + 10*time.Second}, fired)
+		require.Equal(t, []time.Duration{time.Second, 10 * time.Second}, read)
+	}
+}
+
 // echo responds to each frame with its version plus one, and to NodeStatus with a fixed version.
 type echo struct {
 	pb.UnimplementedSessionServiceServer

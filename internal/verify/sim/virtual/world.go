@@ -132,6 +132,11 @@ func (w *World) handle(e event) {
 	if t.generation != e.generation || t.process != nil && t.process.dead {
 		return // the timer was stopped
 	}
+	if p := t.process; p != nil && t.due > p.machine.uptime() {
+		p.early = append(p.early, e)
+		p.postponeEarlyTimers()
+		return
+	}
 	t.generation++
 	t.waiting = false
 	w.steps.Add(1)
