@@ -74,10 +74,7 @@ func (o OwnOptions) layout(directory string) (*cluster.Layout, error) {
 	if err != nil {
 		return nil, err
 	}
-	layout.Backend, layout.Log = o.Backend, o.Log
-	if !o.Leases {
-		layout.Leases = &o.Leases
-	}
+	layout.Backend, layout.Log, layout.Leases = o.Backend, o.Log, &o.Leases
 	if o.Memory != "" {
 		if err := layout.Memory.UnmarshalTOML(o.Memory); err != nil {
 			return nil, fmt.Errorf("%w: memory: %w", ErrOptions, err)

@@ -68,7 +68,8 @@ type Result struct {
 	FramesPerCommit float64 `json:"frames_per_commit"`
 	// CPUPerThousand is the CPU time of the cluster's processes per 1,000 commits, in seconds.
 	CPUPerThousand float64 `json:"cpu_seconds_per_1000"`
-	// LeaseReads and RoundReads are the increases of those in Cost. They show whether the cluster has used leases.
+	// LeaseReads and RoundReads are the increases of those in Cost. They show whether the cluster has used leases. A
+	// restart of a node makes them too low.
 	LeaseReads uint64 `json:"lease_reads,omitempty"`
 	RoundReads uint64 `json:"round_reads,omitempty"`
 	// Unmeasured explains why fsyncs, frames and CPU time are missing: a replica did not respond.

@@ -344,8 +344,8 @@ func (r *run) result(elapsed time.Duration, before, after meters) *Result {
 		CPUPerThousand:       (after.cost.CPUSeconds - before.cost.CPUSeconds) / each * 1000,
 		RecordingPerThousand: (after.recording - before.recording).Seconds() / each * 1000,
 		CheckingPerThousand:  (after.checking - before.checking).Seconds() / each * 1000,
-		LeaseReads:           after.cost.LeaseReads - before.cost.LeaseReads,
-		RoundReads:           after.cost.RoundReads - before.cost.RoundReads,
+		LeaseReads:           max(after.cost.LeaseReads, before.cost.LeaseReads) - before.cost.LeaseReads,
+		RoundReads:           max(after.cost.RoundReads, before.cost.RoundReads) - before.cost.RoundReads,
 		MostRuns:             r.mostRuns,
 		Failures:             r.failures.Load(),
 	}

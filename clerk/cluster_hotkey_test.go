@@ -15,28 +15,32 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 )
 
-// A round trip and a round of replication each take 2 ms.
+// A round trip and a round of replication each take 2 ms. Without leases, some runs also wait for quorum rounds.
 func TestDurationOfAConsistentTurn(t *testing.T) {
 	nothing := func(*readerStage, *clerk.Txn, string) {}
 	get := func(s *readerStage, tx *clerk.Txn, key string) { getsKey(s, tx, key) }
 	scan := func(s *readerStage, tx *clerk.Txn, key string) { scansKey(s, tx, key) }
 	put := (*readerStage).write
 	for _, test := range []struct {
-		name          string
-		isElsewhere   bool // the other key is not on the shard of the hot key
-		before, after func(s *readerStage, tx *clerk.Txn, key string)
-		rounds        time.Duration
+		name                 string
+		isElsewhere          bool // the other key is not on the shard of the hot key
+		before, after        func(s *readerStage, tx *clerk.Txn, key string)
+		rounds, quorumRounds time.Duration
 	}{
-		{"alone", false, nothing, nothing, 2},
-		{"earlier read", false, get, nothing, 2},
-		{"later read", false, nothing, get, 3},
-		{"write elsewhere", true, nothing, put, 3},
-		{"earlier read elsewhere", true, get, nothing, 3},
-		{"earlier scan", false, scan, nothing, 3},
+		{"alone", false, nothing, nothing, 2, 0},
+		{"earlier read", false, get, nothing, 2, 0},
+		{"later read", false, nothing, get, 3, 0},
+		{"write elsewhere", true, nothing, put, 3, 0},
+		{"earlier read elsewhere", true, get, nothing, 3, 3},
+		{"earlier scan", false, scan, nothing, 3, 3},
 	} {
-		for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
-			t.Run(test.name+"/"+backend, func(t *testing.T) {
-				clustertest.Run(t, cluster.Options{Backend: backend, Shards: 2}, func(t *testing.T, c *cluster.Cluster) {
+		for _, options := range backendsAndLeases(2) {
+			t.Run(fmt.Sprintf("%s/%s/leases=%t", test.name, options.Backend, options.Leases), func(t *testing.T) {
+				rounds := test.rounds
+				if !options.Leases {
+					rounds += test.quorumRounds
+				}
+				clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
 					s := newReaderStage(t, c)
 					hot := onShard(s.reader, 1, "hot")
 					shard := s.reader.ShardOf(hot)
@@ -52,11 +56,21 @@ func TestDurationOfAConsistentTurn(t *testing.T) {
 						s.write(tx, hot)
 					})
 					t.Log(turn)
-					require.Less(t, turn, test.rounds*2*time.Millisecond+time.Millisecond)
+					require.Less(t, turn, rounds*2*time.Millisecond+time.Millisecond)
 				})
 			})
 		}
 	}
+}
+
+// backendsAndLeases returns the options of each backend, without and with leases.
+func backendsAndLeases(shards int) (all []cluster.Options) {
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		for _, leases := range []bool{false, true} {
+			all = append(all, cluster.Options{Backend: backend, Shards: shards, Leases: leases})
+		}
+	}
+	return all
 }
 
 // timeTurns returns the mean time between the commits of several callers of a function.

@@ -2,6 +2,7 @@ package clerk_test
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -15,17 +16,19 @@ import (
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
-func TestEventFollowsItsCommitWithinFourRoundTrips(t *testing.T) {
-	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			clustertest.Run(t, cluster.Options{Backend: backend, Shards: 2}, func(t *testing.T, c *cluster.Cluster) {
+// An event takes four round trips of 2 ms. Without leases, quorum rounds also confirm its timestamp and its page.
+func TestEventFollowsItsCommitWithinAFewRoundTrips(t *testing.T) {
+	limits := map[bool]time.Duration{true: 9 * time.Millisecond, false: 13 * time.Millisecond}
+	for _, options := range backendsAndLeases(2) {
+		t.Run(fmt.Sprintf("%s/leases=%t", options.Backend, options.Leases), func(t *testing.T) {
+			clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
 				k := clustertest.Clerk(t, c)
 				stream := watchInBackground(t, k, clerk.Prefix("job/"))
 				<-stream.started
 				for range 5 {
 					time.Sleep(50 * time.Millisecond)
 					require.NoError(t, k.Put(t.Context(), "job/1", nil))
-					stream.next(t, 9*time.Millisecond)
+					stream.next(t, limits[options.Leases])
 				}
 			})
 		})

@@ -256,7 +256,7 @@ func testJoinUsesTheGroupsBackend(t *testing.T) {
 	config, err := cluster.ReadNodeConfig(joined.Node)
 	require.NoError(t, err)
 	require.Equal(t, []string{"raft", "sync", "wal"}, []string{config.Backend, config.Durability, config.Log})
-	require.Equal(t, new(true), config.Leases)
+	require.Equal(t, new(false), config.Leases)
 
 	require.NoError(t, os.RemoveAll(config.Data))
 	text, err := os.ReadFile(joined.Node)

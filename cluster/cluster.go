@@ -33,6 +33,8 @@ type Options struct {
 	Backend string
 	// Witnesses makes the last replica of every group with two to four replicas a witness; see Layout.MarkWitnesses.
 	Witnesses bool
+	// Leases lets the primaries serve reads without a quorum round; see Layout.
+	Leases bool
 	// Logger receives the nodes' log messages. By default they are discarded.
 	Logger *slog.Logger
 	// Tuning changes the timeouts of all nodes.
@@ -126,7 +128,7 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 	if options.HashTags {
 		layout.Placement = PlacementHashTag
 	}
-	layout.TLS = options.TLS
+	layout.TLS, layout.Leases = options.TLS, &options.Leases
 	set, err := Initialise(layout)
 	if errors.Is(err, ErrLayoutChanged) {
 		return nil, fmt.Errorf("%w; Start needs a new directory: use Open for a store that can be reopened", err)

@@ -77,7 +77,7 @@ type vrGroup struct {
 	replicas []*vr.Replica
 }
 
-func newVRGroup(t *testing.T) *vrGroup {
+func newVRGroup(t *testing.T, lease time.Duration) *vrGroup {
 	g := &vrGroup{wires: &wires{ends: map[core.ReplicaID]*cable{}}}
 	for id := core.ReplicaID(1); id <= 3; id++ {
 		g.wires.ends[id] = &cable{wires: g.wires, id: id}
@@ -91,6 +91,7 @@ func newVRGroup(t *testing.T) *vrGroup {
 		r, err := vr.Open(vr.Options{
 			Self: replication.ReplicaID(id), Members: []replication.ReplicaID{1, 2, 3}, Transport: g.wires.ends[id],
 			Storage: storage.NewMemory(), StateMachine: s.StateMachine(), Seed: uint64(id),
+			LeaseDuration: lease,
 		})
 		require.NoError(t, err)
 		s.Attach(r)
@@ -130,8 +131,13 @@ func (g *vrGroup) serving(t *testing.T) (first uint64, id core.ReplicaID) {
 // and is cut off again, with clocks that differ by minutes. A primary that was cut off issues no timestamps once
 // its successor has issued some.
 func TestOverViewstampedReplication(t *testing.T) {
+	t.Run("rounds", func(t *testing.T) { testViewChanges(t, 0) })
+	t.Run("leases", func(t *testing.T) { testViewChanges(t, 200*time.Millisecond) })
+}
+
+func testViewChanges(t *testing.T, lease time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newVRGroup(t)
+		g := newVRGroup(t, lease)
 		last, primaries := uint64(0), map[core.ReplicaID]bool{}
 		for range 6 {
 			first, primary := g.serving(t)

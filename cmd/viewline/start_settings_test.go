@@ -76,7 +76,7 @@ func TestStartSettingsApplyToEveryReplica(t *testing.T) {
 		} {
 			stop := startInProcess(t, directory, "127.0.0.1:9001", strings.Fields(run.flags)...)
 			status := strings.Join(strings.Fields(eventually(t, "status", "-o", "json").out), "")
-			require.Contains(t, status, `"history":"`+run.history+`","leases":"true","memory":"`+run.memory+`"`)
+			require.Contains(t, status, `"history":"`+run.history+`","leases":"false","memory":"`+run.memory+`"`)
 			stop()
 		}
 	})
@@ -114,19 +114,24 @@ func TestStartChangesLeasesAndElectionTimeoutNodeByNode(t *testing.T) {
 			}
 			eventually(t, "plan", "--wait")
 			for _, change := range []struct{ flags, leases, timeout string }{
-				{"--leases false --election-timeout 2s", "false", "2s"},
-				{"--leases true --election-timeout 200ms", "true", "200ms"},
+				{"--leases true --election-timeout 2s", "true", "2s"},
+				{"--election-timeout 1s", "true", "1s"},
+				{"--leases false --election-timeout 200ms", "false", "200ms"},
 			} {
 				for i, address := range strings.Split(addresses, ",") {
 					stops[address]()
 					start(address, change.flags)
+					changed := 3 // nodes with the new value of leases
+					if strings.Contains(change.flags, "--leases") {
+						changed = i + 1
+					}
 					testutil.Eventually(t, "the node's two replicas have the new settings", func() bool {
 						status := execute(t, "", "status", "-o", "json").out
-						return strings.Count(status, `"leases": "`+change.leases+`"`) == 2*(i+1) &&
+						return strings.Count(status, `"leases": "`+change.leases+`"`) == 2*changed &&
 							strings.Count(status, `"view_change": "`+change.timeout+`"`) == 2*(i+1) &&
 							strings.Contains(status, "Every group can lose 1 replica")
 					})
-					require.Equal(t, i < 2, strings.Contains(succeed(t, "", "status"), "Nodes disagree on leases"))
+					require.Equal(t, changed < 3, strings.Contains(succeed(t, "", "status"), "Nodes disagree on leases"))
 					succeed(t, "", "put", "k", address)
 					require.Equal(t, address+"\n", succeed(t, "", "get", "k"))
 				}

@@ -71,7 +71,7 @@ func measure(ctx context.Context, binary, directory string, repeats int, duratio
 		Axes: []sweep.Axis{{Knob: "backend", Values: []string{"vr", "raft"}}},
 		Setting: func(knobs map[string]string) (sweep.Setting, error) {
 			return sweep.Setting{
-				Cluster: bench.OwnOptions{Shards: 2, Backend: knobs["backend"], Leases: true, Together: true},
+				Cluster: bench.OwnOptions{Shards: 2, Backend: knobs["backend"], Together: true},
 				Load:    bench.Options{Kind: "tickets", Workload: newTickets, Keys: 20, Duration: duration},
 			}, nil
 		},

@@ -63,6 +63,9 @@ func openForSuite(directory string, durability vr.Durability, o replicationtest.
 		BatchEntriesMax: o.BatchMax, Logger: testLogger(),
 		HeartbeatInterval: 30 * time.Millisecond, ViewChangeTimeoutMin: 200 * time.Millisecond, ViewChangeTimeoutMax: 400 * time.Millisecond,
 	}
+	if durability == vr.DurabilitySync { // the suite covers both kinds of reads
+		options.LeaseDuration = options.ViewChangeTimeoutMin * 2 / 3
+	}
 	if o.Patient {
 		options.ViewChangeTimeoutMin, options.ViewChangeTimeoutMax = 5*time.Second, 6*time.Second
 	}

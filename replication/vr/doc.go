@@ -88,17 +88,18 @@
 //
 // A plain read of the primary's state may be stale, because a later view may have started. ReadBarrier (or the blocking
 // AwaitReadBarrier) succeeds once every operation acknowledged before the call is applied here, so a read that follows
-// is linearizable. Under a lease it needs no message. Otherwise it takes one round of messages, shared by all waiting
-// callers. It never waits for a disk. Its errors are ErrNotPrimary, ErrOverloaded ([Options.ReadsMax]) and ErrClosed.
-// ReadBarrier works only on the primary; ReadStale works on any active replica.
+// is linearizable. It takes one round of messages, shared by all waiting callers, and depends on no clock. It needs no
+// message in a group of one, or under a lease. It writes nothing. Its errors are ErrNotPrimary, ErrOverloaded
+// ([Options.ReadsMax]) and ErrClosed. ReadBarrier works only on the primary; ReadStale works on any active replica.
 //
 // # Leases
+//
+// Leases are off by default. Any replica grants and honors them if its primary asks, whatever its own options.
 //
 // A backup grants a lease in its response to the primary's COMMIT: it joins no view change for [Options.LeaseDuration]
 // after receiving the message, by its own clock. The primary measures the lease from when it sent the COMMIT, and
 // shortens it by LeaseMarginPercent. While leases from f backups are valid, ReadBarrier contacts no other replica.
-// Heartbeats renew the leases. By default, a partitioned primary loses them within two thirds of ViewChangeTimeoutMin,
-// before another replica can lead.
+// Heartbeats renew the leases. A partitioned primary loses them before another replica can lead.
 //
 // A read under a lease is linearizable, and takes effect when the clock is read, after the call. The lease was valid
 // then, so no f+1 replicas had left the view. Any f+1 replicas include either the primary, which drops its lease before
@@ -117,9 +118,9 @@
 // The clock is CLOCK_MONOTONIC. It cannot be set, and it keeps running while a process is paused (SIGSTOP, a debugger,
 // a slow disk), so a resumed process finds its lease expired. It stops while the machine is suspended, or while a
 // virtual machine is paused or migrated together with its clock. A primary on such a machine may serve stale data for
-// the remainder of an old lease. If that can happen, or if clocks may drift by more than the margin, disable leases
-// with a negative LeaseDuration. You may change the duration, or enable or disable leases, at any restart, but
-// ViewChangeTimeoutMin must not fall below a lease that was in use when the replica last ran.
+// the remainder of an old lease. If that can happen, or if clocks may drift by more than the margin, do not enable
+// leases. You may change the duration, or enable or disable leases, at any restart, but ViewChangeTimeoutMin must not
+// fall below a lease that was in use when the replica last ran.
 //
 // # Reading at any replica
 //
@@ -442,8 +443,7 @@
 //	                                      primary fetches the best log of a majority, so it need not have it
 //	PreVote, LeaderLeaseTimeout           PROBE, and the quorum that a primary must hear from; always on
 //
-// Reads under a lease depend on clocks; you can disable leases (see Leases). Package replication/sessions deduplicates
-// requests.
+// Package replication/sessions deduplicates requests.
 //
 // # Limits
 //

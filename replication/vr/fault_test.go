@@ -66,7 +66,7 @@ func TestOverload(t *testing.T) { synctest.Test(t, testOverload) }
 func testOverload(t *testing.T) {
 	g := newMemoryGroup(t, 3, func(o *vr.Options) {
 		o.QueueMax, o.QueueBytesMax, o.OperationBytesMax, o.ReadsMax = 10, 1000, 500, 3
-		o.ViewChangeTimeoutMin, o.LeaseDuration = time.Minute, -1
+		o.ViewChangeTimeoutMin = time.Minute
 	})
 	g.mustCommit(1, 1)
 	leader, view := g.primary()

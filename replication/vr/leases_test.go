@@ -16,9 +16,13 @@ import (
 
 // The tests of this file run on virtual time.
 
-// A read under a lease sends no message. A read without one takes a round.
+const testLease = vr.ViewChangeTimeoutMinDefault * 2 / 3
+
+func withLeases(o *vr.Options) { o.LeaseDuration = testLease }
+
+// A read under a lease sends no message. By default it takes a round.
 func TestReadsByALeaseTakeNoMessages(t *testing.T) {
-	for _, lease := range []time.Duration{0, -1} {
+	for _, lease := range []time.Duration{testLease, 0, -1} {
 		synctest.Test(t, func(t *testing.T) {
 			g := newMemoryGroup(t, 3, func(o *vr.Options) { o.LeaseDuration = lease })
 			g.mustCommit(1, 1)
@@ -30,7 +34,7 @@ func TestReadsByALeaseTakeNoMessages(t *testing.T) {
 				require.NoError(t, replication.AwaitReadBarrier(t.Context(), g.replicas[leader], view))
 			}
 			sent = g.replicas[leader].Status().Counters["messages_sent"] - sent
-			if lease == 0 {
+			if lease > 0 {
 				require.Zero(t, sent)
 				require.EqualValues(t, reads, g.value(leader, "reads.lease"))
 				require.EqualValues(t, 1, g.value(leader, "lease"))
@@ -50,7 +54,7 @@ func TestReadsByALeaseTakeNoMessages(t *testing.T) {
 // A partitioned primary serves reads until its lease expires, which is before another replica can lead.
 func TestPartitionedPrimaryReadsUntilItsLeaseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newMemoryGroup(t, 3, nil)
+		g := newMemoryGroup(t, 3, withLeases)
 		g.mustCommit(1, 1)
 		old, view := g.primary()
 		time.Sleep(time.Second)
@@ -82,10 +86,38 @@ func TestPartitionedPrimaryReadsUntilItsLeaseExpires(t *testing.T) {
 	})
 }
 
+// During a rolling restart that turns leases off, the primary may be the last to have them. Its backups still stay in
+// the view while their grants last, also after their own restart.
+func TestBackupsWithoutLeasesHonorThoseOfThePrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lease = vr.ViewChangeTimeoutMinDefault - time.Millisecond
+		g := newMemoryGroup(t, 3, func(o *vr.Options) {
+			if o.Self == 2 { // the primary of the first view
+				o.LeaseDuration = lease
+			}
+		})
+		g.mustCommit(1, 1)
+		old, view := g.primary()
+		time.Sleep(time.Second)
+		require.EqualValues(t, 1, g.value(old, "lease"))
+		g.network.cut(core.ReplicaID(old+1), true, true)
+		cut := time.Now()
+		for _, backup := range g.backups(old) {
+			g.stop(backup)
+			g.start(backup)
+		}
+		require.NoError(t, replication.AwaitReadBarrier(t.Context(), g.replicas[old], view))
+		g.primary(old)
+		require.Greater(t, time.Since(cut), lease)
+		g.network.heal()
+		g.closeAll()
+	})
+}
+
 // A view change that the restarted primary starts itself is not delayed by its leases.
 func TestRestartOfThePrimaryWaitsForNoLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newMemoryGroup(t, 3, nil)
+		g := newMemoryGroup(t, 3, withLeases)
 		g.mustCommit(1, 1)
 		for range 5 {
 			leader, view := g.primary()

@@ -90,11 +90,11 @@ type Options struct {
 	// A backup suspects the primary after a random timeout between these two. The first must be longer than
 	// HeartbeatInterval.
 	ViewChangeTimeoutMin, ViewChangeTimeoutMax time.Duration
-	// LeaseDuration is how long a backup stays out of view changes after responding to the primary. For that time, less
-	// a margin, the primary serves reads alone. The default is two thirds of ViewChangeTimeoutMin. A negative value
-	// disables leases, so that every read takes a round of messages. It must be less than ViewChangeTimeoutMin, so that
-	// leases do not delay a failover, and is useful only above HeartbeatInterval. It may differ between replicas; with
-	// leases enabled, ViewChangeTimeoutMin may not.
+	// LeaseDuration enables leases, which depend on clocks, if it is positive. By default every read takes a round of
+	// messages. A backup then stays out of view changes for this long after responding to the primary. For that time,
+	// less a margin, the primary serves reads alone. It must be less than ViewChangeTimeoutMin, so that leases do not
+	// delay a failover, and is useful only above HeartbeatInterval; two thirds of the timeout are a good value. It may
+	// differ between replicas; with leases enabled, ViewChangeTimeoutMin may not.
 	LeaseDuration time.Duration
 	// LeaseMarginPercent is the largest clock drift between replicas. The primary shortens each lease by this margin,
 	// and the ages of stale reads include it, with or without leases. The default is 10, the maximum 90.
@@ -189,7 +189,6 @@ func (o Options) withDefaults() Options {
 	o.HeartbeatInterval = cmp.Or(o.HeartbeatInterval, HeartbeatIntervalDefault)
 	o.ViewChangeTimeoutMin = cmp.Or(o.ViewChangeTimeoutMin, ViewChangeTimeoutMinDefault)
 	o.ViewChangeTimeoutMax = cmp.Or(o.ViewChangeTimeoutMax, max(ViewChangeTimeoutMaxDefault, 2*o.ViewChangeTimeoutMin))
-	o.LeaseDuration = cmp.Or(o.LeaseDuration, o.ViewChangeTimeoutMin*2/3)
 	o.LeaseMarginPercent = cmp.Or(o.LeaseMarginPercent, leaseMarginPercentDefault)
 	o.ResendInterval = cmp.Or(o.ResendInterval, resendIntervalDefault)
 	o.FetchTimeout = cmp.Or(o.FetchTimeout, FetchTimeoutDefault)

@@ -20,8 +20,8 @@ import (
 // leaseChoices are the options of a group with leases and of one without.
 func leaseChoices() map[string]func(*vr.Options) {
 	return map[string]func(*vr.Options){
-		"leases": nil,
-		"rounds": func(o *vr.Options) { o.LeaseDuration = -1 },
+		"leases": withLeases,
+		"rounds": nil,
 	}
 }
 

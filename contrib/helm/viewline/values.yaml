@@ -21,8 +21,9 @@ bootstrap: true
 backend: null # vr or raft
 shards: null
 
-# Set leases to false if machines may be suspended or live-migrated. Raise electionTimeout, such as to 1s, if primaries
-# change without a failure. The volumes keep the last values that were set; a new cluster has true and 300ms.
+# Set leases to true for faster reads, but only if no machine is ever suspended or live-migrated. Raise electionTimeout,
+# such as to 1s, if primaries change without a failure. The volumes keep the last values that were set; a new cluster
+# has false and 300ms.
 leases: null
 electionTimeout: ""
 

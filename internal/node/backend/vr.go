@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -93,8 +94,8 @@ func (s *vrStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 		HeartbeatInterval: o.HeartbeatInterval, ViewChangeTimeoutMin: o.ViewChangeTimeoutMin, ViewChangeTimeoutMax: o.ViewChangeTimeoutMax,
 	}
 	options.Trace = vrtap.Hook(o.Trace)
-	if !o.Leases {
-		options.LeaseDuration = -1
+	if o.Leases {
+		options.LeaseDuration = cmp.Or(o.ViewChangeTimeoutMin, vr.ViewChangeTimeoutMinDefault) * 2 / 3
 	}
 	options.CheckpointEveryMax = o.checkpointEveryMax()
 	replica, err := vr.Open(options)

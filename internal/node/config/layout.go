@@ -40,8 +40,8 @@ type Layout struct {
 	// majority before it is acknowledged), async or memory; see vr.Durability. async and memory need groups of at
 	// least 3 replicas. Raft groups do not support async.
 	Durability string `toml:"durability,omitempty"`
-	// Leases lets a primary serve reads without a quorum round while a majority has promised not to elect another primary; see
-	// vr.Options. nil means true.
+	// Leases lets a primary serve reads without a quorum round while a majority has promised not to elect another
+	// primary. Such a read can be stale if a machine's clock stops; see package vr. nil means false.
 	Leases *bool `toml:"leases,omitempty"`
 	// Log is the format of the replicas' logs: bbolt or wal; see storage.Log. init creates the directories with it, and it
 	// cannot be changed later. By default new groups have wal.
@@ -181,10 +181,10 @@ func NodeConfigs(l *Layout, id string) []*NodeConfig {
 		for _, member := range members {
 			cfg := &NodeConfig{
 				Cluster: id, Group: group, Replica: member.Replica, Listen: member.Address, Data: DataDirectory, Placement: l.Placement,
-				Backend: cmp.Or(backend, l.Backend), Durability: l.Durability, Leases: l.Leases, Log: l.Log, Members: members, Coordinators: l.Coordinator,
+				Backend: cmp.Or(backend, l.Backend), Durability: l.Durability, Log: l.Log, Members: members, Coordinators: l.Coordinator,
 				SessionsMax: l.SessionsMax, Timeouts: l.Timeouts, Managed: l.Managed,
 			}
-			SetLeases(cfg, l.Leases == nil || *l.Leases)
+			SetLeases(cfg, l.Leases != nil && *l.Leases)
 			if l.TLS {
 				cfg.TLS = &TLS{Directory: filepath.Join("..", NodesDirectory, CertificateDirectory(member.Address)), Administrators: []string{FirstUser}}
 			}

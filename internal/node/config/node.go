@@ -58,8 +58,7 @@ type NodeConfig struct {
 	// same on all nodes of a group.
 	Backend    string `toml:"backend"`
 	Durability string `toml:"durability"`
-	// Leases is as in Layout, but nil means true only for VR. A Raft group from a release without Raft leases must
-	// not begin to depend on clocks because of an upgrade.
+	// Leases is as in Layout. In a file, true counts only if the same directory has a file named LEASES.
 	Leases *bool `toml:"leases,omitempty"`
 	// Log is the format of the log in the data directory, bbolt or wal. If empty, it is the format with which the
 	// directory was created. VR refuses any other format, and Raft ignores it.
@@ -119,21 +118,6 @@ func readNodeConfig(path string) (*NodeConfig, error) {
 	}
 	cfg.TLS.resolve(filepath.Dir(path))
 	return cfg, withPath(path, cfg.Validate())
-}
-
-// UsesLeases reports whether leases are enabled.
-func UsesLeases(c *NodeConfig) bool {
-	if c.Leases == nil {
-		return c.Backend != BackendRaft
-	}
-	return *c.Leases
-}
-
-// SetLeases enables or disables leases. It adds the key only if its absence means the opposite.
-func SetLeases(c *NodeConfig, enabled bool) {
-	if UsesLeases(c) != enabled {
-		c.Leases = &enabled
-	}
 }
 
 // Validate returns an error for the first invalid field, or nil.

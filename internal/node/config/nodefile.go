@@ -34,8 +34,8 @@ func (f *nodeFile) keys() (keys []*string) {
 	return keys
 }
 
-// EncodeNodeConfig returns the text of a node.toml.
-func EncodeNodeConfig(cfg *NodeConfig) ([]byte, error) {
+// encodeNodeConfig returns the text of a node.toml.
+func encodeNodeConfig(cfg *NodeConfig) ([]byte, error) {
 	file := nodeFile{NodeConfig: *cfg, History: historyValue(cfg.History)}
 	file.NodeConfig.History = 0 // the encoder would write both
 	file.Splits, file.Pins = slices.Clone(cfg.Splits), slices.Clone(cfg.Pins)
@@ -48,6 +48,18 @@ func EncodeNodeConfig(cfg *NodeConfig) ([]byte, error) {
 	var text bytes.Buffer
 	err := toml.NewEncoder(&text).Encode(file)
 	return text.Bytes(), err
+}
+
+// WriteNodeConfig replaces or creates a node.toml, in a directory that must exist.
+func WriteNodeConfig(path string, cfg *NodeConfig) error {
+	text, err := encodeNodeConfig(cfg)
+	if err != nil {
+		return withPath(path, err)
+	}
+	if err := recordLeaseRequest(path, cfg); err != nil {
+		return err
+	}
+	return datadir.WriteFile(path, text)
 }
 
 // decodeNodeFile parses a node.toml, without resolving its paths or validating it.
@@ -67,6 +79,7 @@ func decodeNodeFile(path string) (*NodeConfig, error) {
 		}
 	}
 	file.NodeConfig.History = time.Duration(file.History)
+	dropUnrequestedLeases(path, &file.NodeConfig)
 	return &file.NodeConfig, nil
 }
 
@@ -90,11 +103,7 @@ func UpdateNodeConfig(path string, settings map[string]string) (*NodeConfig, err
 	if err := stored.Timeouts.validate(); err != nil { // view_change depends on the file's heartbeat
 		return nil, withPath(path, err)
 	}
-	text, err := EncodeNodeConfig(stored)
-	if err != nil {
-		return nil, withPath(path, err)
-	}
-	if err := datadir.WriteFile(path, text); err != nil {
+	if err := WriteNodeConfig(path, stored); err != nil {
 		return nil, err
 	}
 	return ReadNodeConfig(path)

@@ -56,7 +56,7 @@ func settingsTable() []setting {
 		{"view_change", func(c *NodeConfig) (string, bool) {
 			return WithDefaults(c.Timeouts).ViewChange.String(), true
 		}, func(c *NodeConfig, value string) error { return duration(&c.Timeouts.ViewChange, value) }},
-		{"leases", func(c *NodeConfig) (string, bool) {
+		{SettingLeases, func(c *NodeConfig) (string, bool) {
 			return strconv.FormatBool(UsesLeases(c)), true
 		}, func(c *NodeConfig, value string) error {
 			enabled, err := strconv.ParseBool(value)

@@ -116,9 +116,6 @@ func ignoredSettings(l *config.Layout, id string) (edits []string) {
 			continue // it is reported as missing
 		}
 		have, layout := config.Settings(existing), config.Settings(wanted)
-		if l.Leases == nil { // the default has changed for Raft
-			layout["leases"] = have["leases"]
-		}
 		if l.History == 0 && l.Timeouts.Snapshot == 0 && existing.History == config.HistoryAuto {
 			layout["history"] = have["history"]
 		}
@@ -147,9 +144,7 @@ func matchesLayout(c *config.NodeConfig, written *config.NodeConfig) bool {
 	want := *written
 	want.Listen, want.Admin, want.Data, want.Peers, want.Audit = c.Listen, c.Admin, c.Data, c.Peers, c.Audit
 	want.SessionsMax, want.Memory, want.History, want.Timeouts, want.TLS = c.SessionsMax, c.Memory, c.History, c.Timeouts, c.TLS
-	if c.Backend == config.BackendRaft && c.Leases == nil { // written by a release without Raft leases
-		want.Leases = nil
-	}
+	want.Leases = c.Leases
 	return reflect.DeepEqual(c, &want)
 }
 
@@ -170,10 +165,6 @@ func loadOrCreateID(path string) (string, error) {
 }
 
 func createNode(directory string, cfg *config.NodeConfig, format uint32, done bool) error {
-	text, err := config.EncodeNodeConfig(cfg)
-	if err != nil {
-		return fmt.Errorf("cluster: init: %w", err)
-	}
 	file, data := filepath.Join(directory, config.NodeFile), filepath.Join(directory, config.DataDirectory)
 	existing, err := config.ReadNodeConfig(file)
 	switch {
@@ -190,7 +181,7 @@ func createNode(directory string, cfg *config.NodeConfig, format uint32, done bo
 	if err := createDataDirectory(data, cfg, format); err != nil {
 		return err
 	}
-	return datadir.CreateFile(file, text)
+	return config.WriteNodeConfig(file, cfg)
 }
 
 // layoutChangedError returns the error for a node's file that differs from the layout. It says so if the group would get

@@ -166,11 +166,12 @@ func TestPinsCannotChangeAfterInit(t *testing.T) {
 	require.ErrorIs(t, err, ErrLayoutChanged)
 }
 
-// TestLayoutLeasesReachEveryNode: leases are on by default.
+// TestLayoutLeasesReachEveryNode: leases are off by default, and the files say so.
 func TestLayoutLeasesReachEveryNode(t *testing.T) {
 	const raft = "backend = \"raft\"\n"
 	for text, want := range map[string]*bool{
-		"": nil, "leases = false\n": new(false), raft: new(true), raft + "leases = false\n": new(false),
+		"": new(false), "leases = false\n": new(false), "leases = true\n": new(true),
+		raft: new(false), raft + "leases = true\n": new(true),
 	} {
 		layout, err := config.ReadLayout(writeLayout(t, text+goodLayout))
 		require.NoError(t, err)
@@ -181,30 +182,53 @@ func TestLayoutLeasesReachEveryNode(t *testing.T) {
 			cfg, err := config.ReadNodeConfig(file)
 			require.NoError(t, err)
 			require.Equal(t, want, cfg.Leases)
-			require.Equal(t, want == nil || *want, config.UsesLeases(cfg))
+			require.Equal(t, *want, config.UsesLeases(cfg))
 		}
 	}
 }
 
-// Released versions wrote no leases key for Raft.
-func TestInitKeepsLeasesOffInAnExistingRaftGroup(t *testing.T) {
-	layout := localLayout(t)
-	layout.Backend = config.BackendRaft
-	set, err := Initialise(layout)
-	require.NoError(t, err)
-	for _, file := range set.Nodes {
-		text, err := config.ReadText(file)
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(file, []byte(strings.Replace(text, "leases = true\n", "", 1)), 0o600))
+// Releases up to 1.4.0 had leases by default: on VR without a key, and on Raft with `leases = true`.
+func TestLeasesOfAnEarlierReleaseAreNoRequest(t *testing.T) {
+	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
+		for _, written := range []string{"", "leases = true\n"} {
+			layout := localLayout(t)
+			layout.Backend = backend
+			set, err := Initialise(layout)
+			require.NoError(t, err)
+			for _, file := range set.Nodes {
+				text, err := config.ReadText(file)
+				require.NoError(t, err)
+				require.Contains(t, text, "leases = false\n")
+				text = strings.Replace(text, "leases = false\n", written, 1)
+				require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+			}
+			for notes, leases := range []*bool{nil, new(true)} {
+				layout.Leases = leases
+				set, err = Initialise(layout)
+				require.NoError(t, err)
+				require.Len(t, set.Ignored, notes)
+			}
+			requireOnlyRequestsChangeLeases(t, set.Nodes[0])
+		}
 	}
-	for notes, leases := range []*bool{nil, new(true)} {
-		layout.Leases = leases
-		set, err = Initialise(layout)
+}
+
+// requireOnlyRequestsChangeLeases starts from a node.toml without a request, and applies the flags of several starts.
+func requireOnlyRequestsChangeLeases(t *testing.T, file string) {
+	for i, start := range []struct {
+		settings map[string]string
+		want     bool
+	}{
+		{nil, false},
+		{map[string]string{"leases": "true"}, true},
+		{nil, true},
+		{map[string]string{"view_change": "1s"}, true},
+		{map[string]string{"leases": "false"}, false},
+		{nil, false},
+	} {
+		cfg, err := config.UpdateNodeConfig(file, start.settings)
 		require.NoError(t, err)
-		require.Len(t, set.Ignored, notes)
-		cfg, err := config.ReadNodeConfig(set.Nodes[0])
-		require.NoError(t, err)
-		require.False(t, config.UsesLeases(cfg))
+		require.Equal(t, start.want, config.UsesLeases(cfg), "start %d", i)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -293,7 +294,7 @@ func (j *joiner) newConfig(incarnation uint64) *config.NodeConfig {
 	if impl, err := backend.Lookup(m.Backend); err == nil {
 		cfg.Log = impl.JoinLog(m.Log)
 	}
-	config.SetLeases(cfg, m.Leases)
+	config.SetLeases(cfg, false) // unless the group's settings enable them
 	cfg.TLS = j.tlsConfig()
 	cfg.Members = membersOf(m.AsGroup().Members)
 	if o.Group != config.CoordinatorGroup {
@@ -369,12 +370,8 @@ func (j *joiner) create(incarnation uint64) (*JoinResult, error) {
 	if err := j.inheritMarks(j.dataDirectory()); err != nil {
 		return nil, err
 	}
-	text, err := config.EncodeNodeConfig(cfg)
-	if err != nil {
-		return nil, fmt.Errorf("cluster: init: %w", err)
-	}
 	done.Changed, done.Note = true, strings.Join(j.notes, "\n")
-	return done, datadir.CreateFile(done.Node, text)
+	return done, config.WriteNodeConfig(done.Node, cfg)
 }
 
 // inheritMarks fences a new data directory, and enables its moves, if a member of the group has done so. Without the
@@ -405,6 +402,8 @@ func groupSettings(members []operator.Replica, primary uint32, recorded func() m
 			value = strings.Join(slices.DeleteFunc(config.SplitNames(value), func(name string) bool {
 				return slices.ContainsFunc(reported, func(names string) bool { return !slices.Contains(config.SplitNames(names), name) })
 			}), ",")
+		} else if key == config.SettingLeases { // not from the record, which an earlier release may have written
+			value, source = strconv.FormatBool(allRequestLeases(members)), "leases need the request of all members"
 		} else if len(reported) > 1 {
 			value, source = resolveSetting(members, primary, key, recorded())
 		}
@@ -414,6 +413,15 @@ func groupSettings(members []operator.Replica, primary uint32, recorded func() m
 		}
 	}
 	return values, notes
+}
+
+// allRequestLeases reports whether leases are enabled on all members that have reported the setting.
+func allRequestLeases(members []operator.Replica) bool {
+	return !slices.ContainsFunc(members, func(r operator.Replica) bool {
+		value, reported := r.Settings[config.SettingLeases]
+		// For 1.4.0: its nodes have leases without a request.
+		return reported && (value != "true" || strings.HasPrefix(r.Version, "1.4."))
+	})
 }
 
 // resolveSetting chooses among the different values that members report.

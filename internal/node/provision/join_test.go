@@ -28,3 +28,23 @@ func TestJoinSettingsWithoutRecord(t *testing.T) {
 		require.Empty(t, cfg.TLS.Administrators)
 	}
 }
+
+func TestJoinCopiesOnlyRequestedLeases(t *testing.T) {
+	member := func(version, leases string) operator.Replica {
+		return operator.Replica{Version: version, Settings: map[string]string{"leases": leases}}
+	}
+	on, off, old := member("1.5.0", "true"), member("1.5.0", "false"), member("1.4.0+c57c087b", "true")
+	for name, test := range map[string]struct {
+		members []operator.Replica
+		want    string
+	}{
+		"all that respond":  {[]operator.Replica{on, on, {}}, "true"},
+		"some":              {[]operator.Replica{on, on, off}, "false"},
+		"the old default":   {[]operator.Replica{old, old, old}, "false"},
+		"during an upgrade": {[]operator.Replica{old, old, off}, "false"},
+	} {
+		recorded := func() map[string]string { return map[string]string{"leases": "true"} }
+		values, _ := groupSettings(test.members, 0, recorded)
+		require.Equal(t, test.want, values["leases"], name)
+	}
+}

@@ -32,13 +32,16 @@ type trio struct {
 	clerk   *clerk.Clerk
 }
 
-func startTrio(t *testing.T, backend string, roundTrip time.Duration) *trio {
+func startTrio(t *testing.T, backend string, roundTrip time.Duration, tune ...func(*config.Layout)) *trio {
 	c := &trio{T: t, network: memnet.New(), nodes: map[uint32]*RunningNode{}}
 	c.network.SetLatency(roundTrip / 2)
 	layout, err := config.LayoutOn(c.network, tempdir.New(t), 3, 1, 3)
 	require.NoError(t, err)
 	layout.Backend = backend
 	layout.ShareNodes()
+	for _, change := range tune {
+		change(layout)
+	}
 	set, err := provision.Initialise(layout)
 	require.NoError(t, err)
 	configs := map[uint32][]*config.NodeConfig{}
@@ -87,20 +90,20 @@ func (c *trio) medianPut() time.Duration {
 	return times[len(times)/2]
 }
 
-// A put needs one round trip from the clerk to the shard, one to replicate, and a third only if the coordinator's
-// primary is on another node. The network also delays a node's connections to itself.
+// A put needs one round trip from the clerk to the shard, one to confirm its timestamp, one to replicate, and a fourth
+// only if the coordinator's primary is on another node. The network also delays a node's connections to itself.
 func TestRoundTripsOfAPut(t *testing.T) {
 	const roundTrip = 100 * time.Microsecond
 	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
 		testutil.RunVirtual(t, backend, func(t *testing.T) {
 			c := startTrio(t, backend, roundTrip)
 			require.Equal(t, c.primary(1), c.primary(0), "a cluster of one shard begins with both on one node")
-			require.Equal(t, 2*roundTrip, c.medianPut())
+			require.Equal(t, 3*roundTrip, c.medianPut())
 
 			dial, other := DialThrough(c.network, ""), c.primary(1)%3+1
 			_, err := operator.Transfer(t.Context(), c.groups[0], other, dial...)
 			require.NoError(t, err)
-			require.Equal(t, 3*roundTrip, c.medianPut())
+			require.Equal(t, 4*roundTrip, c.medianPut())
 
 			distant := other%3 + 1 // the shard's node measures the distance anew, for viewline status
 			c.network.Delay(c.nodes[distant].Addr(), 20*time.Millisecond)
@@ -110,6 +113,16 @@ func TestRoundTripsOfAPut(t *testing.T) {
 			time.Sleep(2500 * time.Millisecond)
 			shard := operator.Survey(t.Context(), c.groups[1:], dial...)[c.primary(1)-1]
 			require.Equal(t, 40*time.Millisecond+roundTrip, counters.OfNode(shard.NodeCounters).CoordinatorRoundTrip)
+		})
+	}
+}
+
+func TestLeasesSaveARoundTripOfAPut(t *testing.T) {
+	const roundTrip = 100 * time.Microsecond
+	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
+		testutil.RunVirtual(t, backend, func(t *testing.T) {
+			c := startTrio(t, backend, roundTrip, func(l *config.Layout) { l.Leases = new(true) })
+			require.Equal(t, 2*roundTrip, c.medianPut())
 		})
 	}
 }

@@ -117,7 +117,7 @@ func (c *containers) operate(more ...procedure) {
 			c.follow("Restart")
 			c.awaitReady()
 		}},
-		{"leases", noFailures, func() { c.changeSetting("Disable leases", "leases", "false") }},
+		{"leases", noFailures, func() { c.changeSetting("Enable leases", "leases", "true") }},
 		{"timeout", noFailures, func() { c.changeSetting("Set the election timeout", "view_change", "1s") }},
 		{"delete the token", outage, c.deleteToken},
 		{"replace a volume", noFailures, func() {

@@ -53,7 +53,7 @@ func parse(arguments []string) (c config, err error) {
 	flags.IntVar(&c.cluster.Shards, "shards", 1, "number of shards")
 	flags.StringVar(&c.cluster.Backend, "backend", "vr", "vr or raft")
 	flags.StringVar(&c.cluster.Log, "log", "", "wal or bbolt; by default, the build chooses")
-	flags.BoolVar(&c.cluster.Leases, "leases", true, "allow lease-based reads")
+	flags.BoolVar(&c.cluster.Leases, "leases", false, "allow lease-based reads")
 	flags.BoolVar(&c.cluster.TLS, "tls", false, "use TLS")
 	flags.BoolVar(&c.cluster.Together, "together", true, "run three processes instead of one per replica")
 	placement := flags.String("placement", "hash", "hash or range")

@@ -51,7 +51,7 @@ func startViewline(ctx context.Context, program string, r benchload.Row, data *b
 			err = errors.Join(err, v.close())
 		}
 	}()
-	options := bench.OwnOptions{Shards: r.Shards, Backend: r.Backend, Leases: true, Together: true}
+	options := bench.OwnOptions{Shards: r.Shards, Backend: r.Backend, Together: true}
 	options.HashTags = r.HashTags
 	if r.Ranged {
 		options.Ranged = r.Keys

@@ -127,7 +127,7 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.IntVar(&f.cluster.Shards, "shards", 2, "number of shards of the temporary cluster")
 	flags.IntVar(&f.cluster.Replicas, "replicas", 3, "number of replicas in each group of the temporary cluster")
 	flags.StringVar(&f.cluster.Backend, "backend", cluster.BackendVR, "replication backend of the temporary cluster: vr or raft (VIEWLINE_BACKEND)")
-	flags.BoolVar(&f.cluster.Leases, "leases", true, "enable lease-based reads in the temporary cluster")
+	flags.BoolVar(&f.cluster.Leases, "leases", false, "enable lease-based reads in the temporary cluster")
 	flags.BoolVar(&f.cluster.Together, "together", true, "run --replicas processes with one replica of every group each; "+
 		"if false, or with --fault or --regions, run one process per replica")
 	flags.StringVar(&f.cluster.Memory, "memory", "", "memory of each shard of the temporary cluster, such as 256MiB")

@@ -115,7 +115,7 @@ func TestQuickSweepCoversBothBackends(t *testing.T) {
 		runs = append(runs, run)
 	}
 	compared := sweep.Comparisons(runs, axes[0])
-	require.Equal(t, "equal terms: both with the wal log and leases", compared[0].Caveat())
+	require.Equal(t, "equal terms: both with the wal log and no leases", compared[0].Caveat())
 	require.Len(t, compared, 1)
 
 	axes, err = f.axes(func(flag string) bool { return flag == "backend" })
@@ -145,7 +145,7 @@ func TestReportedFlagsCanBePasted(t *testing.T) {
 		return setting
 	}
 	for _, line := range []string{
-		"", "--backend raft", "--leases=false --log bbolt --together=false --tls", "--kind put --theta 0.9", "--kind get", "--kind queue", "--kind counter",
+		"", "--backend raft", "--leases --log bbolt --together=false --tls", "--kind put --theta 0.9", "--kind get", "--kind queue", "--kind counter",
 		"--concurrency occ --replicas 5", "--kind smallbank", "--kind tpcc --warehouses 2",
 		"--kind metadata", "--kind metadata --mix list-view --keys 10 --theta 0.9", "--consistent-reads",
 		"--kind retwis", "--kind add", "--placement hashtag", "--kind transfer", "--kind append", "--ycsb e --placement range", "--spread 2 --one-shard 0.5 --rate 100",

@@ -93,8 +93,8 @@ that runs it, and exits with code 3.`,
 		"how long this node's shards keep old versions: 15s to 24h, or auto for 2m and up to 24h while that is "+
 			"cheap; a new cluster defaults to auto (VIEWLINE_HISTORY)")
 	flags.StringVar(&f.leases, "leases", "",
-		"whether primaries serve reads under a lease: true, or false if machines may be paused; "+
-			"a new cluster defaults to true (VIEWLINE_LEASES)")
+		"true makes reads faster, but possibly stale after a machine was suspended; "+
+			"false unless an earlier start has set it (VIEWLINE_LEASES)")
 	flags.StringVar(&f.electionTimeout, "election-timeout", "",
 		"how long a silent primary keeps its role, view_change in node.toml: 150ms to 1m; "+
 			"a new cluster defaults to 300ms (VIEWLINE_ELECTION_TIMEOUT)")

@@ -264,9 +264,10 @@ func newSessions(p *virtual.Process) (*rpc.StreamServer, error) {
 // open starts the replica.
 func (n *node) open(p *virtual.Process, machine replication.StateMachine) (*vr.Replica, error) {
 	params := &n.cluster.params
-	lease := time.Duration(-1)
+	const viewChangeTimeout = 200 * time.Millisecond
+	var lease time.Duration
 	if params.Leases {
-		lease = 0
+		lease = viewChangeTimeout * 2 / 3
 	}
 	queueMax := 1 << 10
 	if n.group.id > 0 {
@@ -277,7 +278,8 @@ func (n *node) open(p *virtual.Process, machine replication.StateMachine) (*vr.R
 		Transport: n.transport,
 		Storage:   &disk{Memory: n.memory, node: n, process: p}, StateMachine: machine, CheckpointEvery: params.CheckpointEvery,
 		LeaseDuration: lease, FetchTimeout: 300 * time.Millisecond, HoldTimeout: time.Second, Seed: p.Uint64() | 1,
-		TickInterval: 50 * time.Millisecond, HeartbeatInterval: 100 * time.Millisecond, ViewChangeTimeoutMin: 200 * time.Millisecond, ViewChangeTimeoutMax: 400 * time.Millisecond,
+		TickInterval: 50 * time.Millisecond, HeartbeatInterval: 100 * time.Millisecond,
+		ViewChangeTimeoutMin: viewChangeTimeout, ViewChangeTimeoutMax: 2 * viewChangeTimeout,
 		QueueMax: queueMax, ReadsMax: 1 << 10, MessagesMax: 1 << 10, Trace: vrtap.Hook(n.probe),
 	})
 }

@@ -449,7 +449,7 @@ func (n *node) open(lag *delayedSender, machine replication.StateMachine) member
 	}
 	end := w.nets[n.group].(*vrtest.Network).Join(self)
 	lag.pass = func(to uint32, payload []byte) { end.Send(core.ReplicaID(to), payload) }
-	lease := time.Duration(-1)
+	var lease time.Duration
 	if w.leases {
 		lease = vr.ViewChangeTimeoutMinDefault * 2 / 3
 	}
