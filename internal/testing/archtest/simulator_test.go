@@ -31,7 +31,7 @@ var replaced = []string{
 
 // passing lists the types of the simulator that stand before the code that ships, as a network does, and pass everything
 // on to it.
-var passing = []string{"internal/verify/sim/cluster.delayingHandler"}
+var passing = []string{"internal/verify/sim/cluster.delayingHandler", "internal/verify/sim/cluster.observedReplica"}
 
 // TestTheSimulatorReplacesNothingElse: no type of the simulator implements another exported interface of viewline.
 func TestTheSimulatorReplacesNothingElse(t *testing.T) {

@@ -8,9 +8,10 @@
 //
 // [Graph] is a second check with another method. It builds a dependency graph with real-time edges (Adya, Liskov and
 // O'Neil, ICDE 2000), and uses the timestamps only to order the versions of each key and to evaluate TTLs. [Watches]
-// compares the events that watchers received with the history.
+// compares the events that watchers received with the history. [Search] looks for one state that has all reads of a run
+// that did not commit.
 //
 // A failure is a *Counterexample or a *Cycle, which names the transactions and keys, or an ErrWatch. Apart from
-// sorting, all checks take time linear in the size of the history. They do not modify it, and the functions
-// are safe for concurrent use. The package shares no logic with the implementation that it checks.
+// sorting and Search, all checks take time linear in the size of the history. They do not modify it, and the
+// functions are safe for concurrent use. The package shares no logic with the implementation that it checks.
 package check

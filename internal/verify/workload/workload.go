@@ -40,6 +40,9 @@ type Client struct {
 	Random *rand.Rand
 }
 
+// SeesOneState reports whether a clerk with these options promises that every run sees one state, even if it aborts.
+func SeesOneState(options clerk.Options) bool { return options.ConsistentReads }
+
 // shortTimeoutEvery is the interval, in steps, at which a client uses Options.ShortTimeout.
 const shortTimeoutEvery = 5
 

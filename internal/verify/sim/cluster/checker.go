@@ -75,6 +75,8 @@ type attempt struct {
 	committed    uint8
 	aborted      uint8
 	installed    uint8 // by an operation that had an effect
+	logged       uint8 // its validation had an effect
+	hasStalled   bool  // it was aborted while it waited for a dependency
 	readOnly     bool  // at one of several shards
 	writes       []check.Write
 }
@@ -108,6 +110,7 @@ func (c *cluster) checkHistory() {
 			c.problem("%v", err)
 		}
 	}
+	r.checkRuns(recorded)
 	r.checkLatestReads(recorded)
 	r.checkRacingReads(recorded)
 	r.checkWatchers(recorded)
@@ -162,7 +165,8 @@ func (chk *checker) replay(g *group) {
 		phase := state.Move().Phase
 		result := state.Apply(txn.OpNumber(e.Op), operation)
 		c.moves.count(operation, phase, state)
-		chk.applied(uint8(1)<<(g.id-1), operation, result)
+		chk.applied(g.mask(), operation, result)
+		chk.noteLosses(g, operation, &result)
 		c.chains.count(operation, &result, state)
 		chk.checkMonotonic(g, &rising, state)
 	}

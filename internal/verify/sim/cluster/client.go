@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/verify/sim/virtual"
+	"github.com/viewline/viewline/internal/verify/workload"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
 )
@@ -50,6 +51,8 @@ type run struct {
 	outOfBounds   observation   // the value for which AddWithin exceeded its bounds
 	ts            txn.Timestamp // the commit timestamp reported to the caller, or 0
 	isReadOnly    bool
+	isJudged      bool          // it must see one state, even if it does not commit
+	returned      uint64        // when its function returned, or 0
 	snapshot      txn.Timestamp // of its consistent reads, or 0
 	stamps        stampPlan
 	isShared      bool
@@ -139,7 +142,12 @@ func (c *cluster) dial(p *virtual.Process) *clerk.Clerk {
 	}
 	options := clerk.Options{Coordinators: []string{address(0, 1)}, DrainTimeout: 100 * time.Millisecond, Hooks: hooks, CacheBytes: c.params.CacheBytes}
 	options.ConsistentReads = c.params.consistent > 0 && c.random.Chance(c.params.consistent)
-	return c.clerkOver(router, options)
+	if c.params.speculative > 0 && c.random.Chance(c.params.speculative) {
+		options.Concurrency = clerk.Speculative
+	}
+	k := c.clerkOver(router, options)
+	c.clerkOptions[k] = options
+	return k
 }
 
 // clerkOver returns a clerk that uses a simulated Router.
@@ -171,6 +179,8 @@ func (c *client) runCaller(p *virtual.Process, k *clerk.Clerk) {
 			c.cluster.askOutcome(ctx, k, c.unknown[random.Below(len(c.unknown))])
 		case draw >= 1000-params.Inquiries:
 			c.cluster.inquire(ctx, k)
+		case params.successive > 0 && random.Chance(params.successive/3):
+			c.cluster.readAndAbort(ctx, p, k)
 		default:
 			c.update(ctx, p, k)
 		}
@@ -257,24 +267,28 @@ func (c *client) update(ctx context.Context, p *virtual.Process, k *clerk.Clerk)
 	u, plan := &call{}, w.randomPlan()
 	w.drawStamps(&plan)
 	isShared := w.random.Chance(w.params.shared)
+	isSuccessive := !isShared && w.params.successive > 0 && w.random.Chance(w.params.successive)
 	w.calls = append(w.calls, u)
 	var last *clerk.Txn
 	err := k.Update(ctx, func(tx *clerk.Txn) error {
-		r := &run{call: u, number: len(w.runs) + 1, start: w.now(), deletedRanges: plan.deletedRanges}
+		r := w.beginRun(u, k)
+		defer w.endRun(r, k, tx)
+		r.deletedRanges = plan.deletedRanges
 		r.stamps = plan.stamps
 		r.isReadOnly = len(plan.writes) == 0 && plan.stamps.isEmpty()
 		for i := range plan.writes {
 			r.own = append(r.own, plan.writes[i].oid)
 		}
-		w.runs, u.runs, last = append(w.runs, r), append(u.runs, r), tx
-		var err error
+		last = tx
 		if isShared {
-			err = w.executeShared(ctx, p, tx, r, &plan)
-		} else {
-			err = w.execute(ctx, tx, r, &plan)
+			return w.executeShared(ctx, p, tx, r, &plan)
 		}
-		r.snapshot = callopt.SnapshotOf(tx)
-		return err
+		if isSuccessive {
+			if err := w.readSuccessively(ctx, p, tx, r); err != nil {
+				return err
+			}
+		}
+		return w.execute(ctx, tx, r, &plan)
 	})
 	if err == nil {
 		u.runs[len(u.runs)-1].ts = last.Timestamp()
@@ -287,6 +301,22 @@ func (c *client) update(ctx context.Context, p *virtual.Process, k *clerk.Clerk)
 		w.problem("AddBounded rejected a valid sum: %v", err)
 	}
 	c.recordOutcome(u, err)
+}
+
+// beginRun adds a run to a call.
+func (c *cluster) beginRun(u *call, k *clerk.Clerk) *run {
+	r := &run{call: u, number: len(c.runs) + 1, start: c.now()}
+	r.isJudged = c.params.judgesAll || workload.SeesOneState(c.clerkOptions[k])
+	c.runs, u.runs = append(c.runs, r), append(u.runs, r)
+	return r
+}
+
+// endRun records that a run makes no more reads.
+func (c *cluster) endRun(r *run, k *clerk.Clerk, tx *clerk.Txn) {
+	r.returned = c.now()
+	if c.clerkOptions[k].ConsistentReads {
+		r.snapshot = callopt.SnapshotOf(tx)
+	}
 }
 
 // recordOutcome records the result of an update.

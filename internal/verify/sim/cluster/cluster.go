@@ -64,7 +64,8 @@ type cluster struct {
 	latestReads []latestRead
 	follower    stamplog.Follower
 	// inquiries are the results of Outcome calls for other clients' transactions.
-	inquiries []inquiry
+	inquiries    []inquiry
+	clerkOptions map[*clerk.Clerk]clerk.Options
 	// The arguments of the clerks' hooks.
 	hookCommitted map[txn.Attempt]clerk.Committed
 	hookViewed    map[txn.Timestamp]clerk.Viewed
@@ -77,6 +78,7 @@ type cluster struct {
 	watches      watchCounts
 	shared       sharedCounts
 	stamps       stampCounts
+	judged       runCounts
 	problems     []string
 }
 
@@ -100,7 +102,7 @@ func runSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) Re
 	report := Report{
 		Seed: seed, Steps: c.world.Steps(), Lasted: c.world.Now(), Hash: c.world.Hash(), Coverage: c.covered,
 		Chains: c.chains, Moves: c.moves, Nodes: c.nodes, DamagedFiles: c.damagedFiles, Problems: c.problems,
-		spills: c.spills, watches: c.watches, shared: c.shared, stamps: c.stamps,
+		spills: c.spills, watches: c.watches, shared: c.shared, stamps: c.stamps, judged: c.judged,
 	}
 	return report
 }
@@ -109,6 +111,7 @@ func newCluster(seed uint64, params Params, options virtual.Options) *cluster {
 	return &cluster{
 		params: params, world: virtual.New(options), random: virtual.NewRandom(seed, 101), trace: options.Trace != nil,
 		hookCommitted: map[txn.Attempt]clerk.Committed{}, hookViewed: map[txn.Timestamp]clerk.Viewed{},
+		clerkOptions: map[*clerk.Clerk]clerk.Options{},
 	}
 }
 

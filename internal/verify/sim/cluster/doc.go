@@ -11,6 +11,8 @@
 // shards must agree on every transaction, and no transaction may be in doubt. The checker builds the history from the
 // logs, and not with the clerk's hooks alone, so that it does not depend on the clerk being correct.
 //
+// A run that does not commit must have seen one state too, unless its clerk is speculative (runs.go).
+//
 // Callers also scan ranges, and do stale reads at any replica. Keys are placed by hash or by range.
 //
 // Most seeds have watchers, which start from now, from a mark and from the past (watch.go). The checker compares each

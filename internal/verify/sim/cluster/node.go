@@ -33,6 +33,9 @@ type group struct {
 	starts int     // the number of process starts of its replicas
 	// written holds every entry that any replica of the group has ever written, by op-number.
 	written [][]core.Entry
+	// proposals are those of all primaries of a shard. terms are those of its final log.
+	proposals []*proposal
+	terms     []history.BeginTerm
 
 	// In a Fleet: the replicas that were deleted or lost, the latest epoch, and the end of the log of a removed shard.
 	former     []*node
@@ -227,7 +230,7 @@ func (n *node) runShard(p *virtual.Process) error {
 		return err
 	}
 	n.shard, n.server = s, s
-	s.Attach(replica)
+	s.Attach(observedReplica{replica, n.group})
 	return n.serve(p, replica, &delayingHandler{Server: s, node: n, process: p})
 }
 

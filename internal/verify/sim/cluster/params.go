@@ -32,8 +32,13 @@ type Params struct {
 	Within int
 	// bounded is the rate of numeric writes that use AddBounded.
 	bounded int
-	// consistent is the rate of clerks with consistent reads.
-	consistent int
+	// consistent is the rate of clerks with consistent reads, and speculative that of clerks with clerk.Speculative.
+	consistent, speculative int
+	// judgesAll requires every run to see one state, even if its clerk does not promise that.
+	judgesAll bool
+	// successive is the rate of updates that begin with several reads and pauses. A third as many calls do that in a
+	// transaction from Begin, and abort it.
+	successive int
 	// shared is the rate of updates and views that goroutines share, and stamped that of updates with stamped writes.
 	shared, stamped int
 	// Limits is the rate of numeric writes that approach the 64-bit range or the size limit of a value.

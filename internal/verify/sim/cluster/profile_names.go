@@ -12,7 +12,7 @@ func namedProfiles() []func(*Params) {
 	return append(rareProfiles(), nil, failovers, laggingReplicas, inDoubt, longPartitions, forgottenOutcomes, rawClients, manyScans, atomicOps,
 		staleReads, recentStaleReads, chains, atomicChains, brokenChains, overflows, expiryInFailover, rawShardAssigned, rawOverdue,
 		briefMoves, movingScans, movingChains, movingHistory, joins, spills,
-		boundedAdds, watchesInDoubt, sharedRuns, stampedFailovers, stampedMoves, suspensions)
+		boundedAdds, watchesInDoubt, sharedRuns, stampedFailovers, stampedMoves, suspensions, successiveReads)
 }
 
 // nameOf returns the name of a profile.

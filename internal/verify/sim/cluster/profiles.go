@@ -26,6 +26,8 @@ func DrawParams(seed uint64) Params {
 	p.Within = virtual.NewRandom(seed, 106).Below(2) * 400
 	p.bounded = virtual.NewRandom(seed, 151).Below(2) * 300
 	p.consistent = virtual.NewRandom(seed, 183).Below(2) * 500
+	p.speculative = virtual.NewRandom(seed, 187).Below(3) / 2 * 500
+	p.successive = min(1, virtual.NewRandom(seed, 188).Below(3)) * 400
 	p.shared = virtual.NewRandom(seed, 185).Below(3) / 2 * 500
 	p.stamped = virtual.NewRandom(seed, 186).Below(3) / 2 * 400
 	p.PeriodicMarks = virtual.NewRandom(seed, 107).Below(2) == 0
@@ -57,6 +59,8 @@ func DrawParams(seed uint64) Params {
 		expiryInFailover(&p)
 	case 19:
 		chains(&p)
+	case 21, 53:
+		successiveReads(&p)
 	case 39:
 		atomicChains(&p)
 	case 43:

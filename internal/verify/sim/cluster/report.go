@@ -28,6 +28,7 @@ type Report struct {
 	watches watchCounts
 	shared  sharedCounts
 	stamps  stampCounts
+	judged  runCounts
 }
 
 // Chains counts the prepared attempts that waited for a commit dependency, according to the logs.

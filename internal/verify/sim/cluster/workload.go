@@ -153,15 +153,17 @@ func (c *cluster) nearLimit(w *write) {
 }
 
 // execute runs the plan of an update once.
-func (c *cluster) execute(ctx context.Context, tx *clerk.Txn, r *run, plan *updatePlan) (err error) {
+func (c *cluster) execute(ctx context.Context, tx *clerk.Txn, r *run, plan *updatePlan) error {
 	if len(plan.reads) > 0 {
 		get := tx.GetMulti
 		if r.number%4 == 0 { // whether or not the run writes the keys
 			get = tx.GetMultiForUpdate
 		}
-		if r.seen, err = readWith(ctx, get, plan.reads); err != nil {
+		seen, err := readWith(ctx, get, plan.reads)
+		if err != nil {
 			return err
 		}
+		r.seen = append(r.seen, seen...)
 	}
 	if err := plan.expect(tx); err != nil {
 		return err
