@@ -61,7 +61,9 @@ func (o Options) EffectiveBackoff() time.Duration {
 
 // clerkOptions returns the options of the callers' clerks.
 func (o Options) clerkOptions() benchload.ClerkOptions {
-	options := benchload.ClerkOptions{ConsistentReads: o.ConsistentReads, Backoff: o.Backoff, BackoffLimit: o.BackoffLimit}
+	options := benchload.ClerkOptions{
+		ConsistentReads: o.ConsistentReads, Backoff: o.Backoff, BackoffLimit: o.BackoffLimit,
+	}
 	if o.Concurrency != Default {
 		options.Concurrency = string(o.Concurrency)
 	}

@@ -24,7 +24,10 @@ import (
 func (f *fleet) load() (finish func()) {
 	ctx, ledger := f.Context(), bank.NewLedger(500)
 	history := model.NewLoad(model.LoadOptions{Prefixes: []string{"mixed/a/", "mixed/b/"}, NoFaults: true})
-	plain, recorded := f.dial(clerk.Hooks{}), f.dial(history.Hooks())
+	plain := f.dial(clerk.Hooks{})
+	recorded, err := history.Dial(ctx, clerk.Options{Coordinators: f.Coordinators()})
+	require.NoError(f, err)
+	f.Cleanup(func() { recorded.Close() })
 	f.Cleanup(history.Close)
 	require.NoError(f, ledger.Setup(ctx, plain))
 	require.NoError(f, history.Watch(ctx, recorded, model.WatchOptions{Name: "the watcher"}))

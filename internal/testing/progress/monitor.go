@@ -65,8 +65,7 @@ func Dial(ctx context.Context, options clerk.Options, shards int) (m *Monitor, e
 	if m.inserter, err = clerk.Dial(ctx, options); err != nil {
 		return nil, err
 	}
-	options.Hooks = m.history.Hooks()
-	if m.checked, err = clerk.Dial(ctx, options); err != nil {
+	if m.checked, err = m.history.Dial(ctx, options); err != nil {
 		return nil, errors.Join(err, m.inserter.Close())
 	}
 	return m, nil

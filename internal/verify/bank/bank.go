@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/verify/workload"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -16,6 +18,9 @@ const Initial = 1000
 
 // batch is the number of accounts that one transaction opens or one read fetches.
 const batch = 500
+
+// sumPause lets transfers commit between two reads of SumAndAbort.
+const sumPause = 5 * time.Millisecond
 
 // ErrAudit means that the stored data contradicts the results of the transfers.
 var ErrAudit = errors.New("bank: audit failed")
@@ -135,26 +140,44 @@ func balance(value clerk.Value) (int64, error) {
 }
 
 // CheckTotal returns the sum of all balances in one snapshot. If the sum has changed, the error is ErrAudit.
-func (l *Ledger) CheckTotal(ctx context.Context, c *clerk.Clerk) (int64, error) {
-	total, count := int64(0), l.accounts
-	err := c.View(ctx, func(s *clerk.Snapshot) error {
-		for first := 0; first < count; first += batch {
-			values, err := s.GetMulti(ctx, accounts(first, min(first+batch, count))...)
-			if err != nil {
-				return err
-			}
-			for _, value := range values {
-				amount, err := balance(value)
-				if err != nil {
-					return err
-				}
-				total += amount
-			}
-		}
-		return nil
+func (l *Ledger) CheckTotal(ctx context.Context, c *clerk.Clerk) (total int64, err error) {
+	err = c.View(ctx, func(s *clerk.Snapshot) (err error) {
+		total, err = l.sum(ctx, s, batch, 0)
+		return err
 	})
-	if want := int64(count) * Initial; err == nil && total != want {
-		err = fmt.Errorf("%w: the balances add up to %d, want %d", ErrAudit, total, want)
-	}
 	return total, err
+}
+
+// SumAndAbort is a step that sums all balances in a transaction that it aborts, so that nothing validates the reads. It
+// pauses between them. If the sum has changed, the error is ErrAudit. It ignores the errors that faults cause.
+func (l *Ledger) SumAndAbort(ctx context.Context, client *workload.Client) error {
+	tx := client.Clerk.Begin()
+	defer tx.Abort()
+	size := min(batch, 1+l.accounts/(2+client.Random.IntN(4)))
+	if _, err := l.sum(ctx, tx, size, sumPause); errors.Is(err, ErrAudit) {
+		return fmt.Errorf("a run did not see one state: %w", err)
+	}
+	return nil
+}
+
+// sum reads size accounts at a time, with a pause after each read, and checks their total.
+func (l *Ledger) sum(ctx context.Context, from clerk.Reader, size int, pause time.Duration) (total int64, _ error) {
+	for first := 0; first < l.accounts; first += size {
+		values, err := from.GetMulti(ctx, accounts(first, min(first+size, l.accounts))...)
+		if err != nil {
+			return total, err
+		}
+		for _, value := range values {
+			amount, err := balance(value)
+			if err != nil {
+				return total, err
+			}
+			total += amount
+		}
+		time.Sleep(pause)
+	}
+	if want := int64(l.accounts) * Initial; total != want {
+		return total, fmt.Errorf("%w: the balances add up to %d, want %d", ErrAudit, total, want)
+	}
+	return total, nil
 }

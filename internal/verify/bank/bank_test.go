@@ -47,6 +47,25 @@ func run(t *testing.T, c *clerk.Clerk, commits int) *Ledger {
 	return ledger
 }
 
+func TestOnlyASpeculativeRunSeesAWrongTotal(t *testing.T) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+		ledger, writer := NewLedger(accountsInTests), clustertest.Clerk(t, c)
+		require.NoError(t, ledger.Setup(t.Context(), writer))
+		for _, options := range []clerk.Options{{}, {ConsistentReads: true}, {Concurrency: clerk.Speculative}} {
+			reader := clustertest.ClerkWith(t, c, options)
+			driver := workload.NewDriver(t.Context())
+			driver.Start(ledger.Step, workload.Options{Clerks: []*clerk.Clerk{writer}, Clients: 4, Pause: sumPause})
+			driver.Start(ledger.SumAndAbort, workload.Options{Clerks: []*clerk.Clerk{reader}})
+			time.Sleep(500 * time.Millisecond)
+			if workload.SeesOneState(options) {
+				require.NoError(t, driver.Finish())
+			} else {
+				require.ErrorIs(t, driver.Finish(), ErrAudit)
+			}
+		}
+	})
+}
+
 func TestOnACluster(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testOnACluster)
 }

@@ -34,7 +34,7 @@ func (w *Workload) Check() error {
 		}
 		w.counts["events of the "+string(segment.feed)] += compared
 	}
-	return errors.Join(unexpected, w.checkRejections(s, records), w.checkLog(records))
+	return errors.Join(unexpected, w.checkRejections(s, records), w.checkLog(records), w.checkRuns(s, records))
 }
 
 // checkOrder checks that the order of the timestamps is total, and respects real time.
@@ -87,6 +87,9 @@ func recent(records []*record) string {
 func (r *record) String() string {
 	const clock = "04:05.000"
 	text := fmt.Sprintf("at timestamp %d", r.ts)
+	if r.ts == 0 {
+		text = "without a timestamp"
+	}
 	if r.unknown.Number > 0 {
 		text += ", with an unknown outcome"
 	} else if !r.start.IsZero() {
@@ -108,7 +111,7 @@ func Coverage() []string {
 		"min", "max", "add within bounds", "add within bounds, rejected", "bounded add", "late writes",
 		"use a quota", "write an expiring key again", "failed bounds", "failed conditions",
 		"unknown outcomes that committed", "calls cancelled with a cause", "runs with consistent reads",
-		"goroutines that read", "reads beside a put", "append a stamped entry",
+		"runs that saw one state", "goroutines that read", "reads beside a put", "append a stamped entry",
 		"stamped entries with an unknown outcome",
 		"get a row", "get a row by index", "list rows", "put a row", "put a row, rejected", "insert a row",
 		"delete a row", "index builds",

@@ -5,7 +5,8 @@
 // Check replays the steps of the committed runs in timestamp order, and checks that this order respects real time.
 // Watches, backups and exports are compared with the same replay. So is each ErrBounds and ErrCondition, which must
 // have been true at some time during its call (rejection.go). A follower must receive each entry of a stamped log
-// once and in order (stamps.go).
+// once and in order (stamps.go). The reads of every run must hold in one state of the replay, even if the run
+// aborts (runs.go).
 //
 // Rows and tree nodes are modelled as the application sees them. The keys that store them come from the commit requests
 // of the clerks (ledger.go), so that copies and watches can be compared key by key.

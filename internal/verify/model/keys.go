@@ -79,12 +79,16 @@ func (r *run) get(ctx context.Context) error {
 	}
 	values, err := read(ctx, keys...)
 	for i, v := range values {
-		r.add("get", keys[i], describeValue(v.Present, string(v.Bytes)), func(s *state) any {
-			c, present := s.read(keys[i])
-			return describeValue(present, c.value)
-		})
+		r.addGet(keys[i], v.Present, string(v.Bytes))
 	}
 	return err
+}
+
+func (r *record) addGet(key string, present bool, value string) {
+	r.addRead("get", clerk.Key(key), key, describeValue(present, value), func(s *state) any {
+		c, present := s.read(key)
+		return describeValue(present, c.value)
+	})
 }
 
 // getOne is GetMulti for one key, by way of Get and ErrNotFound.
@@ -112,7 +116,7 @@ func (r *run) scan(ctx context.Context) error {
 			break
 		}
 	}
-	r.add("scan", fmt.Sprintf("%q %+v", within, options), got, func(s *state) any {
+	r.addRead("scan", within, fmt.Sprintf("%q %+v", within, options), got, func(s *state) any {
 		var want []string
 		for _, key := range s.keysIn(within) {
 			var c cell

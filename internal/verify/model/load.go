@@ -63,6 +63,7 @@ type Load struct {
 	phaseEnd  atomic.Pointer[time.Time]
 	following sync.Mutex // guards the follower
 	watching  context.Context
+	clients   map[*clerk.Clerk]*client // guarded by w.mu
 }
 
 // Middle returns the split key that divides the keys with a prefix evenly between two shards.
@@ -70,26 +71,39 @@ func Middle(prefix string) string { return prefix + "h" }
 
 // NewLoad returns a load with an empty history. The caller must Close it.
 func NewLoad(options LoadOptions) *Load {
-	l := &Load{w: newWorkload(Options{Seed: options.Seed}, &options)}
+	l := &Load{w: newWorkload(Options{Seed: options.Seed}, &options), clients: map[*clerk.Clerk]*client{}}
 	l.w.follower.Log = stamplog.Log(slices.Max(options.Prefixes)) + stampedLog
 	l.watching, l.w.stop = context.WithCancel(context.Background())
 	l.phaseEnd.Store(&time.Time{})
 	return l
 }
 
-// Hooks returns the hooks for the clerks of the load. Other workloads must not use those clerks.
-func (l *Load) Hooks() clerk.Hooks { return clerk.Hooks{Viewed: l.w.viewed} }
+// Dial connects a clerk for Step. Other workloads must not use it. The caller must close it.
+func (l *Load) Dial(ctx context.Context, options clerk.Options) (_ *clerk.Clerk, err error) {
+	c := &client{}
+	l.w.observe(c, &options)
+	if c.Clerk, err = clerk.Dial(ctx, options); err != nil {
+		return nil, err
+	}
+	l.w.mu.Lock()
+	defer l.w.mu.Unlock()
+	l.clients[c.Clerk] = c
+	return c.Clerk, nil
+}
 
 // Setup does nothing, because the keys start out absent.
 func (*Load) Setup(context.Context, *clerk.Clerk) error { return nil }
 
 // Step runs one random transaction. The first clients also change the phases and poll the log.
 func (l *Load) Step(ctx context.Context, caller *workload.Client) error {
-	w, c := l.w, &client{Clerk: caller.Clerk}
+	w := l.w
 	w.mu.Lock()
+	c := l.clients[caller.Clerk]
 	isDone := len(w.records) >= recordsMax || len(w.failures) > 0
 	w.mu.Unlock()
 	switch {
+	case c == nil:
+		return errors.New("mixed workload: the clerk is not from Load.Dial")
 	case isDone:
 		return workload.ErrDone
 	case caller.ID == 0 && time.Now().After(*l.phaseEnd.Load()):
@@ -198,6 +212,10 @@ type Counts struct {
 	// Scans and Sums count the calls of Scan and AddWithin that Check has compared with the model.
 	Scans int `json:"scans"`
 	Sums  int `json:"sums"`
+	// Runs counts the runs that Check has found to have seen one state, whether or not they committed. For SawLost of
+	// them, that state has a transaction that was validated and then lost.
+	Runs    int `json:"runs"`
+	SawLost int `json:"saw_lost"`
 	// Unknown counts the updates whose outcome was unknown at first. Settled of them turned out to have committed.
 	Unknown int `json:"unknown"`
 	Settled int `json:"settled"`
@@ -212,7 +230,9 @@ type Counts struct {
 // Counts may be called while clients run.
 func (l *Load) Counts() Counts {
 	n := l.w.Counts()
+	sawLost := n["runs that saw a lost transaction"]
 	return Counts{
+		Runs: n["runs that saw one state"] + sawLost, SawLost: sawLost,
 		Updates: n["updates"], Views: n["views"], Past: n["snapshots read again"], Scans: n["scan"],
 		Sums: n["add within bounds"], Unknown: n["unknown outcomes"], Settled: n["unknown outcomes that committed"],
 		Refused: n["failed calls"], Watchers: n["watchers"], Changes: n["changes"], Expired: n["expiries"],

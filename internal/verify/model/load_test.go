@@ -26,6 +26,8 @@ type injection struct {
 	commit   func(*txn.Transaction)
 	write    func(*txn.WriteEntry)
 	response func(*pb.Response)
+	// speculates gives a clerk clerk.Speculative, and holds it to the promise of the default.
+	speculates bool
 }
 
 type faultyStream struct {
@@ -126,12 +128,18 @@ func runLoad(t *testing.T, backend string, options LoadOptions, in injection, du
 		var clerks []*clerk.Clerk
 		for _, isConsistent := range []bool{false, true} {
 			o := c.ClerkOptions()
-			o.Hooks, o.ConsistentReads = l.Hooks(), isConsistent
+			o.ConsistentReads = isConsistent
+			if in.speculates {
+				o.Concurrency = clerk.Speculative
+			}
 			o.DialOptions = append(o.DialOptions, wrapStreams(func(s grpc.ClientStream) grpc.ClientStream {
 				return faultyStream{s, in}
 			}))
-			connected, err := clerk.Dial(t.Context(), o)
+			connected, err := l.Dial(t.Context(), o)
 			require.NoError(t, err)
+			if in.speculates {
+				l.clients[connected].seesOneState = true
+			}
 			defer connected.Close()
 			clerks = append(clerks, connected)
 		}
@@ -153,7 +161,7 @@ func TestLoadAcceptsACorrectCluster(t *testing.T) {
 		for _, noFaults := range []bool{false, true} {
 			c, err := runLoad(t, backend, LoadOptions{NoFaults: noFaults}, injection{}, 15*time.Second)
 			require.NoError(t, err)
-			require.Positive(t, min(c.Updates, c.Views, c.Scans, c.Changes, c.Expired), "%+v", c)
+			require.Positive(t, min(c.Updates, c.Views, c.Runs, c.Scans, c.Changes, c.Expired), "%+v", c)
 			t.Logf("%+v", c)
 		}
 	}
@@ -173,6 +181,18 @@ func TestLoadFindsInjectedErrors(t *testing.T) {
 			}
 			t.Fatal("no run has found it")
 		})
+	}
+}
+
+func TestSpeculativeRunsSeeStatesThatNeverExisted(t *testing.T) {
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		var err error
+		for seed := uint64(0); err == nil && seed < 50; seed++ {
+			options := LoadOptions{Seed: seed, NoFaults: true}
+			_, err = runLoad(t, backend, options, injection{speculates: true}, 5*time.Second)
+		}
+		require.ErrorContains(t, err, "did not see one state", backend)
+		t.Logf("%.600v", err)
 	}
 }
 

@@ -31,6 +31,7 @@ type version struct {
 
 // addVersion records the current state of a key.
 func (s *state) addVersion(key string) {
+	s.changed = append(s.changed, key)
 	earlier := s.versions[key]
 	if last := len(earlier) - 1; last >= 0 && earlier[last].from == s.ts {
 		earlier = earlier[:last] // no other transaction can have seen it

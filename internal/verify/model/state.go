@@ -55,6 +55,9 @@ type state struct {
 	// versions has the past of every key, and outOfBounds the errors of the bounded adds that were replayed.
 	versions    map[string][]version
 	outOfBounds []clerk.BoundsError
+	// moments has the rest of the past, and changed the keys that have changed at ts.
+	moments []moment
+	changed []string
 	// invalid has the first invalid operation at ts on each key. It shows when the key is read, or at the commit. But
 	// the clerk knows the value of a key that was overwritten, so it returns that error at once, as immediate.
 	invalid              map[string]error
@@ -202,6 +205,7 @@ func (s *state) emit(name feed, subject, change string) {
 func (s *state) advance(to txn.Timestamp) {
 	for s.ts < to {
 		s.emitTreeEvents()
+		s.endMoment()
 		clear(s.replaced)
 		clear(s.overwritten)
 		clear(s.bounded)

@@ -41,13 +41,23 @@ type step struct {
 	got             string
 	// replay performs the call on the model, and returns the result that it should have had.
 	replay func(*state) (want string)
+	// reads is the range of a get or a scan.
+	reads       *clerk.Range
+	usesLibrary bool
 }
 
 // add adds a step whose result is compared as text.
 func (r *record) add(kind string, arguments, got any, replay func(*state) (want any)) {
-	r.steps = append(r.steps, step{kind, fmt.Sprint(arguments), fmt.Sprint(got), func(s *state) string {
-		return fmt.Sprint(replay(s))
-	}})
+	r.steps = append(r.steps, step{
+		kind: kind, arguments: fmt.Sprint(arguments), got: fmt.Sprint(got),
+		replay: func(s *state) string { return fmt.Sprint(replay(s)) },
+	})
+}
+
+// addRead adds the step of a get or a scan.
+func (r *record) addRead(kind string, within clerk.Range, arguments, got any, replay func(*state) (want any)) {
+	r.add(kind, arguments, got, replay)
+	r.steps[len(r.steps)-1].reads = &within
 }
 
 // addWrite adds a step without a result.
@@ -146,6 +156,9 @@ func (r *run) call(ctx context.Context, c call) error {
 	if !r.mayHaveWritten && err == nil {
 		r.readSteps = len(r.steps)
 	}
+	for i := first; i < len(r.steps); i++ {
+		r.steps[i].usesLibrary = c.library
+	}
 	if !c.library {
 		r.keySteps = append(r.keySteps, r.steps[first:]...)
 	}
@@ -173,6 +186,11 @@ func (r *run) update(ctx context.Context, tx *clerk.Txn) error {
 	}
 	if r.w.alone {
 		return r.perform(ctx, 1+r.w.below(10))
+	}
+	if r.w.below(4) == 0 {
+		if err := r.readSuccessively(ctx); err != nil {
+			return err
+		}
 	}
 	return r.perform(ctx, 1+r.w.below(pick(r.w, 3, 6)))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,13 +15,15 @@ import (
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/verify/recorder"
 	"github.com/viewline/viewline/internal/verify/stamplog"
+	"github.com/viewline/viewline/internal/verify/workload"
 	"github.com/viewline/viewline/recipes/lease"
 	"github.com/viewline/viewline/table"
 	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
 )
 
-// Clerks is the number of clerks that run transactions. The odd ones have a cache, and any one has consistent reads.
+// Clerks is the number of clerks that run transactions. The odd ones have a cache. The seed selects one with consistent
+// reads, and a speculative one.
 const Clerks = 4
 
 const callers = 3 * Clerks
@@ -47,11 +50,12 @@ type Workload struct {
 	load    *LoadOptions // nil unless the workload is part of a Load
 	alone   bool         // see RunAlone
 	// keys are the plain keys with their prefixes. ranges have all keys of the workload.
-	keys    []string
-	ranges  []clerk.Range
-	clients []*client
-	ledger  ledger
-	mix     atomic.Pointer[mix] // of the current phase
+	keys     []string
+	ranges   []clerk.Range
+	clients  []*client
+	ledger   ledger
+	attempts attemptLog
+	mix      atomic.Pointer[mix] // of the current phase
 	// lastError is that of the latest transaction that has failed without being cancelled.
 	lastError  atomic.Pointer[error]
 	lastView   atomic.Pointer[record] // a snapshot to read again
@@ -66,6 +70,7 @@ type Workload struct {
 	mu       sync.Mutex // guards all that follows
 	random   *rand.Rand
 	records  []*record
+	runs     []*record // the reads of the runs that must see one state
 	segments []*segment
 	failures []error
 	counts   map[string]int
@@ -82,6 +87,8 @@ type client struct {
 	*clerk.Clerk
 	tree  *tree.Tree
 	table *table.Table[row]
+
+	seesOneState, hasConsistentReads bool
 }
 
 // New returns a workload that has not started.
@@ -90,6 +97,7 @@ func New(options Options) *Workload { return newWorkload(options, nil) }
 func newWorkload(options Options, load *LoadOptions) *Workload {
 	w := &Workload{options: options, random: rand.New(rand.NewPCG(options.Seed, 2)), counts: map[string]int{}}
 	w.ledger.transactions, w.renewals = map[txn.TxnID]*ledgerEntry{}, map[string][]renewal{}
+	w.attempts.open = map[txn.Attempt]*sentAttempt{}
 	w.newest = map[string]txn.Timestamp{}
 	w.follower.Log = stampedLog
 	w.load = load
@@ -169,11 +177,12 @@ func (w *Workload) startLibraries(ctx context.Context) error {
 // connect dials the next clerk. committed may be nil.
 func (w *Workload) connect(ctx context.Context, committed func(clerk.Committed)) (c *client, err error) {
 	number := len(w.clients)
-	c = &client{Clerk: w.options.Dial(number, func(o *clerk.Options) {
+	c = &client{}
+	c.Clerk = w.options.Dial(number, func(o *clerk.Options) {
 		o.CacheBytes = number % 2 << 20
-		if uint64(number) == w.options.Seed%Clerks {
-			o.ConsistentReads = true
-			o.Hooks.Viewed = w.viewed
+		o.ConsistentReads = uint64(number) == w.options.Seed%Clerks
+		if uint64(number) == (w.options.Seed+1)%Clerks {
+			o.Concurrency = clerk.Speculative
 		}
 		o.DialOptions = append(o.DialOptions, BeforeRequests(w.ledger.observe))
 		o.Hooks.Committed = func(commit clerk.Committed) {
@@ -183,7 +192,8 @@ func (w *Workload) connect(ctx context.Context, committed func(clerk.Committed))
 				committed(commit)
 			}
 		}
-	})}
+		w.observe(c, o)
+	})
 	if !w.options.Libraries {
 		return c, nil
 	}
@@ -196,6 +206,22 @@ func (w *Workload) connect(ctx context.Context, committed func(clerk.Committed))
 	}
 	c.table, err = table.Open[row](ctx, c.Clerk, definition)
 	return c, err
+}
+
+// observe adds the hooks and the interceptor that the runs of a client are judged with to its options.
+func (w *Workload) observe(c *client, o *clerk.Options) {
+	c.seesOneState, c.hasConsistentReads = workload.SeesOneState(*o), o.ConsistentReads
+	if o.ConsistentReads || w.load != nil {
+		o.Hooks.Viewed = w.viewed
+	}
+	o.DialOptions = append(slices.Clip(o.DialOptions), w.attempts.dialOption())
+	committed := o.Hooks.Committed
+	o.Hooks.Committed = func(commit clerk.Committed) {
+		w.attempts.commit(commit.Attempt)
+		if committed != nil {
+			committed(commit)
+		}
+	}
 }
 
 // countLateWrites counts the writes that are acknowledged after one of the same key with a higher timestamp.
@@ -261,6 +287,7 @@ func (w *Workload) resolveRecords(ctx context.Context, c *clerk.Clerk) error {
 	return w.unresolved.Resolve(ctx, c, func(r *record, outcome clerk.Outcome) {
 		if outcome.Committed {
 			r.ts = outcome.Attempt.TS
+			w.attempts.commit(outcome.Attempt)
 			w.Count("unknown outcomes that committed")
 		}
 	})

@@ -59,7 +59,7 @@ type run struct {
 	checker     *stalenessChecker
 	registers   *registers.History
 	mixed       *model.Load
-	mixedClerks []*clerk.Clerk // with the hooks of the mixed workload
+	mixedClerks []*clerk.Clerk // see dialMixedClerks
 	optimistic  *clerk.Clerk   // see conflictingLedger
 	probe       *probe         // of the primary that is being deposed, if any
 	jobs        []job

@@ -34,9 +34,10 @@ const (
 
 // The mixed workload. It runs about 400,000 transactions an hour.
 const (
-	mixedClients = 8
-	mixedTimeout = 2 * time.Second
-	mixedPause   = 50 * time.Millisecond
+	mixedClients    = 8
+	mixedTimeout    = 2 * time.Second
+	mixedPause      = 50 * time.Millisecond
+	mixedCacheBytes = 1 << 20
 	// watchRestart is the number of events after which one of the watchers starts a new watch.
 	watchRestart = 1000
 )
@@ -71,18 +72,8 @@ func (r *run) setUpLoad(ctx context.Context) error {
 		n := random.IntN(registerKeys)
 		return r.options.spreadKey(n*r.options.Accounts/registerKeys, fmt.Sprintf("register/%d/%d", n, time.Since(began)/registerPeriod))
 	}, registerCheckTimeout)
-	for _, isRemote := range []bool{false, true} {
-		options := r.clerkOptions()
-		options.Hooks = r.mixed.Hooks()
-		options.ConsistentReads = !isRemote
-		if isRemote {
-			options.DialOptions = r.network.remoteDialOptions()
-		}
-		c, err := clerk.Dial(ctx, options)
-		if err != nil {
-			return err
-		}
-		r.mixedClerks = append(r.mixedClerks, c)
+	if err := r.dialMixedClerks(ctx); err != nil {
+		return err
 	}
 	for i, options := range []model.WatchOptions{
 		{Name: "the local watcher"}, {Name: "the remote watcher"}, {Name: "the restarting watcher", Restart: watchRestart, KeysOnly: true},
@@ -103,6 +94,26 @@ func (r *run) setUpLoad(ctx context.Context) error {
 		}
 	}
 	r.jobs = append(r.jobs, loaded...)
+	return nil
+}
+
+// dialMixedClerks connects the clerks of the mixed workload. The second is remote. It and the third have the default
+// concurrency control.
+func (r *run) dialMixedClerks(ctx context.Context) error {
+	for _, configure := range []func(*clerk.Options){
+		func(o *clerk.Options) { o.ConsistentReads = true },
+		func(o *clerk.Options) { o.DialOptions = r.network.remoteDialOptions() },
+		func(o *clerk.Options) { o.CacheBytes = mixedCacheBytes },
+		func(o *clerk.Options) { o.Concurrency = clerk.Speculative },
+	} {
+		options := r.clerkOptions()
+		configure(&options)
+		c, err := r.mixed.Dial(ctx, options)
+		if err != nil {
+			return err
+		}
+		r.mixedClerks = append(r.mixedClerks, c)
+	}
 	return nil
 }
 

@@ -142,12 +142,14 @@ func (a *app) writeChaos(result chaos.Result) error {
 the balances add up to %d in %d accounts; the replicas of each group have identical state
 %d writes and %d reads of single keys are linearizable; %d writes initially had an unknown outcome
 %d updates and %d snapshots of the mixed workload, with %d scans, are strictly serializable (placement: %s)
+%d runs saw one state, whether or not they committed; for %d, it had a write that was lost afterwards
 %d watchers received %d changes exactly once and in order, including %d expirations
 faults: %s (partitions: %s)
 `, result.Commits, result.Conflicts, result.Gets, result.Took.Seconds(),
 		audit.Committed, audit.Aborted, audit.UnknownCommitted, audit.UnknownAborted, audit.Total, audit.Accounts,
 		result.Registers.Puts, result.Registers.Gets, result.Registers.Unknown,
 		result.Mixed.Updates, result.Mixed.Views, result.Mixed.Scans, result.Placement,
+		result.Mixed.Runs, result.Mixed.SawLost,
 		result.Mixed.Watchers, result.Mixed.Changes, result.Mixed.Expired, formatFaultCounts(result), result.Partitions)
 	return err
 }
