@@ -54,11 +54,11 @@
 // # Reads
 //
 // ReadBarrier writes nothing: it waits until a majority of the voters has responded, in the same term, to a message
-// that was sent after the call. All waiting callers share a round, which starts immediately. The
-// library's VerifyLeader only triggers the messages. Its result is ignored, because it counts non-voters and responses
-// to earlier messages, which a leader may find after its process was paused. One Barrier at the start of a term
-// suffices for all reads: no entry of an earlier term is committed later, and the leader applies each entry of its own
-// term before acknowledging it.
+// that was sent after the call. All waiting callers share a round. It asks only as many followers as a majority needs,
+// and the others after 10 ms. It does not use the library's VerifyLeader, which counts non-voters and responses to
+// earlier messages, which a leader may find after its process was paused. One Barrier at the start of a term suffices
+// for all reads: no entry of an earlier term is committed later, and the leader applies each entry of its own term
+// before acknowledging it.
 //
 // On a follower, ReadStale requests the leader's commit index, which the leader returns after such a round, and waits
 // until that index is applied. The state is then as of the time of the request. The leader's applied index would not

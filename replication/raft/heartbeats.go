@@ -82,9 +82,7 @@ func (rpcs *rpc) handleHeartbeat(in incoming) {
 		return
 	}
 	for {
-		if rpcs.busy.Load() && rpcs.election.follows(in.from, in.message.GetTerm()) {
-			response := &hraft.AppendEntriesResponse{Term: in.message.GetTerm(), Success: true}
-			rpcs.respond(in, encodeResponse(in.message, response, nil))
+		if rpcs.busy.Load() && rpcs.confirmLeader(in) {
 			return
 		}
 		responses := make(chan hraft.RPCResponse, 1)
@@ -97,6 +95,17 @@ func (rpcs *rpc) handleHeartbeat(in incoming) {
 			return
 		}
 	}
+}
+
+// confirmLeader responds to a heartbeat without the library, if it comes from the current leader, and reports whether it
+// did. It does not block.
+func (rpcs *rpc) confirmLeader(in incoming) bool {
+	if !rpcs.election.follows(in.from, in.message.GetTerm()) { // rule: ConfirmCurrentLeader
+		return false
+	}
+	response := &hraft.AppendEntriesResponse{Term: in.message.GetTerm(), Success: true}
+	rpcs.respond(in, encodeResponse(in.message, response, nil))
+	return true
 }
 
 // sendResponse waits for the library's response and sends it. A response about the log is sent once that is durable.

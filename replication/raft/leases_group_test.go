@@ -93,3 +93,30 @@ func TestOnlyAReplicaThatWasAlwaysAloneLeadsAtOnce(t *testing.T) {
 		})
 	}
 }
+
+// A round takes one request. If that follower is unreachable, one read waits until the other has been asked.
+func TestReadsAskOnlyTheFastestFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newChanging(t, 3, func(o *raft.Options) { o.Leases = false })
+		leader, view := g.primary()
+		const reads = 200
+		read := func() (sent uint64, took time.Duration) {
+			sent, began := g.replicas[leader].Status().Counters["messages_sent"], time.Now()
+			for range reads {
+				require.NoError(t, replication.AwaitReadBarrier(t.Context(), g.replicas[leader], view))
+			}
+			return g.replicas[leader].Status().Counters["messages_sent"] - sent, time.Since(began)
+		}
+		for _, follower := range []int{(leader + 1) % 3, (leader + 2) % 3} {
+			time.Sleep(2 * time.Second)
+			sent, took := read()
+			require.InDelta(t, reads, sent, 10, "heartbeats add a few")
+			require.Zero(t, took)
+
+			g.network.Isolate(replication.ReplicaID(follower + 1))
+			_, took = read()
+			require.LessOrEqual(t, took, 10*time.Millisecond)
+			g.network.Heal()
+		}
+	})
+}

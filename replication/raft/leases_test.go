@@ -23,6 +23,7 @@ type leaseRig struct {
 	replica      *Replica
 	follows      atomic.Bool // replica 1 agrees to every request but TimeoutNow
 	oldRelease   atomic.Bool // replica 1 grants no leases
+	deposes      atomic.Bool // replica 1 responds to confirmation requests in a later term
 	roundTrip    atomic.Int64
 	releasedTerm atomic.Uint64 // the latest that the replica has announced
 }
@@ -30,9 +31,11 @@ type leaseRig struct {
 func newLeaseRig(t *testing.T, enabled bool, omitted omit.Set) *leaseRig {
 	t.Helper()
 	r := &leaseRig{scriptedTransport: newScriptedTransport(t)}
+	storage := left(t)
+	omitted.Apply(storage)
 	var err error
 	r.replica, err = Open(Options{
-		Self: 2, Members: three(), Storage: left(t), StateMachine: &recordingMachine{}, Transport: r, Leases: enabled,
+		Self: 2, Members: three(), Storage: storage, StateMachine: &recordingMachine{}, Transport: r, Leases: enabled,
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, r.replica.Close()) })
@@ -47,6 +50,9 @@ func (r *leaseRig) Send(to replication.ReplicaID, payload []byte) {
 		r.answers <- m
 	case m.GetKind() == pb.RaftKind_RAFT_KIND_TIMEOUT_NOW:
 		r.releasedTerm.Store(m.GetReleasedTerm())
+	case r.deposes.Load() && isConfirmationRequest(m):
+		encoded, _ := proto.Marshal(&pb.RaftMessage{Kind: m.GetKind(), Answer: true, Call: m.GetCall(), Term: m.GetTerm() + 1})
+		r.deliver(1, encoded)
 	case r.follows.Load():
 		storeMax(&r.releasedTerm, m.GetReleasedTerm())
 		response := &pb.RaftMessage{Kind: m.GetKind(), Answer: true, Call: m.GetCall(), Term: m.GetTerm(), Agree: true}
@@ -183,7 +189,11 @@ func leaderLeaseCases() []leaseCase {
 }
 
 func TestLeasesOnTheLibrary(t *testing.T) {
-	for _, c := range append(followerLeaseCases(), leaderLeaseCases()...) {
+	runLeaseCases(t, append(followerLeaseCases(), leaderLeaseCases()...))
+}
+
+func runLeaseCases(t *testing.T, cases []leaseCase) {
+	for _, c := range cases {
 		testutil.RunVirtual(t, c.name, func(t *testing.T) {
 			require.True(t, c.passes(newLeaseRig(t, !c.disabled, "")))
 			if omit.Enabled && c.needs != "" {

@@ -33,34 +33,52 @@ func (r *Replica) ReadBarrier(view replication.ViewNumber, done func(error)) {
 	env.Notify(r.readDue)
 }
 
-// confirmReads triggers one round of heartbeats for all waiting reads, and another round for reads that arrive later.
+// confirmReads runs one round for all waiting reads, and another round for reads that arrive later.
 func (r *Replica) confirmReads() {
+	rounds := newReadRounds(r.rpc)
 	for {
 		select {
 		case <-r.readDue:
-			leased := r.completeReads() // a single voter needs no round either
-			if !leased && r.reads.isWaiting() {
-				_ = r.raft.VerifyLeader().Error() // the result is ignored; see readQuorum
-				r.completeReads()
+			began := r.reads.now()
+			r.completeReads() // a lease or a single voter needs no round
+			if r.reads.hasReadBefore(began) {
+				r.runRound(rounds, began)
 			}
-		case <-r.readAcked:
-			r.completeReads()
 		case <-r.stopping:
 			return
 		}
 	}
 }
 
-// completeReads completes the reads that a lease or a majority has confirmed, and reports whether there was a lease.
-func (r *Replica) completeReads() (leased bool) {
+// runRound returns when all reads that were requested before a logical time have completed or failed. If its messages
+// are lost, the responses to the library's next heartbeats confirm them.
+func (r *Replica) runRound(rounds *readRounds, began uint64) {
+	rounds.begin(r.leading.Load(), began, voters(r.raft.GetConfiguration().Configuration()))
+	defer rounds.end()
+	for r.reads.hasReadBefore(began) {
+		select {
+		case response := <-rounds.responses:
+			rounds.record(response) // signals readAcked
+			continue
+		case <-rounds.overdue.C:
+			rounds.ask(rounds.followers)
+		case <-r.readAcked:
+		case <-r.stopping:
+			return
+		}
+		r.completeReads()
+	}
+}
+
+// completeReads completes the reads that a lease or a majority has confirmed.
+func (r *Replica) completeReads() {
 	checked := r.reads.now() // a lease confirms only the reads that arrived before its check
 	if r.options.Leases && r.holdsLease() {
 		r.allowReads(r.reads.takeBefore(checked), &r.counters.readsByLease)
-		return true
+		return
 	}
 	members := voters(r.raft.GetConfiguration().Configuration())
 	r.allowReads(r.reads.verified(members, r.options.self().server()), &r.counters.readsByRound)
-	return false
 }
 
 // allowReads completes and counts confirmed reads. The term is checked after the confirmation. Terms only increase, so
@@ -115,9 +133,9 @@ func (r *Replica) failReads(reads []waitingRead, err error) {
 // readQuorum decides when a read may proceed: when, after the read was requested, a majority has acknowledged this
 // replica as the leader of its term.
 //
-// It does not use the result of hashicorp/raft's VerifyLeader, which counts responses of non-voters, and responses to
-// messages that were sent before the call. A leader whose process was paused finds such responses when it resumes, and
-// mistakes them for new ones. So VerifyLeader only triggers heartbeats, and the responses are counted here. Each
+// It does not use hashicorp/raft's VerifyLeader, which counts responses of non-voters, and responses to messages that
+// were sent before the call. A leader whose process was paused finds such responses when it resumes, and mistakes them
+// for new ones. So the responses are counted here, both to the library's requests and to those of readRounds. Each
 // AppendEntries request is tagged, in memory only, with the logical time at which it was sent. If the response has the
 // leader's term, the follower had not voted in a later term. If a majority responds like this to requests sent after
 // the read, no later leader had been elected at the time of the read, and every acknowledged operation is applied here.
@@ -293,7 +311,12 @@ func (r *readQuorum) close(cause error) []waitingRead {
 	return waiting
 }
 
-func (r *readQuorum) isWaiting() bool { return r.load() > 0 }
+// hasReadBefore reports whether a read that was requested before a logical time still waits.
+func (r *readQuorum) hasReadBefore(when uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.waiting) > 0 && r.waiting[0].requested < when
+}
 
 // load returns the number of waiting reads.
 func (r *readQuorum) load() uint64 {

@@ -88,7 +88,7 @@ type call struct {
 	to       peer
 	runID    uint64 // the peer's last known runID when the request was sent; 0: unknown
 	kind     pb.RaftKind
-	response chan *pb.RaftMessage // has a buffer of one
+	response chan *pb.RaftMessage // has room for the response
 }
 
 func newRPC(o Options, r *readQuorum, f *lostLog, n *telemetry.Notices, c *counters) *rpc {
@@ -157,7 +157,12 @@ func (rpcs *rpc) begin(id hraft.ServerID, m *pb.RaftMessage) (*call, error) {
 }
 
 func (rpcs *rpc) register(to peer, kind pb.RaftKind) *call {
-	c := &call{to: to, kind: kind, response: make(chan *pb.RaftMessage, 1)}
+	return rpcs.registerFor(make(chan *pb.RaftMessage, 1), to, kind)
+}
+
+// registerFor registers a call whose response goes to a channel, which must have room for it.
+func (rpcs *rpc) registerFor(responses chan *pb.RaftMessage, to peer, kind pb.RaftKind) *call {
+	c := &call{to: to, kind: kind, response: responses}
 	rpcs.mu.Lock()
 	defer rpcs.mu.Unlock()
 	rpcs.last++

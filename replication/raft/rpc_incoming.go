@@ -49,11 +49,14 @@ func (rpcs *rpc) receive(from replication.ReplicaID, payload []byte) {
 		})
 		return
 	}
-	box := rpcs.requests
+	in, box := incoming{from: sender, message: m, bytes: len(payload)}, rpcs.requests
+	if isConfirmationRequest(m) && rpcs.confirmLeader(in) {
+		return
+	}
 	if isHeartbeat(m) {
 		box = rpcs.heartbeats
 	}
-	if !box.put(incoming{from: sender, message: m, bytes: len(payload)}) {
+	if !box.put(in) {
 		rpcs.counters.messagesDropped.Add(1)
 	}
 }

@@ -92,6 +92,9 @@
 // message in a group of one, or under a lease. It writes nothing. Its errors are ErrNotPrimary, ErrOverloaded
 // ([Options.ReadsMax]) and ErrClosed. ReadBarrier works only on the primary; ReadStale works on any active replica.
 //
+// A round asks only as many backups as a quorum needs: those that were last the first to respond. If a read still waits
+// at the next tick, the primary asks the others too.
+//
 // # Leases
 //
 // Leases are off by default. Any replica grants and honors them if its primary asks, whatever its own options.
@@ -380,7 +383,7 @@
 //
 //	PREPARE           primary to backup          entries, the hash before them, commit-number                4.1
 //	PREPAREOK         backup to primary          the durable end of the log in this view                     4.1
-//	COMMIT            primary to all             heartbeat: commit-number, round, lease request, clock echo  4.1
+//	COMMIT            primary to backup          heartbeat: commit-number, round, lease request, clock echo  4.1
 //	COMMITOK          backup to primary          round, end of the log, lease grant, clock reading           -
 //	STARTVIEWCHANGE   all to all                 the sender has left all earlier views                       4.2
 //	DOVIEWCHANGE      all to new primary         log suffix, last-normal view, commit-number                 4.2

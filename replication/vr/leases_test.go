@@ -40,7 +40,7 @@ func TestReadsByALeaseTakeNoMessages(t *testing.T) {
 				require.EqualValues(t, 1, g.value(leader, "lease"))
 				require.NotZero(t, g.value(g.backups(leader)[0], "leases_granted"))
 			} else {
-				require.GreaterOrEqual(t, sent, uint64(2*reads))
+				require.EqualValues(t, reads, sent, "one backup completes the quorum")
 				require.EqualValues(t, reads, g.value(leader, "reads.round"))
 				require.Zero(t, g.replicas[leader].Measure().Values["lease"])
 				require.Zero(t, g.replicas[g.backups(leader)[0]].Measure().Values["leases_granted"])

@@ -1373,7 +1373,7 @@ type RaftMessage struct {
 	IndexTerm          uint64          `protobuf:"varint,7,opt,name=index_term,json=indexTerm,proto3" json:"index_term,omitempty"` // of the entry at index
 	Entries            []*RaftEntry    `protobuf:"bytes,8,rep,name=entries,proto3" json:"entries,omitempty"`                       // starting at index + 1
 	Commit             uint64          `protobuf:"varint,9,opt,name=commit,proto3" json:"commit,omitempty"`
-	Agree              bool            `protobuf:"varint,10,opt,name=agree,proto3" json:"agree,omitempty"` // in a response: appended, granted, installed
+	Agree              bool            `protobuf:"varint,10,opt,name=agree,proto3" json:"agree,omitempty"` // in a response: appended, granted, installed; in a heartbeat: it only confirms reads
 	NoRetryBackoff     bool            `protobuf:"varint,11,opt,name=no_retry_backoff,json=noRetryBackoff,proto3" json:"no_retry_backoff,omitempty"`
 	Transfer           bool            `protobuf:"varint,12,opt,name=transfer,proto3" json:"transfer,omitempty"`          // of a REQUEST_VOTE: the leader has asked for this election
 	Configuration      []byte          `protobuf:"bytes,13,opt,name=configuration,proto3" json:"configuration,omitempty"` // of a snapshot, as hashicorp/raft encodes it

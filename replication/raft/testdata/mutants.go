@@ -47,3 +47,5 @@ func (s *leaseState) counted(self hraft.ServerID, voters []hraft.ServerID) []hra
 }
 
 func (r *Replica) omits(rule omit.Rule) bool { return r.options.Storage.omitted.Has(rule) }
+
+func (r *readRounds) omits(rule omit.Rule) bool { return r.rpc.omits(rule) }

@@ -255,6 +255,9 @@ func (r *Replica) onCommitOK(m *Message) {
 	if r.primary != p {
 		return // the epoch is over
 	}
+	if m.Round > p.backups.quorumRound(p.round, r.quorum) {
+		b.promptRound = max(b.promptRound, m.Round)
+	}
 	b.round = max(b.round, m.Round)
 	if m.Lease >= r.lease.duration {
 		b.leaseRound = max(b.leaseRound, m.Round)
@@ -308,13 +311,40 @@ func (r *Replica) tickPrimary() {
 	if p.heartbeatTicks >= r.config.HeartbeatTicks {
 		p.round++
 		r.sendRound()
+	} else if len(p.reads.inFlight) > 0 {
+		r.askBackups(0) // those that sendReadRound has asked may be slow or down
 	}
 }
 
-// sendRound sends the COMMIT of the current round to all backups. It also requests the next lease.
+// sendRound sends the COMMIT of the current round to all backups.
 func (r *Replica) sendRound() {
+	r.primary.heartbeatTicks = 0
+	r.beginRound()
+	r.askBackups(0)
+}
+
+// sendReadRound sends the COMMIT of the current round only to as many backups as a quorum needs: those that were last
+// the first to respond. The others get it at the next tick if a read still waits. Each heartbeat renews the choice.
+func (r *Replica) sendReadRound() {
+	r.beginRound()
+	r.askBackups(r.primary.backups.quorumPromptRound(r.quorum - 1))
+}
+
+// askBackups sends the COMMIT of the current round to each backup that lacks it and has responded promptly in or after
+// the given round.
+func (r *Replica) askBackups(promptSince uint64) {
 	p := r.primary
-	p.heartbeatTicks = 0
+	for i := range p.backups {
+		if b := &p.backups[i]; b.askedRound < p.round && b.promptRound >= promptSince {
+			b.askedRound = p.round
+			r.sendCommit(b, p.round, r.lease.duration)
+		}
+	}
+}
+
+// beginRound records what the current round will confirm. It also requests the next lease.
+func (r *Replica) beginRound() {
+	p := r.primary
 	r.lease.request(p.round, r.now)
 	p.readings.add(clockReading{time: r.staleness.roundReading(r.now), round: p.round})
 	r.confirmReadings()
@@ -322,9 +352,6 @@ func (r *Replica) sendRound() {
 	// proposal, and may need later entries from the witness.
 	if !r.endsEpoch() { // rule: FloorStands (true)
 		r.active.raiseFloor(min(r.checkpoint.Op, r.commit), p.backups, &r.membership)
-	}
-	for i := range p.backups {
-		r.sendCommit(&p.backups[i], p.round, r.lease.duration)
 	}
 }
 
@@ -373,11 +400,17 @@ func (r *Replica) flushPrimary() {
 			})
 		}
 	}
-	if p.wantsRound() {
-		p.startReadRound()
-		r.sendRound()
-		r.reads = p.completeReads(r.quorum, r.reads)
+	if !p.wantsRound() {
+		return
 	}
+	forStaleReads := p.needsRound
+	p.startReadRound()
+	if forStaleReads {
+		r.sendRound()
+	} else {
+		r.sendReadRound()
+	}
+	r.reads = p.completeReads(r.quorum, r.reads)
 }
 
 // canSendPrepare reports whether a backup can be sent a PREPARE now. A backup that lacks entries which are no longer

@@ -18,6 +18,9 @@ type progress struct {
 	startViewTicks, startViewResends int
 	// round is the last round that the backup responded to, and leaseRound the last in which it granted a lease.
 	round, leaseRound uint64
+	// askedRound is the last round that it was asked to respond to, and promptRound the last one to which it responded
+	// before a quorum had.
+	askedRound, promptRound uint64
 	// checkpoint and diskFull are as last reported.
 	checkpoint OpNumber
 	diskFull   bool
@@ -164,6 +167,19 @@ func (t tracker) quorumRound(own uint64, quorum int) uint64 {
 		rounds = append(rounds, t[i].round)
 	}
 	return nthLargest(rounds, quorum)
+}
+
+// quorumPromptRound returns the last round in or after which n backups have responded promptly.
+func (t tracker) quorumPromptRound(n int) uint64 {
+	if n == 0 {
+		return 0
+	}
+	var buffer [MembersMax]uint64
+	rounds := buffer[:0]
+	for i := range t {
+		rounds = append(rounds, t[i].promptRound)
+	}
+	return nthLargest(rounds, n)
 }
 
 // quorumLeaseRound returns the last round in or after which n backups have granted a lease. n must be positive.

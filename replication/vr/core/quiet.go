@@ -18,7 +18,7 @@ func (r *Replica) QuietTicks() int {
 		return max(0, min(heartbeat+1-r.elapsed, r.timeout/2-r.elapsed, limit))
 	}
 	idle := p.backups.quorumIdleTicks(r.quorum - 1)
-	if !r.leads || len(r.deferred) > 0 || r.commit < r.log.last() || idle > heartbeat {
+	if !r.leads || len(r.deferred) > 0 || r.commit < r.log.last() || len(p.reads.inFlight) > 0 || idle > heartbeat {
 		return 0
 	}
 	if len(r.others) == 0 && r.commitHint.stored >= r.commit { // it has no heartbeat to send, and nothing to store
