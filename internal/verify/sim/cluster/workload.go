@@ -385,6 +385,9 @@ type scan struct {
 	after  bool // the scan followed all writes of the transaction, and saw them
 }
 
+// String formats the scan for messages.
+func (s scan) String() string { return fmt.Sprintf("%q=%v", s.covers, s.seen) }
+
 // scanner is the method Scan of a snapshot or a transaction.
 type scanner func(context.Context, clerk.Range, clerk.ScanOptions) iter.Seq2[clerk.Object, error]
 
