@@ -9,7 +9,11 @@ import (
 const absentRunMax = 8
 
 // readTime is the position of a read: it sees the versions up to at, and evaluates their expiry at now.
-type readTime struct{ at, now txn.Timestamp }
+type readTime struct {
+	at, now txn.Timestamp
+	// passedExpiry, if it is not nil, is raised to the expiry of each expired key that the walk may skip.
+	passedExpiry *txn.Timestamp
+}
 
 // keyWalk visits the objects of a range in order.
 //
@@ -93,7 +97,11 @@ func (w *keyWalk) visitKeys(numbers []uint32, fn func(*object) bool) bool {
 // isAbsent reports whether the walk sees a key's newest version, and that is a delete or has expired.
 func (w *keyWalk) isAbsent(o *object) bool {
 	m := o.current.meta // a keyState would be much slower
-	return m != nil && w.sees(o.current.ts) && (!m.present || (m.expires != 0 && w.now >= m.expires))
+	isAbsent := m != nil && w.sees(o.current.ts) && (!m.present || (m.expires != 0 && w.now >= m.expires))
+	if isAbsent && m.present && w.passedExpiry != nil { // rule: SpanFollowsExpiries
+		*w.passedExpiry = max(*w.passedExpiry, m.expires)
+	}
+	return isAbsent
 }
 
 func (w *keyWalk) sees(version txn.Timestamp) bool {

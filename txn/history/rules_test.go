@@ -66,7 +66,7 @@ func TestRules(t *testing.T) {
 		formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(),
 		shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(),
 		handoverRules(), dropRules(), spillRules(), spillLimitRules(), boundedAddRules(), lateWriteRules(), lineageRules(),
-		resetRules(), readOnlyRules(), earlierWriterRules(), watchReadRules(),
+		resetRules(), readOnlyRules(), earlierWriterRules(), watchReadRules(), holdRules(),
 	)
 	for _, test := range tests {
 		covered[test.rule] = true

@@ -35,6 +35,9 @@ type Page struct {
 	Covers txn.Range
 	More   bool // the page ends before the range does
 	Found  []Found
+	// Changed is set by ScanNewest. It is at least the timestamp of the last write, deletion or expiry in Covers, unless
+	// that is compacted.
+	Changed txn.Timestamp
 }
 
 // Found is a key with its value.
@@ -67,7 +70,9 @@ func (p *Primary) Scan(scan Scan) (Page, []txn.Attempt, error) {
 // makes the page less likely to be stale.
 func (p *Primary) ScanNewest(scan Scan) (Page, []txn.Attempt) {
 	scan.At = ^txn.Timestamp(0)
+	p.changed = 0
 	page := p.readPage(scan, true)
+	page.Changed = p.changed
 	return page, p.writersIn(page.Covers, scan.At, true)
 }
 
@@ -76,6 +81,7 @@ func (p *Primary) ScanNewest(scan Scan) (Page, []txn.Attempt) {
 func (p *Primary) readPage(scan Scan, proposed bool) Page {
 	page, steps, size, last := Page{Found: p.pageBuffer[:0]}, 0, 0, ""
 	p.eachObject(scan, proposed, func(v Found, cost int) bool {
+		p.changed = max(p.changed, v.Version) // rule: SpanFollowsDeletes
 		if scan.NamesOnly || v.Version <= scan.ChangedSince {
 			v.Value.Value = nil
 		}
@@ -164,7 +170,8 @@ func (p *Primary) eachObjectWith(scan Scan, writes []string, fn func(found Found
 		return fn(Found{OID: oid, Value: v.read(now)}, 1)
 	}
 	more := true
-	p.state.eachKeyAt(scan.Range, scan.Reverse, readTime{at: scan.At, now: now}, func(o keyView) bool {
+	when := readTime{at: scan.At, now: now, passedExpiry: &p.changed}
+	p.state.eachKeyAt(scan.Range, scan.Reverse, when, func(o keyView) bool {
 		for more && len(writes) > 0 && compareKeys(writes[0], o.oid, scan.Reverse) < 0 {
 			more, writes = visitProposed(writes[0]), writes[1:]
 		}
