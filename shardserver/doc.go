@@ -28,16 +28,18 @@
 //
 // # A read
 //
-// After Server.Handle, a readCall (read.go) takes these steps:
+// Each kind of read has a type; read.go lists them. After Server.Handle, a snapshotRead takes these steps:
 //
-//  1. bindTerm ties the read to the current term and records the read timestamps of a snapshot.
-//  2. confirmPrimary waits for a read barrier, unless the read belongs to an update transaction.
+//  1. record ties the read to the current term and raises the read timestamps.
+//  2. confirmPrimary waits for a read barrier.
 //  3. awaitWriters waits for undecided transactions that write the keys.
 //  4. finish reads the values and responds.
 //
-// A snapshot at or below the resolved timestamp (threshold.go) skips the first three steps, and any replica can serve
-// it. A scan (scan.go) reads a page in place of the last two steps. A page of a watch (watch.go) is a snapshot read
-// too, but the waiting requests share their timestamp and their read barrier (watch_rounds.go).
+// A read for update needs no barrier. A snapshot at or below the resolved timestamp (threshold.go) skips the first
+// three steps, and any replica can serve it.
+//
+// A scan (scan.go) reads a page in place of the last two steps. A page of a watch (watch.go) is a snapshot read too,
+// but the waiting requests share their timestamp and their read barrier (watch_rounds.go).
 //
 // # Waiting
 //

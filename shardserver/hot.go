@@ -150,7 +150,7 @@ func (s *Server) HotObjects() (response *pb.HotObjectsResponse) {
 }
 
 // contended returns the keys of a read that undecided transactions write.
-func (r *readCall) contended() (oids []string) {
+func (r *read) contended() (oids []string) {
 	if len(r.oids) == 1 {
 		return r.oids
 	}

@@ -154,11 +154,11 @@ func (c *call) parseLock(message *pb.LockRequest) (*lockCall, error) {
 	case c.caller.ReadOnly:
 		return nil, errorf(pb.Code_CODE_DENIED, "user %s has no write grant, and may not take locks", c.caller.User)
 	}
-	parsed := readCall{contender: contender{call: c}}
-	if err := parsed.parseOIDs(oids); err != nil {
+	keys, err := c.parseOIDs(oids)
+	if err != nil {
 		return nil, err
 	}
-	l.request.Keys, l.reads = parsed.oids, parsed.oids[:message.GetReads()]
+	l.request.Keys, l.reads = keys, keys[:message.GetReads()]
 	return l, nil
 }
 

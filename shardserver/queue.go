@@ -280,7 +280,7 @@ func (c *contender) replyBlocked(response *pb.Response) {
 }
 
 // takeTurn returns the transaction that blocks a read for update. If there is none, the read has its turn.
-func (r *readCall) takeTurn() (blocker waitqueue.Blocker) {
+func (r *updateRead) takeTurn() (blocker waitqueue.Blocker) {
 	if r.claim == 0 {
 		return blocker
 	}
@@ -291,7 +291,7 @@ func (r *readCall) takeTurn() (blocker waitqueue.Blocker) {
 }
 
 // waitInQueue suspends a blocked read, which continues at awaitWriters. If it can wait no longer, it responds.
-func (r *readCall) waitInQueue(blocker waitqueue.Blocker) {
+func (r *updateRead) waitInQueue(blocker waitqueue.Blocker) {
 	if r.isOverdue() {
 		r.recordBlocked(blocker)
 		r.giveUpTurn(blocker)
@@ -313,7 +313,7 @@ func (r *readCall) waitInQueue(blocker waitqueue.Blocker) {
 
 // reserveKeys reserves the keys of a read that are likely to be contended: all of them if reservesAll or with a write
 // intent, and otherwise those that have a queue or were written recently.
-func (r *readCall) reserveKeys() {
+func (r *updateRead) reserveKeys() {
 	s := r.server
 	if !r.identify() {
 		return
@@ -364,7 +364,7 @@ func (c *contender) reopen() *waitqueue.Reservation {
 }
 
 // reserveRange reserves the range that a page of a scan covers, if reservesAll, and renews the reservation.
-func (r *readCall) reserveRange(covered txn.Range) (reserved bool) {
+func (r *updateScan) reserveRange(covered txn.Range) (reserved bool) {
 	if r.claim != 0 && r.identify() && r.reservesAll() {
 		if own := r.reopen(); own != nil {
 			r.server.queues.AddRange(own, covered)
@@ -375,7 +375,7 @@ func (r *readCall) reserveRange(covered txn.Range) (reserved bool) {
 
 // awaitsRange suspends a scan that expects to write in the range of its page, if an older transaction does too. A scan
 // cannot respond that it is blocked, so after the timeout it continues without its turn.
-func (r *readCall) awaitsRange(covered txn.Range, resume func()) bool {
+func (r *updateScan) awaitsRange(covered txn.Range, resume func()) bool {
 	if !r.reserveAll || !r.run.LastWait || !r.reserveRange(covered) {
 		return false
 	}
@@ -396,27 +396,15 @@ func (r *readCall) awaitsRange(covered txn.Range, resume func()) bool {
 	return true
 }
 
-// overtakenWriter returns a writer that later reads have overtaken, if the read is a snapshot that would do so again.
-func (r *readCall) overtakenWriter() waitqueue.Blocker {
-	switch {
-	case r.kind != asOf:
-		return waitqueue.Blocker{}
-	case r.scan != nil:
-		return r.server.queues.SnapshotBlocker(nil, &r.scan.Range)
-	default:
-		return r.server.queues.SnapshotBlocker(r.oids, nil)
-	}
-}
-
 // needsTimestamp reports whether a read that was queued still lacks a commit timestamp. Piggybacking one saves the
 // clerk a coordinator round trip while other transactions wait for its commit.
-func (r *readCall) needsTimestamp() bool {
-	return r.kind == forUpdate && !r.queuedAt.IsZero() && !r.timestamped
+func (r *updateRead) needsTimestamp() bool {
+	return !r.queuedAt.IsZero() && !r.timestamped
 }
 
 // awaitTimestamp gets a commit timestamp, and continues at finish. A prefetched one is usually available; it must be
 // above the keys' writes and reads.
-func (r *readCall) awaitTimestamp() {
+func (r *updateRead) awaitTimestamp() {
 	s := r.server
 	r.timestamped = true
 	if r.commitTS = s.timestamps.takePrefetched(r.lastAccess(), r.queuedAt); r.commitTS != 0 {
@@ -584,15 +572,19 @@ func (p *prepareCall) writersTimeout() time.Duration {
 // newest returns the current values of the keys that the transaction read, or nil if they are too large.
 func (p *prepareCall) newest() *pb.ReadResponse {
 	values, size := make([]*pb.Value, len(p.txn.Reads)), 0
+	oids := make([]string, len(values))
 	for i := range p.txn.Reads {
-		value := p.readForUpdate(p.txn.Reads[i].OID)
+		oids[i] = p.txn.Reads[i].OID
+		value := p.readForUpdate(oids[i])
 		size += len(value.Value)
 		if size > newestBytesMax {
 			return nil
 		}
 		values[i] = valueOf(value)
 	}
-	return &pb.ReadResponse{Values: values, At: uint64(p.server.primary.ProposedOp())}
+	newest := &pb.ReadResponse{Values: values, At: uint64(p.server.primary.ProposedOp())}
+	p.holdValues(oids, newest)
+	return newest
 }
 
 // reserveCall is a Reserve request in progress.

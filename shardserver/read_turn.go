@@ -13,7 +13,7 @@ import (
 //
 // The snapshot has the guarantees of any other. Whatever prevents it, the read continues as an ordinary one.
 type turnSnapshot struct {
-	read     *readCall
+	read     *updateRead
 	compared []string // see pb.ReadRequest
 	// keys are those of the read and compared.
 	keys []string
@@ -21,7 +21,7 @@ type turnSnapshot struct {
 	at, commitTS txn.Timestamp
 }
 
-func (r *readCall) parseTurnSnapshot(request *pb.ReadRequest) error {
+func (r *updateRead) parseTurnSnapshot(request *pb.ReadRequest) error {
 	if !request.GetSnapshot() || r.claim == 0 {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (t *turnSnapshot) begin() {
 	s.queues.resume()
 }
 
-// record protects the snapshot from later writes and from later primaries, like bindTerm and confirmPrimary.
+// record protects the snapshot from later writes and from later primaries, like snapshotRead.record.
 func (t *turnSnapshot) record(at txn.Timestamp) {
 	r, s := t.read, t.read.server
 	t.keys = slices.Concat(r.oids, t.compared)
@@ -83,7 +83,7 @@ func (t *turnSnapshot) awaitWriters() {
 		r.failNotServing()
 		return
 	}
-	if blocker := r.takeTurn(); blocker.Found() { // see readCall.finish
+	if blocker := r.takeTurn(); blocker.Found() { // see updateRead.finish
 		r.waitInQueue(blocker)
 		return
 	}
@@ -129,7 +129,7 @@ func (t *turnSnapshot) decline() {
 }
 
 // lastAccess returns the highest timestamp at which a key of the read is written or has been read.
-func (r *readCall) lastAccess() (last txn.Timestamp) {
+func (r *updateRead) lastAccess() (last txn.Timestamp) {
 	for _, oid := range r.oids {
 		last = max(last, r.server.primary.LastWrite(oid), r.server.primary.LastRead(oid))
 	}

@@ -146,11 +146,12 @@ func (r *recording) draw(n int) int { return int(r.env.Uint64() % uint64(n)) }
 // drawKey returns one of the keys of a read or a commit.
 func (r *recording) drawKey(work handler) (key string, found bool) {
 	switch work := work.(type) {
-	case *readCall:
-		if work.scan != nil {
-			return work.scan.Range.From, true
+	case reader:
+		target := work.target()
+		if target.scan != nil {
+			return target.scan.Range.From, true
 		}
-		return work.oids[r.draw(len(work.oids))], true
+		return target.oids[r.draw(len(target.oids))], true
 	case *prepareCall:
 		if writes := work.txn.Writes; len(writes) > 0 {
 			return writes[r.draw(len(writes))].OID, true

@@ -45,7 +45,7 @@ type timestamps struct {
 	server  *Server
 	bounds  batcher[boundWaiter]
 	commits batcher[commitWaiter]
-	reads   batcher[*readCall]
+	reads   batcher[*snapshotRead]
 	// waiting counts the waiters of each reason against Options.waitsMax. The batch in flight is not counted.
 	waiting [waitReasonCount]int
 
@@ -87,7 +87,7 @@ func newTimestamps(s *Server) *timestamps {
 	t := &timestamps{server: s}
 	t.bounds = batcher[boundWaiter]{limit: math.MaxInt, send: t.refreshBound}
 	t.commits = batcher[commitWaiter]{limit: timestampBatchMax, send: t.assignBatch}
-	t.reads = batcher[*readCall]{limit: math.MaxInt, send: t.assignReads}
+	t.reads = batcher[*snapshotRead]{limit: math.MaxInt, send: t.assignReads}
 	return t
 }
 
@@ -247,7 +247,7 @@ func (t *timestamps) finishCommon(w commitWaiter, ts txn.Timestamp, err error) {
 }
 
 // assignRead fetches the timestamp of a snapshot read, unless too many reads wait for one.
-func (t *timestamps) assignRead(r *readCall) {
+func (t *timestamps) assignRead(r *snapshotRead) {
 	if len(t.reads.queue) >= t.server.options.waitsMax {
 		r.resumeCurrent(0)
 		return
@@ -256,7 +256,7 @@ func (t *timestamps) assignRead(r *readCall) {
 }
 
 // assignReads fetches one timestamp for all reads of a batch.
-func (t *timestamps) assignReads(batch []*readCall) {
+func (t *timestamps) assignReads(batch []*snapshotRead) {
 	s := t.server
 	s.loop.Call(readTimestampTimeout, func(ctx context.Context) func() {
 		ts, err := s.options.Router.Timestamp(ctx)

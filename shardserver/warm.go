@@ -75,13 +75,14 @@ func (s *Server) addColdKeysOf(w *warming, t *txn.Transaction, allWrites bool) {
 func (s *Server) coldReads(work handler) warming {
 	w := warming{store: s.disk.store}
 	switch work := work.(type) {
-	case *readCall:
-		if !work.anyReplica && s.term == nil {
+	case reader:
+		target := work.target()
+		if !target.isAnywhere && s.term == nil {
 			break
 		}
-		w.scan = work.scan
-		for _, oid := range work.oids {
-			s.addCold(&w, oid, minNonZero(work.ts, newestVersion))
+		w.scan = target.scan
+		for _, oid := range target.oids {
+			s.addCold(&w, oid, minNonZero(target.at, newestVersion))
 		}
 	case *lockCall:
 		for _, oid := range work.reads {

@@ -34,6 +34,7 @@ const (
 	requestQueueMillis     protowire.Number = 7
 	requestRefusedCalls    protowire.Number = 8
 	requestRunFlags        protowire.Number = 9
+	requestHoldUntil       protowire.Number = 24
 	requestRead            protowire.Number = 10
 	requestSnapshot        protowire.Number = 11
 	requestPrepareTxn      protowire.Number = 12
@@ -98,6 +99,8 @@ const (
 	resultTimestamp protowire.Number = 3
 	resultSnapshot  protowire.Number = 4
 	resultCompared  protowire.Number = 5
+	resultSpanFrom  protowire.Number = 6
+	resultSpanUntil protowire.Number = 7
 	snapshotReadAt  protowire.Number = 2
 	valuePresent    protowire.Number = 1
 	valueValue      protowire.Number = 2
@@ -179,6 +182,7 @@ func readRequest(data []byte, request *pb.Request) bool {
 	request.Priority, request.LeaseMillis, request.ReserveAll = fields.Number(requestPriority), fields.Number32(requestLeaseMillis), fields.boolean(requestReserveAll)
 	request.QueueMillis, request.RefusedCalls = fields.Number32(requestQueueMillis), fields.Number32(requestRefusedCalls)
 	request.RunFlags = fields.Number32(requestRunFlags)
+	request.HoldUntil = fields.Number(requestHoldUntil)
 	kind := fields.peek()
 	body := ReadFields(bytes.Clone(fields.Bytes(kind)))
 	switch kind {
@@ -355,6 +359,8 @@ func readReadResponse(data []byte, result *pb.ReadResponse) bool {
 	result.At, result.Timestamp = body.Number(resultAt), body.Number(resultTimestamp)
 	result.Snapshot = body.Number(resultSnapshot)
 	result.Compared = readValues(&body, resultCompared, nil)
+	result.SpanFrom = body.Number(resultSpanFrom)
+	result.SpanUntil = body.Number(resultSpanUntil)
 	return body.Complete()
 }
 

@@ -31,7 +31,7 @@ func frameOf(transaction *pb.Transaction) *pb.SessionRequest {
 		{Id: 11, Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{
 			Timestamp: 1, Oids: [][]byte{[]byte("a")}, Anywhere: true, Estimated: true, Current: true,
 		}}},
-		{Id: 12, Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
+		{Id: 12, HoldUntil: 6, Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
 			Timestamp: 1, From: []byte("a"), To: []byte("b"), Reverse: true, NamesOnly: true, Limit: 2, Anywhere: true,
 			ChangedSince: 3, Estimated: true, Claim: 4, Share: 5, Packed: true,
 		}}},
@@ -44,6 +44,8 @@ func responseFrame() *pb.SessionResponse {
 	refusal := txn.Verdict{Status: txn.StatusAborted, Reason: txn.StaleRead, Shard: 2, OIDs: []string{"a", "b"}, Other: sample().Attempt}
 	read := &pb.ReadResponse{Values: []*pb.Value{{Present: true, Value: []byte("x"), Version: 9}, {Version: 7}}, At: 5, Timestamp: 6}
 	read.Snapshot = 4
+	read.SpanFrom = 2
+	read.SpanUntil = 3
 	read.Compared = []*pb.Value{{Print: new(uint64(3))}}
 	return &pb.SessionResponse{Version: 1, Cluster: []byte("cluster"), Responses: []*pb.Response{
 		{Id: 1, Body: &pb.Response_Read{Read: read}},
@@ -58,7 +60,7 @@ func responseFrame() *pb.SessionResponse {
 		{Id: 10, Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: read.GetValues(), Timestamp: 1}}},
 		{Id: 11, Body: &pb.Response_Scan{Scan: &pb.ScanResponse{
 			More: true, Next: []byte("d"), Format: 1,
-			Packed: []byte("page"),
+			Packed: []byte("page"), SpanFrom: 2, SpanUntil: 3,
 		}}},
 	}}
 }

@@ -26,10 +26,12 @@ const (
 	scanShare        protowire.Number = 11
 	scanPacked       protowire.Number = 12
 
-	pageMore   protowire.Number = 3
-	pageNext   protowire.Number = 4
-	pageFormat protowire.Number = 5
-	pagePacked protowire.Number = 6
+	pageMore      protowire.Number = 3
+	pageNext      protowire.Number = 4
+	pageFormat    protowire.Number = 5
+	pagePacked    protowire.Number = 6
+	pageSpanFrom  protowire.Number = 7
+	pageSpanUntil protowire.Number = 8
 )
 
 func (w *writer) scan(scan *pb.ScanRequest) {
@@ -69,6 +71,8 @@ func readScan(body *Fields) *pb.Request_Scan {
 func (w *writer) page(page *pb.ScanResponse) {
 	end := w.size()
 	w.unknown(page)
+	w.number(pageSpanUntil, page.GetSpanUntil())
+	w.number(pageSpanFrom, page.GetSpanFrom())
 	w.bytes(pagePacked, page.GetPacked())
 	w.number(pageFormat, uint64(page.GetFormat()))
 	w.bytes(pageNext, page.GetNext())
@@ -83,6 +87,8 @@ func readPage(body *Fields) *pb.Response_Scan {
 	page.Next = bytes.Clone(body.Bytes(pageNext))
 	page.Format = body.Number32(pageFormat)
 	page.Packed = bytes.Clone(body.Bytes(pagePacked))
+	page.SpanFrom = body.Number(pageSpanFrom)
+	page.SpanUntil = body.Number(pageSpanUntil)
 	field.Scan = page
 	return field
 }

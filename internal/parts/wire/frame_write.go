@@ -153,6 +153,7 @@ func (w *writer) request(request *pb.Request) {
 		w.generated(request)
 		return
 	}
+	w.number(requestHoldUntil, request.GetHoldUntil())
 	w.number(requestRunFlags, uint64(request.GetRunFlags()))
 	w.number(requestRefusedCalls, uint64(request.GetRefusedCalls()))
 	w.number(requestQueueMillis, uint64(request.GetQueueMillis()))
@@ -239,6 +240,8 @@ func (w *writer) response(response *pb.Response) {
 func (w *writer) read(field protowire.Number, read *pb.ReadResponse) {
 	end := w.size()
 	w.unknown(read)
+	w.number(resultSpanUntil, read.GetSpanUntil())
+	w.number(resultSpanFrom, read.GetSpanFrom())
 	w.readValues(resultCompared, read.GetCompared())
 	w.number(resultSnapshot, read.GetSnapshot())
 	w.number(resultTimestamp, read.GetTimestamp())

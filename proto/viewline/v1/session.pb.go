@@ -197,6 +197,9 @@ type Request struct {
 	//	   releases it.
 	//	16: in a commit, the run has not written in a range that it has scanned, although the previous run did.
 	RunFlags uint32 `protobuf:"varint,9,opt,name=run_flags,json=runFlags,proto3" json:"run_flags,omitempty"`
+	// If it is not 0, the newest values in the response come with a span, which should reach this timestamp. That applies
+	// to a read for update, a scan without a timestamp, and the rejection of a commit.
+	HoldUntil uint64 `protobuf:"varint,24,opt,name=hold_until,json=holdUntil,proto3" json:"hold_until,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Request_Read
@@ -326,6 +329,13 @@ func (x *Request) GetRefusedCalls() uint32 {
 func (x *Request) GetRunFlags() uint32 {
 	if x != nil {
 		return x.RunFlags
+	}
+	return 0
+}
+
+func (x *Request) GetHoldUntil() uint64 {
+	if x != nil {
+		return x.HoldUntil
 	}
 	return 0
 }
@@ -1325,7 +1335,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
 	"watchesMax\x12'\n" +
 	"\x0fframes_received\x18\x05 \x01(\x04R\x0eframesReceived\x12!\n" +
-	"\fshard_format\x18\x06 \x01(\rR\vshardFormat\"\xf4\x11\n" +
+	"\fshard_format\x18\x06 \x01(\rR\vshardFormat\"\x93\x12\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -1336,7 +1346,9 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"reserveAll\x12!\n" +
 	"\fqueue_millis\x18\a \x01(\rR\vqueueMillis\x12#\n" +
 	"\rrefused_calls\x18\b \x01(\rR\frefusedCalls\x12\x1b\n" +
-	"\trun_flags\x18\t \x01(\rR\brunFlags\x12.\n" +
+	"\trun_flags\x18\t \x01(\rR\brunFlags\x12\x1d\n" +
+	"\n" +
+	"hold_until\x18\x18 \x01(\x04R\tholdUntil\x12.\n" +
 	"\x04read\x18\n" +
 	" \x01(\v2\x18.viewline.v1.ReadRequestH\x00R\x04read\x12:\n" +
 	"\bsnapshot\x18\v \x01(\v2\x1c.viewline.v1.SnapshotRequestH\x00R\bsnapshot\x12A\n" +

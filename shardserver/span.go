@@ -1,0 +1,46 @@
+package shardserver
+
+import (
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/history"
+)
+
+// confirm records that a quorum has acknowledged this primary after a timestamp was issued.
+func (t *term) confirm(ts txn.Timestamp) { t.confirmed = max(t.confirmed, ts) }
+
+// holdValues adds the span to the newest values of some keys, if the request asks for it.
+func (c *contender) holdValues(oids []string, read *pb.ReadResponse) {
+	s := c.server
+	if c.holdUntil == 0 || s.servingTerm() == nil {
+		return
+	}
+	hold := c.hold(s.queues.SnapshotBlocker(oids, nil).Found())
+	hold.IsApplied = c.claim == 0
+	for _, value := range read.GetValues() {
+		hold.Changed = max(hold.Changed, txn.Timestamp(value.GetVersion()))
+	}
+	from, until := s.primary.HoldKeys(oids, hold)
+	read.SpanFrom = uint64(from)
+	read.SpanUntil = uint64(until)
+}
+
+// holdPage returns the span of the newest state of a page, if the request asks for it.
+func (c *contender) holdPage(page history.Page) (from, until txn.Timestamp) {
+	s := c.server
+	if c.holdUntil == 0 {
+		return 0, 0
+	}
+	hold := c.hold(s.queues.SnapshotBlocker(nil, &page.Covers).Found())
+	hold.Changed = page.Changed
+	return s.primary.HoldRange(page.Covers, hold)
+}
+
+// hold keeps the span as short as possible if later reads have overtaken a writer, whose next attempt is on its way.
+func (c *contender) hold(hasOvertakenWriter bool) history.Hold {
+	hold := history.Hold{Confirmed: c.server.servingTerm().confirmed}
+	if !hasOvertakenWriter {
+		hold.Wanted = c.holdUntil
+	}
+	return hold
+}
