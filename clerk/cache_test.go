@@ -62,6 +62,10 @@ func TestCachedReadsSendNoRequest(t *testing.T) {
 		s.overtake("settings", "blue")
 		require.Equal(t, 2, s.costs(func() { copies(t, c, "settings", "a") }), "a read and a commit")
 		require.Equal(t, 2, s.costs(func() { copies(t, c, "absent", "b") }))
+		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error { // it shows that the four entries are one state
+			_, err := tx.GetMulti(t.Context(), "settings", "a", "b", "absent")
+			return err
+		}))
 		require.Equal(t, 1, s.costs(func() {
 			require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
 				before := s.last

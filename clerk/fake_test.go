@@ -120,6 +120,7 @@ func (f *fake) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb.Ses
 		for _, request := range requests {
 			if answer := f.answer(request); answer != nil {
 				answer.Id = request.GetId()
+				addSpans(request, answer)
 				answers.Responses = append(answers.Responses, answer)
 			}
 		}
@@ -363,5 +364,18 @@ func (m *movedShard) answer(request *pb.Request) *pb.Response {
 		return &pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: values}}}
 	default:
 		return &pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: values}}}
+	}
+}
+
+// addSpans gives the newest values of a response the longest span that its request allows.
+func addSpans(request *pb.Request, response *pb.Response) {
+	until := request.GetHoldUntil()
+	for _, read := range []*pb.ReadResponse{response.GetRead(), response.GetNewest()} {
+		if read != nil && until != 0 {
+			read.SpanFrom, read.SpanUntil = 1, until
+		}
+	}
+	if page := response.GetScan(); page != nil && until != 0 {
+		page.SpanFrom, page.SpanUntil = 1, until
 	}
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The reads of a run may show a state that never existed, such as a cycle of parent pointers. A function could follow
-// that forever without sending a request. So a read fails once the run cannot commit: its context has ended, or a check
-// has found that an earlier read is stale. A run is checked only while it makes no progress, because the limits of a
-// transaction end the others.
+// With Speculative or Optimistic, the reads of a run may show a state that never existed, such as a cycle of parent
+// pointers. A function could follow that forever without sending a request. So a read fails once the run cannot commit:
+// its context has ended, or a check has found that an earlier read is stale. A run is checked only while it makes no
+// progress, because the limits of a transaction end the others.
 
 const (
 	// firstCheckRepeats is the number of repeated reads before the first check of a fast loop. It then doubles.
@@ -83,7 +83,7 @@ func (t *Txn) age() time.Duration { return t.clerk.env.Now().Sub(t.run.Began) }
 func (t *Txn) guardRead(ctx context.Context) error {
 	err := t.checkAlive(ctx)
 	isRemote := t.run.RemoteDeadline != nil // the function of a remote client gets its values from a snapshot
-	if err != nil || isRemote || t.view.isEnabled || !t.checks.isDue(t.set.Keys(), t.set.Scans, t.age) {
+	if err != nil || isRemote || t.view.kind != noView || !t.checks.isDue(t.set.Keys(), t.set.Scans, t.age) {
 		return err
 	}
 	began := t.age()
@@ -151,11 +151,11 @@ type readCheck struct {
 	control  control.Control
 	set      *workset.Set
 	tolerant *tolerantReads
-	isExact  bool // the run reads a snapshot, which tolerates no change
+	view     viewKind
 }
 
 func (t *Txn) checkAt(at txn.Timestamp) readCheck {
-	return readCheck{t.snapshotAt(at), t.control, &t.set, &t.tolerant, t.view.isEnabled}
+	return readCheck{t.snapshotAt(at), t.control, &t.set, &t.tolerant, t.view.kind}
 }
 
 // findChangedRead returns a key that differs between the transaction's reads and the snapshot, or "".
@@ -173,7 +173,7 @@ func (c readCheck) hasChanged(after workset.Read) bool {
 	oid := after.Entry.OID
 	before, _ := c.set.Reads.Get(oid)
 	isEqual := before.Present == after.Present && bytes.Equal(before.Bytes, after.Bytes)
-	if isEqual && (!c.isExact || before.Entry.Print == after.Entry.Print) {
+	if isEqual && (c.view == noView || before.Entry.Print == after.Entry.Print) {
 		return false
 	}
 	_, tolerant := c.tolerant.keys[oid]
@@ -239,5 +239,5 @@ func (c readCheck) findStaleInScan(ctx context.Context, scan *workset.Scan, curr
 // isRenewal reports whether only renewals have changed the value of a read that tolerates them.
 func (c readCheck) isRenewal(oid string, before, after []byte) bool {
 	_, renewed := c.tolerant.format.Renewed(oid, before, after)
-	return renewed && !c.isExact // rule: CheckToleratesRenewals
+	return renewed && c.view != freshView // rule: CheckToleratesRenewals
 }

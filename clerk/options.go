@@ -67,13 +67,13 @@ type Options struct {
 	// nodes of trees. It helps most when a function reads keys one after another, or when reads dominate a shard's
 	// load. A function with a single read is no faster, because it fetches its timestamp during that read.
 	//
-	// With the cache, a function sees stale or mutually inconsistent values more often, and is then retried with values
-	// from the shards. Frequently written keys mostly bypass the cache.
+	// With the cache, a function sees a stale state more often, and is then retried with values from the shards.
+	// Frequently written keys mostly bypass the cache.
 	// Cached bytes are shared, so a function that modifies a value it has read, which is never allowed, corrupts other
 	// transactions.
 	CacheBytes int
 	// ConsistentReads makes every transaction, and every run of a function of Update, read one state that existed after
-	// it began. By default only a run that commits is certain to have seen such a state.
+	// it began. By default, the state of a run that does not commit may be older.
 	//
 	// A run without writes and conditions is then ordered at that state and not validated. So it is not retried, and
 	// its reads are no guard: their keys may have changed by the time that it returns. The same applies if the function

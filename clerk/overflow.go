@@ -15,7 +15,7 @@ import (
 
 // overflows reports whether the run has overflowed. It does so now if it may, and a read has exceeded a limit.
 func (v *runView) overflows(set *workset.Set, limit error) bool {
-	if limit != nil && set.Overflow == nil && v.isEnabled && set.IsReadOnly() { // rule: OnlyReadersOverflow
+	if limit != nil && set.Overflow == nil && v.kind == freshView && set.IsReadOnly() { // rule: OnlyReadersOverflow
 		set.Overflow = fmt.Errorf("%w; a transaction that reads more cannot write or expect", limit)
 		v.isPinned = true // rule: OverflowPinsSnapshot
 	}

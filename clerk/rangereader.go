@@ -8,13 +8,14 @@ import (
 )
 
 // rangeReader fetches the stored keys of one scan of a run, and records how much of the range the function has seen.
-// With consistent reads it reads the run's snapshot, and follows when that advances.
+// Unless isNewest is set, it reads the run's snapshot, and follows when that advances.
 type rangeReader struct {
-	txn    *Txn
-	within Range
-	shards *scanMerger
-	ahead  *scanResult // the next result of the shards, or nil if not fetched yet
-	failed bool        // the requests must be started again
+	txn      *Txn
+	within   Range
+	shards   *scanMerger
+	ahead    *scanResult // the next result of the shards, or nil if not fetched yet
+	failed   bool        // the requests must be started again
+	isNewest bool        // it reads the newest values, with their spans
 	// A scan of a snapshot reserves nothing. So if takesTurns is set, the ordinary scan turn runs in step with it, and
 	// reserves each page. The snapshot must advance only where their results differ.
 	takesTurns bool
@@ -33,7 +34,12 @@ func newRangeReader(t *Txn, scans *[]*workset.Scan, within Range, options ScanOp
 // start requests the rest of the range.
 func (r *rangeReader) start(ctx context.Context, rest Range, options ScanOptions) {
 	t := r.txn
-	r.shards = t.snapshotAt(t.view.at).scan(ctx, t.control, rest, options)
+	from := t.snapshotAt(t.view.at)
+	if r.isNewest {
+		from.timestamp = 0
+		from.holdUntil = t.run.HoldUntil
+	}
+	r.shards = from.scan(ctx, t.control, rest, options)
 	r.ahead = nil
 	r.failed = false
 	if r.takesTurns {
@@ -54,7 +60,7 @@ func (r *rangeReader) stop() {
 // followView continues the scan at the run's snapshot, if that has advanced.
 func (r *rangeReader) followView(ctx context.Context) {
 	t := r.txn
-	if r.shards.timestamp == t.view.at && !r.failed { // rule: ScanFollowsSnapshot
+	if (r.isNewest || r.shards.timestamp == t.view.at) && !r.failed { // rule: ScanFollowsSnapshot
 		return
 	}
 	rest := r.within

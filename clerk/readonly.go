@@ -65,7 +65,7 @@ func (t *Txn) commitReadOnly(ctx context.Context, all workset.Content) (txn.Time
 		t.recordAbort(txn.Verdict{}, nil)
 		return 0, &AbortedError{Cause: ctxerr.Cause(ctx)}
 	}
-	if t.view.isEnabled && len(all.Conditions) == 0 { // rule: ConditionsAreValidated
+	if t.view.kind == freshView && len(all.Conditions) == 0 { // rule: ConditionsAreValidated
 		return t.finishCommit(txn.Attempt{ID: t.clerk.newID(0), Number: 1, TS: t.view.at}, all), nil
 	}
 	t.timestamps.dropUnusable()

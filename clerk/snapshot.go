@@ -27,9 +27,10 @@ type Snapshot struct {
 	timestamp txn.Timestamp
 	// shared is set for Txn.Snapshot with consistent reads. The reads then use the timestamp of the run.
 	shared    *sharedView
-	anywhere  bool        // any replica may serve the reads; see ViewAgo
-	admitted  atomic.Bool // the call has sent a request to a shard
-	estimated bool        // the timestamp may not have been issued
+	anywhere  bool          // any replica may serve the reads; see ViewAgo
+	admitted  atomic.Bool   // the call has sent a request to a shard
+	estimated bool          // the timestamp may not have been issued
+	holdUntil txn.Timestamp // of a scan without a timestamp; see pb.Request
 	// openedAt is set for Clerk.Snapshot, which has no end, and so reports each read to Hooks.Viewed at once.
 	openedAt time.Time
 
@@ -100,7 +101,7 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 	s.admitted.Store(t.run.IsAdmitted)
 	var err error
 	began := t.run.Began // before the timestamp was issued
-	if t.view.isEnabled {
+	if t.view.kind == freshView {
 		err = t.shareView(ctx)
 		s.timestamp = t.view.at
 		s.shared = t.view.shared
@@ -112,7 +113,7 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 		return nil, err
 	}
 	if t.clerk.options.Hooks.Viewed != nil {
-		t.snapshots = append(t.snapshots, func() { s.report(cmp.Or(t.view.at, s.timestamp), began) })
+		t.snapshots = append(t.snapshots, func() { s.report(cmp.Or(t.view.freshAt(), s.timestamp), began) })
 	}
 	return s, nil
 }

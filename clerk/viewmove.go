@@ -146,7 +146,7 @@ func (c readCheck) unwatched() readCheck {
 // finish makes the new snapshot that of the run.
 func (m *viewMove) finish() {
 	t := m.txn
-	t.view.at = m.to
+	t.view.fix(m.to)
 	clear(t.run.Local.Known) // rule: AdvanceDropsReadAhead
 	m.keepAhead(m.ahead)
 }

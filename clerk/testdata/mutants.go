@@ -10,6 +10,9 @@ import (
 func (c *Clerk) SetOmitted(rules omit.Set) {
 	c.omitted = rules
 	c.controls.SetOmitted(rules)
+	if c.cache != nil {
+		c.cache.omitted = rules
+	}
 }
 
 func (t *Txn) setOmitted(rules omit.Set) {

@@ -71,7 +71,8 @@ type Run struct {
 	// RemoteDeadline is nil unless a server makes the call for a client; see callopt.Schedule.
 	RemoteDeadline func() time.Time
 	Local          Local
-	Offer          *Offer // if it is set, Read may fill it
+	Offer          *Offer        // if it is set, Read may fill it
+	HoldUntil      txn.Timestamp // of its reads; see pb.Request
 
 	// The commit may use one of these timestamps. A shard sends Piggybacked with a read that had to wait.
 	Prefetch      link.Prefetch

@@ -31,16 +31,17 @@ func (p Plain) Read(ctx context.Context, run *Run, oids []string, intent Intent)
 	run.PrefetchTimestamp(p.Link)
 	var longestWait time.Duration
 	defer func() { run.Watch.RecordQueued(longestWait) }()
-	request := func(part *link.Part) *pb.Request { return readRequest(part.OIDs, intent) }
+	request := func(part *link.Part) *pb.Request { return run.readRequest(part.OIDs, intent) }
 	return p.ReadAll(ctx, oids, request, func(part *link.Part) error {
 		longestWait = max(longestWait, part.Queued())
 		return p.addValues(run, part)
 	})
 }
 
-func readRequest(oids []string, intent Intent) *pb.Request {
+func (r *Run) readRequest(oids []string, intent Intent) *pb.Request {
 	request := wire.ReadRequest(pb.ReadMode_READ_MODE_UPDATE, oids)
 	request.GetRead().WriteIntent = intent == ToWrite
+	request.HoldUntil = uint64(r.HoldUntil)
 	return request
 }
 

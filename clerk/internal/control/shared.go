@@ -21,6 +21,8 @@ import (
 type Shared struct {
 	*link.Link
 	Mode callopt.Mode // clerk.Options.Concurrency
+	// WantsSpans is set if a run must know the span of the values that come with a rejection.
+	WantsSpans bool
 	// OnRead is called with each value that a read without a lock returns.
 	OnRead func(workset.Read)
 	// Abort returns the clerk's error for a run that ends with a verdict, or else for a cause that prevents its retry.
@@ -70,8 +72,10 @@ func (s *Shared) addValues(run *Run, part *link.Part) error {
 		run.Piggybacked = given
 		run.PiggybackedAt = s.Env.Now()
 	}
+	span := workset.SpanOf(response.GetSpanFrom(), response.GetSpanUntil())
 	for i, value := range response.GetValues() {
 		read := workset.ReadOf(part.OIDs[i], part.Shard, value, response.GetAt())
+		read.Span = span
 		run.Set.AddRead(read)
 		s.OnRead(read)
 	}

@@ -115,6 +115,9 @@ func (t *Turns) Annotate(request *pb.Request) route.HoldObserver {
 		body.Reserve.Claim = t.claim
 	default:
 		claimCommit(request, t.claim, !t.usesDependencies)
+		if t.WantsSpans {
+			request.HoldUntil = 1 // the shortest span
+		}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -116,7 +116,7 @@ func (t *Turns) readOnce(ctx context.Context, run *Run, next nextRead, intent In
 	usesKeys := run.Set.Reads.Len()+len(run.Local.Known) > 0
 	var longestWait time.Duration
 	err = t.ReadAll(ctx, next.oids, func(part *link.Part) *pb.Request {
-		request := readRequest(part.OIDs, intent)
+		request := run.readRequest(part.OIDs, intent)
 		t.addHints(ctx, request.GetRead(), part.OIDs, run.Local.Previous.writes)
 		run.Offer.ask(request.GetRead(), part, t.Link)
 		t.Annotate(request)

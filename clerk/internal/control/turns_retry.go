@@ -202,6 +202,7 @@ func (t *Turns) ReadAhead(ctx context.Context, run *Run, oids []string) error {
 	defer stop()
 	defer run.Watch.Start(link.StageReads).End()
 	ahead := &Run{Set: &workset.Set{}, Watch: run.Watch, Local: Local{Previous: local.Previous}, Offer: run.Offer}
+	ahead.HoldUntil = run.HoldUntil
 	all, err := ahead.Set.CheckReads(slices.Concat(oids, local.Previous.Reads)...)
 	if err == nil {
 		err = t.Read(ctx, ahead, all, ToRead)

@@ -7,7 +7,7 @@ const linearKeysMax = 8
 // map would be their largest allocation. The zero value is empty.
 type Keyed[T any] struct {
 	items []keyedItem[T]
-	index map[string]int // positions in items; nil up to linearKeysMax
+	index map[string]int // positions in items; nil until they exceed linearKeysMax
 }
 
 type keyedItem[T any] struct {
@@ -54,7 +54,7 @@ func (k *Keyed[T]) Set(oid string, item T) {
 		return
 	}
 	k.items = append(k.items, keyedItem[T]{oid: oid, item: item})
-	if k.Len() <= linearKeysMax {
+	if k.index == nil && k.Len() <= linearKeysMax {
 		return
 	}
 	if k.index == nil {

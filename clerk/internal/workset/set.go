@@ -62,8 +62,9 @@ type Read struct {
 	Value
 	Entry      txn.ReadEntry
 	Expires    txn.Timestamp // 0: never
-	Cached     bool          // it is from the clerk's cache
-	InSnapshot bool          // it is from the run's snapshot
+	Span       Span
+	Cached     bool // it is from the clerk's cache
+	InSnapshot bool // it is from the run's snapshot
 }
 
 // ReadOf converts a shard's value of a key, which it has read at a position of its log.

@@ -1,0 +1,140 @@
+package clerk
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/viewline/viewline/clerk/internal/control"
+	"github.com/viewline/viewline/clerk/internal/link"
+	"github.com/viewline/viewline/clerk/internal/workset"
+	"github.com/viewline/viewline/txn"
+)
+
+// By default, a run reads the newest values, and each response has a span: the timestamps whose snapshots contain its
+// values. If that overlaps the span of the earlier reads, the function gets the values without another request. Any
+// state will do, even a stale one, because the commit validates the reads.
+//
+// Otherwise the function gets values from a snapshot, as with consistent reads. If the new values are too recent for
+// the run's state, that state first advances. Nodes of release 1.4.0 send no spans, so their values always take this
+// path.
+
+// askForSpans precedes a read of the newest values. Their spans should reach the last timestamp that the clerk knew at
+// the first read. A later one could be above the run's prefetched timestamp, and so reject its own commit.
+func (t *Txn) askForSpans() {
+	if t.run.HoldUntil == 0 { // rule: HoldPrecedesPrefetch (true)
+		t.run.HoldUntil, _ = t.clerk.router.LastTimestamp()
+	}
+	t.run.HoldUntil = max(t.run.HoldUntil, t.view.span.From, 1)
+}
+
+// join reports whether values with this span belong to the run's state, and if so narrows that state to them.
+func (v *runView) join(span workset.Span) bool {
+	both := v.span.And(span)
+	if !both.IsState() { // rule: SpansOverlap
+		return false
+	}
+	if both != workset.Always() {
+		v.span = both
+		v.at = both.Until
+	}
+	return true
+}
+
+// fix makes a snapshot the run's state.
+func (v *runView) fix(at txn.Timestamp) {
+	v.at = at
+	v.span = workset.At(at)
+}
+
+// readOneState adds keys to the reads, with values that belong to the run's state.
+func (t *Txn) readOneState(ctx context.Context, oids []string, intent control.Intent) error {
+	seen := t.set.Reads.Len()
+	t.askForSpans()
+	err := t.readNewest(ctx, oids, intent)
+	if err == nil && t.view.join(t.set.SpanAfter(seen)) {
+		return nil
+	}
+	newest := t.beginAuxiliary()
+	defer newest.Abort()
+	t.set.MoveReads(seen, &newest.set) // rule: FailedReadIsForgotten
+	if err != nil {
+		return err
+	}
+	defer t.run.Watch.Start(link.StageReads).End()
+	oids = newest.set.Reads.Keys()
+	if err := t.prepareSnapshot(ctx, newest); err != nil {
+		return err
+	}
+	oids = slices.DeleteFunc(oids, func(oid string) bool {
+		read := t.run.Local.Known[oid]
+		if read.Span.Contains(t.view.at) {
+			t.set.AddRead(read)
+		}
+		return t.set.Reads.Has(oid)
+	})
+	if len(oids) == 0 {
+		return nil
+	}
+	return t.readFromView(ctx, oids)
+}
+
+// prepareSnapshot fixes the run's state at a snapshot that has the values of an auxiliary transaction, if it can. It
+// reads the other keys that a retry expects to need in the same round.
+func (t *Txn) prepareSnapshot(ctx context.Context, newest *Txn) error {
+	wanted := newest.set.Reads.Len()
+	for _, oid := range t.run.Local.Previous.Reads {
+		if read, known := t.run.Local.Known[oid]; known && !t.set.Reads.Has(oid) {
+			newest.set.Reads.Set(oid, read)
+		}
+	}
+	before := t.view.at
+	if before == 0 || !newest.set.IsBelow(before+1) { // rule: NewerValuesAdvanceState
+		if err := t.catchUp(ctx, newest); err != nil {
+			return err
+		}
+	}
+	t.view.fix(t.view.at) // rule: SnapshotNarrowsState
+	if t.view.at == before && newest.set.Reads.Len() > wanted {
+		move := viewMove{txn: t}
+		move.keepAhead(t.snapshotAt(before).readAhead(ctx, newest.set.Reads.Keys()))
+	}
+	return nil
+}
+
+// catchUp advances the run's state beyond the reads and the span of an auxiliary transaction. If an earlier read has
+// changed, the state remains, so that the function can finish and its retry knows all its keys.
+func (t *Txn) catchUp(ctx context.Context, newest *Txn) error {
+	newest.view.at = max(t.view.at, t.view.span.From)
+	newest.run.TakeTimestamps(&t.run)
+	if err := t.advanceForTurn(ctx, newest); err != nil || t.view.at != 0 {
+		return err
+	}
+	// The function has seen writes that were not replicated yet, and a change of term may have taken them back.
+	move := viewMove{txn: t, to: t.view.span.From}
+	changed, err := move.check(ctx, newest.set.Reads.Keys())
+	if changed != "" || errors.Is(err, ErrSnapshotTooOld) { // rule: LostWriteEndsRun
+		t.staleKey = changed
+		t.view.expiry = err
+		return t.poison(t.staleError())
+	}
+	if err == nil {
+		move.finish()
+	}
+	return err
+}
+
+// leaveNewest continues a scan on a snapshot, because its last page does not fit the run's state.
+func (s *txnScan) leaveNewest(ctx context.Context) error {
+	t := s.txn
+	newest := t.beginAuxiliary()
+	defer newest.Abort()
+	newest.view.span.From = s.shards.span.From
+	if err := t.catchUp(ctx, newest); err != nil {
+		return err
+	}
+	t.view.fix(t.view.at)
+	s.isNewest = false
+	s.takesTurns = t.run.HasFootprint()
+	return nil
+}
