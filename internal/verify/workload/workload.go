@@ -41,7 +41,9 @@ type Client struct {
 }
 
 // SeesOneState reports whether a clerk with these options promises that every run sees one state, even if it aborts.
-func SeesOneState(options clerk.Options) bool { return options.ConsistentReads }
+func SeesOneState(options clerk.Options) bool {
+	return options.Concurrency == 0 || options.ConsistentReads
+}
 
 // shortTimeoutEvery is the interval, in steps, at which a client uses Options.ShortTimeout.
 const shortTimeoutEvery = 5

@@ -17,6 +17,8 @@ import (
 
 const (
 	transferTimeout = 10 * time.Second
+	// sumPause separates two transactions that sum all accounts.
+	sumPause = 200 * time.Millisecond
 	// shortTimeout applies to every fifth operation. It is long enough in a healthy cluster, and too short during a fault.
 	shortTimeout = 200 * time.Millisecond
 )
@@ -125,6 +127,8 @@ func (r *run) startLoad(ctx context.Context) {
 		j.options.Seed, j.options.ShortTimeout = r.options.Seed+r.loadSeeds, shortTimeout
 		r.driver.Start(j.workload.Step, j.options)
 	}
+	sums := workload.Options{Clerks: r.clerks, Clients: 2, Timeout: transferTimeout, Pause: sumPause}
+	r.driver.Start(r.ledger.SumAndAbort, sums)
 	own := []*clerk.Clerk{r.checker.clerk}
 	r.driver.Start(r.checker.step, workload.Options{Clerks: own, Clients: len(r.checker.counters) * (1 + readersPerKey), Pause: r.pause, CancelOnStop: true})
 	r.driver.Start(r.crashClerk, workload.Options{Clerks: own, Seed: r.options.Seed + r.loadSeeds, Pause: max(crashPause, 50*r.pause), CancelOnStop: true})
