@@ -49,7 +49,7 @@ func TestWalkOnAFalseCycleEnds(t *testing.T) {
 	const forever = 20_000
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx := within(t)
-		walker := clustertest.Clerk(t, c)
+		walker := checkedClerk(t, c)
 		other := clustertest.Clerk(t, c)
 		omit.Of("clerk.RuleStaleRunEnds").Apply(walker)
 		require.NoError(t, other.Put(ctx, "a", []byte("b")))
@@ -82,7 +82,7 @@ func TestCheckFindsExactlyTheStaleReads(t *testing.T) {
 	}
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx := within(t)
-		connected := clustertest.Clerk(t, c)
+		connected := checkedClerk(t, c)
 		twins := map[string][2]*clerk.Txn{}
 		for name, change := range changes {
 			for _, changed := range testutil.Size("134", "01234") {
@@ -164,7 +164,7 @@ func TestEveryReadEndsWithTheContextOfUpdate(t *testing.T) {
 }
 
 func TestEveryReadEndsAStaleRun(t *testing.T) {
-	runWorker(t, "", func(t *testing.T, w *worker) {
+	runWorkerWith(t, clerk.Speculative, "", func(t *testing.T, w *worker) {
 		for kind := range 4 {
 			tx := w.clerk.Begin()
 			read := w.repeatableReads(within(t), t, tx)[kind]
@@ -178,7 +178,7 @@ func TestEveryReadEndsAStaleRun(t *testing.T) {
 }
 
 func TestCheckToleratesRenewals(t *testing.T) {
-	runWorker(t, omit.Of("clerk.RuleCheckToleratesRenewals"), func(t *testing.T, w *worker) {
+	runWorkerWith(t, clerk.Speculative, omit.Of("clerk.RuleCheckToleratesRenewals"), func(t *testing.T, w *worker) {
 		ctx := within(t)
 		for _, root := range []string{"/worker", "/"} { // a get of the node, and a scan that finds it
 			tx := w.clerk.Begin()
@@ -197,7 +197,7 @@ func TestCheckToleratesRenewals(t *testing.T) {
 func TestStaleRunIsRetriedAfterItsReadsBecomeValid(t *testing.T) {
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx := within(t)
-		connected := clustertest.Clerk(t, c)
+		connected := checkedClerk(t, c)
 		omit.Of("clerk.RuleStaleRunIsRetried").Apply(connected)
 		runs := 0
 		err := connected.Update(ctx, func(tx *clerk.Txn) error {
@@ -216,7 +216,7 @@ func TestStaleRunIsRetriedAfterItsReadsBecomeValid(t *testing.T) {
 
 func TestCheckOfAHungShardAbortsNothing(t *testing.T) {
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
-		connected := clustertest.Clerk(t, c)
+		connected := checkedClerk(t, c)
 		tx := connected.Begin()
 		read := getter(within(t), tx, onShard(connected, 2, "key"))
 		require.NoError(t, errors.Join(read(), tx.Put("result", nil)))
@@ -244,7 +244,7 @@ func TestCheckedFunctionCommitsOnAHotKey(t *testing.T) {
 			}
 		})
 		runs := 0
-		require.NoError(t, clustertest.Clerk(t, c).Update(ctx, func(tx *clerk.Txn) error {
+		require.NoError(t, checkedClerk(t, c).Update(ctx, func(tx *clerk.Txn) error {
 			runs++
 			read := getter(ctx, tx, "hot")
 			err := read()
@@ -260,7 +260,7 @@ func TestCheckedFunctionCommitsOnAHotKey(t *testing.T) {
 func TestCheckCoversValuesBeyondOneResponse(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
-		connected := clustertest.Clerk(t, c)
+		connected := checkedClerk(t, c)
 		tx := connected.Begin()
 		var key string
 		for i := range 17 {
@@ -271,4 +271,9 @@ func TestCheckCoversValuesBeyondOneResponse(t *testing.T) {
 		require.NoError(t, connected.Put(within(t), key, make([]byte, txn.ValueBytesMax-1)))
 		require.ErrorIs(t, untilChecked(getter(within(t), tx, key)), clerk.ErrAborted)
 	})
+}
+
+// checkedClerk returns a clerk whose runs need the periodic check, because they can see a state that never existed.
+func checkedClerk(t *testing.T, c *cluster.Cluster) *clerk.Clerk {
+	return clustertest.ClerkWith(t, c, clerk.Options{Concurrency: clerk.Speculative})
 }

@@ -46,10 +46,14 @@ type worker struct {
 }
 
 func runWorker(t *testing.T, omitted omit.Set, test func(*testing.T, *worker)) {
+	runWorkerWith(t, 0, omitted, test)
+}
+
+func runWorkerWith(t *testing.T, mode clerk.Concurrency, omitted omit.Set, test func(*testing.T, *worker)) {
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		options := cluster.Options{Backend: backend, Replicas: 1, Coordinators: 1}
 		clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
-			w := &worker{cluster: c, clerk: clustertest.Clerk(t, c)}
+			w := &worker{cluster: c, clerk: clustertest.ClerkWith(t, c, clerk.Options{Concurrency: mode})}
 			omitted.Apply(w.clerk)
 			var err error
 			w.tree, err = tree.New(w.clerk, "app")

@@ -120,7 +120,6 @@ func (f *fake) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb.Ses
 		for _, request := range requests {
 			if answer := f.answer(request); answer != nil {
 				answer.Id = request.GetId()
-				addSpans(request, answer)
 				answers.Responses = append(answers.Responses, answer)
 			}
 		}
@@ -155,7 +154,8 @@ func (f *fake) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb.Ses
 	}
 }
 
-func (f *fake) answer(request *pb.Request) *pb.Response {
+func (f *fake) answer(request *pb.Request) (response *pb.Response) {
+	defer func() { addSpans(request, response) }()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if wanted := request.GetTimestamps(); wanted != nil {
@@ -367,15 +367,22 @@ func (m *movedShard) answer(request *pb.Request) *pb.Response {
 	}
 }
 
-// addSpans gives the newest values of a response the longest span that its request allows.
+// addSpans lets the newest values of a response fit all others of the fake.
 func addSpans(request *pb.Request, response *pb.Response) {
-	until := request.GetHoldUntil()
+	end := request.GetHoldUntil()
+	until := end
+	switch end {
+	case 0:
+		return
+	case 1: // the clerk knows no timestamp, and this is the first that the fake issues
+		until = 0
+	}
 	for _, read := range []*pb.ReadResponse{response.GetRead(), response.GetNewest()} {
-		if read != nil && until != 0 {
-			read.SpanFrom, read.SpanUntil = 1, until
+		if read != nil {
+			read.SpanUntil, read.SpanEnd, read.SpanLine = until, end, 1
 		}
 	}
-	if page := response.GetScan(); page != nil && until != 0 {
-		page.SpanFrom, page.SpanUntil = 1, until
+	if page := response.GetScan(); page != nil {
+		page.SpanUntil, page.SpanEnd, page.SpanLine = until, end, 1
 	}
 }

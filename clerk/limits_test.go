@@ -15,7 +15,9 @@ import (
 
 // Limits are checked before anything is sent, so these tests need no cluster.
 
-func unconnected() *Clerk { return &Clerk{env: env.Machine(), options: Options{Concurrency: Speculative}} }
+func unconnected() *Clerk {
+	return &Clerk{env: env.Machine(), options: Options{Concurrency: Speculative}}
+}
 
 func requireLimit(t *testing.T, err error, name string, limit, actual uint64) {
 	t.Helper()

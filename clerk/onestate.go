@@ -30,14 +30,15 @@ func (t *Txn) askForSpans() {
 
 // join reports whether values with this span belong to the run's state, and if so narrows that state to them.
 func (v *runView) join(span workset.Span) bool {
+	if span == workset.Always() {
+		return true
+	}
 	both := v.span.And(span)
 	if !both.IsState() { // rule: SpansOverlap
 		return false
 	}
-	if both != workset.Always() {
-		v.span = both
-		v.at = both.Until
-	}
+	v.span = both
+	v.at = both.Snapshot()
 	return true
 }
 
@@ -127,11 +128,14 @@ func (t *Txn) catchUp(ctx context.Context, newest *Txn) error {
 // leaveNewest continues a scan on a snapshot, because its last page does not fit the run's state.
 func (s *txnScan) leaveNewest(ctx context.Context) error {
 	t := s.txn
-	newest := t.beginAuxiliary()
-	defer newest.Abort()
-	newest.view.span.From = s.shards.span.From
-	if err := t.catchUp(ctx, newest); err != nil {
-		return err
+	// The later pages may have any key, so the snapshot must be one that was issued during the run.
+	if from := s.shards.span.From; t.view.advances == 0 || from == 0 || from > t.view.at {
+		newest := t.beginAuxiliary()
+		defer newest.Abort()
+		newest.view.span.From = from
+		if err := t.catchUp(ctx, newest); err != nil {
+			return err
+		}
 	}
 	t.view.fix(t.view.at)
 	s.isNewest = false

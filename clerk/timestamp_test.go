@@ -242,7 +242,7 @@ func TestCachedMultiShardFunctionInOneRoundTrip(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				timestamps, refused := map[uint64]bool{}, 0 // of the commits
-				f := &fake{far: far, assignsNoTimestamps: old != nil, maps: make(chan *pb.ShardMap, 1), shard: func(request *pb.Request) *pb.Response {
+				f := &fake{far: far, last: 1, assignsNoTimestamps: old != nil, maps: make(chan *pb.ShardMap, 1), shard: func(request *pb.Request) *pb.Response {
 					switch body := request.GetBody().(type) {
 					case *pb.Request_Read:
 						return &pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: make([]*pb.Value, len(body.Read.GetOids()))}}}

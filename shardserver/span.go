@@ -20,16 +20,16 @@ func (c *contender) holdValues(oids []string, read *pb.ReadResponse) {
 	for _, value := range read.GetValues() {
 		hold.Changed = max(hold.Changed, txn.Timestamp(value.GetVersion()))
 	}
-	from, until := s.primary.HoldKeys(oids, hold)
-	read.SpanFrom = uint64(from)
-	read.SpanUntil = uint64(until)
+	span := s.primary.HoldKeys(oids, hold)
+	read.SpanFrom, read.SpanUntil = uint64(span.From), uint64(span.Until)
+	read.SpanEnd, read.SpanLine = uint64(span.End), span.Line
 }
 
 // holdPage returns the span of the newest state of a page, if the request asks for it.
-func (c *contender) holdPage(page history.Page) (from, until txn.Timestamp) {
+func (c *contender) holdPage(page history.Page) history.Span {
 	s := c.server
 	if c.holdUntil == 0 {
-		return 0, 0
+		return history.Span{}
 	}
 	hold := c.hold(s.queues.SnapshotBlocker(nil, &page.Covers).Found())
 	hold.Changed = page.Changed

@@ -6,8 +6,18 @@ import "github.com/viewline/viewline/txn"
 // snapshots have those values. The clerk shows responses together only if their spans overlap.
 //
 // A span begins with the last change of what was read. To end it, the primary raises the read timestamps, which keeps
-// out later writes in this term. A later term keeps them out only below its floor, so a span ends at a timestamp that
-// is known to be below every future floor. That needs no request to the other replicas.
+// out later writes in this term. A later term keeps them out only below its floor, so the span is certain only up to a
+// timestamp that is known to be below every future floor. That needs no request to the other replicas.
+
+// Span says at which timestamps the values of a response hold. The zero value promises nothing.
+type Span struct {
+	// The values are those of every snapshot from From to Until, of which there may be none.
+	From, Until txn.Timestamp
+	// They hold up to End in the proposed state that Line identifies. That changes with the term, and when a commit in
+	// flight is lost.
+	End  txn.Timestamp
+	Line uint64
+}
 
 // Hold asks for the span of the values that a read has found.
 type Hold struct {
@@ -19,11 +29,9 @@ type Hold struct {
 	IsApplied bool
 }
 
-// HoldKeys returns the span of the values of some keys, in the same step as their read.
-//
-// If until is 0, the values are those at from unless the term changes: they include commits that are not replicated
-// yet. If from is 0 too, there is no span, because a writer may still fail validation at another shard.
-func (p *Primary) HoldKeys(oids []string, hold Hold) (from, until txn.Timestamp) {
+// HoldKeys returns the span of the values of some keys, in the same step as their read. There is none while a writer may
+// still fail validation at another shard.
+func (p *Primary) HoldKeys(oids []string, hold Hold) Span {
 	s := p.newSpan(hold)
 	note := func(writer *pendingTxn) bool {
 		s.noteWriter(writer)
@@ -31,39 +39,40 @@ func (p *Primary) HoldKeys(oids []string, hold Hold) (from, until txn.Timestamp)
 	}
 	for _, oid := range oids {
 		for _, writers := range p.state.line.accessOf(oid).writers() {
-			eachBetween(writers, 0, s.end, note)
+			eachBetween(writers, 0, s.End, note)
 		}
 	}
 	if s.needsReadTimestamps() { // rule: SpanRaisesReadTimestamps
-		p.RecordSnapshotRead(oids, s.end)
+		p.RecordSnapshotRead(oids, s.End)
 	}
 	return s.result()
 }
 
 // HoldRange is HoldKeys for a page of ScanNewest.
-func (p *Primary) HoldRange(covers txn.Range, hold Hold) (from, until txn.Timestamp) {
+func (p *Primary) HoldRange(covers txn.Range, hold Hold) Span {
 	s := p.newSpan(hold)
-	p.eachWriterIn(covers, s.end, func(writer *pendingTxn, _ int) { s.noteWriter(writer) })
+	p.eachWriterIn(covers, s.End, func(writer *pendingTxn, _ int) { s.noteWriter(writer) })
 	if s.needsReadTimestamps() { // rule: SpanRaisesReadTimestamps
-		p.rangeReads.raise(covers, s.end)
+		p.rangeReads.raise(covers, s.End)
 	}
 	return s.result()
 }
 
-// heldSpan is the computation of one span. A tentative one may be taken back by a change of term.
+// heldSpan is the computation of one span.
 type heldSpan struct {
-	primary                           *Primary
-	from, end                         txn.Timestamp
-	isApplied, isTentative, isUnknown bool
+	Span
+	primary              *Primary
+	isApplied, isUnknown bool
 }
 
 func (p *Primary) newSpan(hold Hold) heldSpan {
 	s := heldSpan{primary: p, isApplied: hold.IsApplied}
-	s.from = max(hold.Changed, p.state.OldestReadable(), 1) // rule: SpanBeginsAtHorizon
+	s.From = max(hold.Changed, p.state.OldestReadable(), 1) // rule: SpanBeginsAtHorizon
 	// Every value that was found outlasts MaxObserved, so none expires within the span.
-	safe := max(min(hold.Confirmed, p.MaxObserved()), p.state.Closed()) // rule: SpanIsConfirmed
-	s.end = max(s.from, min(hold.Wanted, safe), p.state.Closed())
-	s.isTentative = s.from > safe
+	s.End = max(s.From, min(hold.Wanted, p.MaxObserved()), p.state.Closed())
+	s.Until = min(s.End, max(hold.Confirmed, p.state.Closed())) // rule: SpanIsConfirmed
+	s.Line = txn.WriteFingerprint(p.state.floor) + uint64(p.state.options.Shard)<<32
+	s.Line += p.lostCommits    // rule: LossEndsLine
 	s.isUnknown = p.commitLost // the commits in flight have read a write that is gone; rule: NoSpanAfterLostCommit
 	return s
 }
@@ -75,21 +84,17 @@ func (s *heldSpan) noteWriter(writer *pendingTxn) {
 	case s.isApplied || !p.inProposedState(writer): // rule: NoSpanWithUndecidedWriter
 		s.isUnknown = true
 	case !p.isCommitting(writer.txn.Attempt): // rule: UnreplicatedIsTentative
-		s.isTentative = true
+		s.Until = 0
 	}
 }
 
 func (s *heldSpan) needsReadTimestamps() bool {
-	return !s.isUnknown && s.end > s.primary.state.Closed()
+	return !s.isUnknown && s.End > s.primary.state.Closed()
 }
 
-func (s *heldSpan) result() (from, until txn.Timestamp) {
-	switch {
-	case s.isUnknown:
-		return 0, 0
-	case s.isTentative:
-		return s.end, 0
-	default:
-		return s.from, s.end
+func (s *heldSpan) result() Span {
+	if s.isUnknown {
+		return Span{}
 	}
+	return s.Span
 }

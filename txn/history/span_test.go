@@ -28,14 +28,14 @@ func (s *shard) holdAll(hold Hold) string {
 	return describeSpan(s.primary.HoldRange(page.Covers, hold))
 }
 
-func describeSpan(from, until txn.Timestamp) string {
+func describeSpan(span Span) string {
 	switch {
-	case from == 0:
+	case span == Span{}:
 		return "none"
-	case until == 0:
-		return fmt.Sprintf("tentative at %d", from)
+	case span.Until < span.From:
+		return fmt.Sprintf("tentative at %d", span.End)
 	default:
-		return fmt.Sprintf("%d to %d", from, until)
+		return fmt.Sprintf("%d to %d", span.From, span.Until)
 	}
 }
 
@@ -100,6 +100,16 @@ func holdEndRules() []ruleTest {
 			return s.holdKeys(s.upTo(30), "x", "y")
 		},
 		with: "none", without: "tentative at 30",
+	}, {
+		rule: "history.RuleLossEndsLine", name: "the line of a span after a lost commit",
+		run: func(s *shard) string {
+			lost := s.inFlight(s.txn(1, 10).put("x", "1"))
+			before := s.primary.HoldKeys(nil, Hold{}).Line
+			s.primary.RemoveInFlight(s.Term(), lost.Attempt)
+			s.commit(s.txn(2, 20).put("y", "1"))
+			return fmt.Sprint(s.primary.HoldKeys(nil, Hold{}).Line == before)
+		},
+		with: "false", without: "true",
 	}}
 }
 
@@ -129,7 +139,7 @@ func holdStartRules() []ruleTest {
 			s.commit(s.txn(2, 20).del("y"))
 			return s.holdAll(s.upTo(expiry + 5))
 		},
-		with: describeSpan(expiry, expiry+5), without: describeSpan(20, expiry+5),
+		with: fmt.Sprint(expiry, " to ", expiry+5), without: fmt.Sprint("20 to ", expiry+5),
 	}}
 }
 
@@ -148,4 +158,12 @@ func TestSpanOfCommittedWrites(t *testing.T) {
 	aborted := s.prepared(s.txn(2, 40, 1, 2).put("x", "2"))
 	s.primary.AddPendingAbort(aborted.Attempt)
 	require.Equal(t, "20 to 50", s.holdKeys(s.upTo(50), "x"))
+}
+
+func TestEachShardAndTermHasItsOwnLine(t *testing.T) {
+	lines := map[uint64]bool{}
+	for _, s := range []*shard{newShard(t), newShardNamed(t, 2), newShard(t).inNextTerm(5)} {
+		lines[s.primary.HoldKeys(nil, Hold{}).Line] = true
+	}
+	require.Len(t, lines, 3)
 }

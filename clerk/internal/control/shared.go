@@ -72,7 +72,7 @@ func (s *Shared) addValues(run *Run, part *link.Part) error {
 		run.Piggybacked = given
 		run.PiggybackedAt = s.Env.Now()
 	}
-	span := workset.SpanOf(response.GetSpanFrom(), response.GetSpanUntil())
+	span := workset.SpanOf(response)
 	for i, value := range response.GetValues() {
 		read := workset.ReadOf(part.OIDs[i], part.Shard, value, response.GetAt())
 		read.Span = span

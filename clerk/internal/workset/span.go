@@ -6,21 +6,27 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Span has the timestamps whose snapshots contain some values. The zero value has none.
+// Span says at which timestamps some values hold; see pb.ReadResponse. The zero value promises nothing.
 type Span struct {
-	From, Until txn.Timestamp
-	// response identifies a response with writes that are not replicated yet. Its values are those at From unless the
-	// term changes, so they are one state only among themselves. Until is 0.
-	response *byte
+	From, Until txn.Timestamp // the values are those of these snapshots, if there are any
+	// The values hold up to end in the state of one primary, which may include commits that are not replicated yet. line
+	// is 0 if they are not all from that state.
+	end  txn.Timestamp
+	line uint64
 }
 
-// SpanOf converts the span of a response.
-func SpanOf(from, until uint64) Span {
-	span := Span{From: txn.Timestamp(from), Until: txn.Timestamp(until)}
-	if from != 0 && until == 0 {
-		span.response = new(byte)
+// SpanOf returns the span of a read's response or of a page.
+func SpanOf(response interface {
+	GetSpanFrom() uint64
+	GetSpanUntil() uint64
+	GetSpanEnd() uint64
+	GetSpanLine() uint64
+},
+) Span {
+	return Span{
+		From: txn.Timestamp(response.GetSpanFrom()), Until: txn.Timestamp(response.GetSpanUntil()),
+		end: txn.Timestamp(response.GetSpanEnd()), line: response.GetSpanLine(),
 	}
-	return span
 }
 
 // At returns the span of values from a snapshot.
@@ -31,22 +37,30 @@ func Always() Span { return Span{Until: math.MaxUint64} }
 
 // And returns the span of the values of both spans.
 func (s Span) And(other Span) Span {
-	switch {
-	case s == other, other == Always():
-		return s
-	case s == Always():
+	if s == Always() {
 		return other
-	default:
-		return Span{From: max(s.From, other.From), Until: min(s.Until, other.Until)}
 	}
+	both := Span{From: max(s.From, other.From), Until: min(s.Until, other.Until)}
+	if s.line == other.line {
+		both.end, both.line = min(s.end, other.end), s.line
+	}
+	return both
 }
 
 // IsState reports whether the values belong to one state.
-func (s Span) IsState() bool { return s.response != nil || s.Contains(s.Until) }
+func (s Span) IsState() bool { return s.Snapshot() != 0 || (s.line != 0 && s.From <= s.end) }
+
+// Snapshot returns the latest snapshot that is certain to have the values, or 0.
+func (s Span) Snapshot() txn.Timestamp {
+	if s.From > s.Until {
+		return 0
+	}
+	return s.Until
+}
 
 // Contains reports whether the values are certain to be those of a snapshot.
 func (s Span) Contains(snapshot txn.Timestamp) bool {
-	return snapshot != 0 && s.From <= snapshot && snapshot <= s.Until
+	return s.From <= snapshot && snapshot <= s.Until
 }
 
 // SpanAfter returns the span of the reads that follow the first ones.

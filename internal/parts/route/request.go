@@ -131,7 +131,7 @@ func (r *request) takeMessage(now int64) *pb.Request {
 	message := r.body
 	if !r.ownsBody {
 		message = &pb.Request{
-			Body: r.body.GetBody(), Priority: r.body.GetPriority(),
+			Body: r.body.GetBody(), Priority: r.body.GetPriority(), HoldUntil: r.body.GetHoldUntil(),
 			LeaseMillis: r.body.GetLeaseMillis(), ReserveAll: r.body.GetReserveAll(), RunFlags: r.body.GetRunFlags(),
 		}
 	}

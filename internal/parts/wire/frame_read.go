@@ -101,6 +101,8 @@ const (
 	resultCompared  protowire.Number = 5
 	resultSpanFrom  protowire.Number = 6
 	resultSpanUntil protowire.Number = 7
+	resultSpanEnd   protowire.Number = 8
+	resultSpanLine  protowire.Number = 9
 	snapshotReadAt  protowire.Number = 2
 	valuePresent    protowire.Number = 1
 	valueValue      protowire.Number = 2
@@ -361,6 +363,8 @@ func readReadResponse(data []byte, result *pb.ReadResponse) bool {
 	result.Compared = readValues(&body, resultCompared, nil)
 	result.SpanFrom = body.Number(resultSpanFrom)
 	result.SpanUntil = body.Number(resultSpanUntil)
+	result.SpanEnd = body.Number(resultSpanEnd)
+	result.SpanLine, _ = body.fixed64(resultSpanLine)
 	return body.Complete()
 }
 

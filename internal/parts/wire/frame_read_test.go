@@ -46,6 +46,8 @@ func responseFrame() *pb.SessionResponse {
 	read.Snapshot = 4
 	read.SpanFrom = 2
 	read.SpanUntil = 3
+	read.SpanEnd = 4
+	read.SpanLine = 5
 	read.Compared = []*pb.Value{{Print: new(uint64(3))}}
 	return &pb.SessionResponse{Version: 1, Cluster: []byte("cluster"), Responses: []*pb.Response{
 		{Id: 1, Body: &pb.Response_Read{Read: read}},
@@ -60,7 +62,7 @@ func responseFrame() *pb.SessionResponse {
 		{Id: 10, Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: read.GetValues(), Timestamp: 1}}},
 		{Id: 11, Body: &pb.Response_Scan{Scan: &pb.ScanResponse{
 			More: true, Next: []byte("d"), Format: 1,
-			Packed: []byte("page"), SpanFrom: 2, SpanUntil: 3,
+			Packed: []byte("page"), SpanFrom: 2, SpanUntil: 3, SpanEnd: 4, SpanLine: 5,
 		}}},
 	}}
 }

@@ -32,6 +32,8 @@ const (
 	pagePacked    protowire.Number = 6
 	pageSpanFrom  protowire.Number = 7
 	pageSpanUntil protowire.Number = 8
+	pageSpanEnd   protowire.Number = 9
+	pageSpanLine  protowire.Number = 10
 )
 
 func (w *writer) scan(scan *pb.ScanRequest) {
@@ -71,6 +73,10 @@ func readScan(body *Fields) *pb.Request_Scan {
 func (w *writer) page(page *pb.ScanResponse) {
 	end := w.size()
 	w.unknown(page)
+	if page.GetSpanLine() != 0 {
+		w.fixed64(pageSpanLine, page.GetSpanLine())
+	}
+	w.number(pageSpanEnd, page.GetSpanEnd())
 	w.number(pageSpanUntil, page.GetSpanUntil())
 	w.number(pageSpanFrom, page.GetSpanFrom())
 	w.bytes(pagePacked, page.GetPacked())
@@ -89,6 +95,8 @@ func readPage(body *Fields) *pb.Response_Scan {
 	page.Packed = bytes.Clone(body.Bytes(pagePacked))
 	page.SpanFrom = body.Number(pageSpanFrom)
 	page.SpanUntil = body.Number(pageSpanUntil)
+	page.SpanEnd = body.Number(pageSpanEnd)
+	page.SpanLine, _ = body.fixed64(pageSpanLine)
 	field.Scan = page
 	return field
 }

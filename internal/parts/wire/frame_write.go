@@ -240,6 +240,10 @@ func (w *writer) response(response *pb.Response) {
 func (w *writer) read(field protowire.Number, read *pb.ReadResponse) {
 	end := w.size()
 	w.unknown(read)
+	if read.GetSpanLine() != 0 {
+		w.fixed64(resultSpanLine, read.GetSpanLine())
+	}
+	w.number(resultSpanEnd, read.GetSpanEnd())
 	w.number(resultSpanUntil, read.GetSpanUntil())
 	w.number(resultSpanFrom, read.GetSpanFrom())
 	w.readValues(resultCompared, read.GetCompared())

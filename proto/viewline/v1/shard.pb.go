@@ -383,10 +383,13 @@ type ReadResponse struct {
 	Timestamp uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // a piggybacked commit timestamp, issued after the request arrived; 0: none
 	Snapshot  uint64                 `protobuf:"varint,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`   // the timestamp of the values, issued after the request arrived; 0: they are the newest ones
 	Compared  []*Value               `protobuf:"bytes,5,rep,name=compared,proto3" json:"compared,omitempty"`    // with `snapshot`: only the fingerprints, in the order of the request
-	// The span of the values; see Request.hold_until. They are those of every snapshot from `span_from` to `span_until`.
-	// With only `span_from`, they are those of that snapshot unless the term changes. With neither, they may be anything.
+	// The span of the values; see Request.hold_until. They are those of every snapshot from `span_from` to `span_until`,
+	// of which there may be none. They also fit the values of another response with the same `span_line`, if both hold
+	// at one timestamp between their `span_from` and `span_end`. Without a line, the values may be anything.
 	SpanFrom      uint64 `protobuf:"varint,6,opt,name=span_from,json=spanFrom,proto3" json:"span_from,omitempty"`
 	SpanUntil     uint64 `protobuf:"varint,7,opt,name=span_until,json=spanUntil,proto3" json:"span_until,omitempty"`
+	SpanEnd       uint64 `protobuf:"varint,8,opt,name=span_end,json=spanEnd,proto3" json:"span_end,omitempty"`
+	SpanLine      uint64 `protobuf:"fixed64,9,opt,name=span_line,json=spanLine,proto3" json:"span_line,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -466,6 +469,20 @@ func (x *ReadResponse) GetSpanFrom() uint64 {
 func (x *ReadResponse) GetSpanUntil() uint64 {
 	if x != nil {
 		return x.SpanUntil
+	}
+	return 0
+}
+
+func (x *ReadResponse) GetSpanEnd() uint64 {
+	if x != nil {
+		return x.SpanEnd
+	}
+	return 0
+}
+
+func (x *ReadResponse) GetSpanLine() uint64 {
+	if x != nil {
+		return x.SpanLine
 	}
 	return 0
 }
@@ -751,6 +768,8 @@ type ScanResponse struct {
 	Packed        []byte `protobuf:"bytes,6,opt,name=packed,proto3" json:"packed,omitempty"`
 	SpanFrom      uint64 `protobuf:"varint,7,opt,name=span_from,json=spanFrom,proto3" json:"span_from,omitempty"` // as in ReadResponse
 	SpanUntil     uint64 `protobuf:"varint,8,opt,name=span_until,json=spanUntil,proto3" json:"span_until,omitempty"`
+	SpanEnd       uint64 `protobuf:"varint,9,opt,name=span_end,json=spanEnd,proto3" json:"span_end,omitempty"`
+	SpanLine      uint64 `protobuf:"fixed64,10,opt,name=span_line,json=spanLine,proto3" json:"span_line,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -823,6 +842,20 @@ func (x *ScanResponse) GetSpanFrom() uint64 {
 func (x *ScanResponse) GetSpanUntil() uint64 {
 	if x != nil {
 		return x.SpanUntil
+	}
+	return 0
+}
+
+func (x *ScanResponse) GetSpanEnd() uint64 {
+	if x != nil {
+		return x.SpanEnd
+	}
+	return 0
+}
+
+func (x *ScanResponse) GetSpanLine() uint64 {
+	if x != nil {
+		return x.SpanLine
 	}
 	return 0
 }
@@ -4112,7 +4145,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x19\n" +
 	"\x05print\x18\x04 \x01(\x06H\x00R\x05print\x88\x01\x01\x12\x18\n" +
 	"\aexpires\x18\x05 \x01(\x04R\aexpiresB\b\n" +
-	"\x06_print\"\xf0\x01\n" +
+	"\x06_print\"\xa8\x02\n" +
 	"\fReadResponse\x12*\n" +
 	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x1c\n" +
@@ -4121,7 +4154,9 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\bcompared\x18\x05 \x03(\v2\x12.viewline.v1.ValueR\bcompared\x12\x1b\n" +
 	"\tspan_from\x18\x06 \x01(\x04R\bspanFrom\x12\x1d\n" +
 	"\n" +
-	"span_until\x18\a \x01(\x04R\tspanUntil\"\x97\x01\n" +
+	"span_until\x18\a \x01(\x04R\tspanUntil\x12\x19\n" +
+	"\bspan_end\x18\b \x01(\x04R\aspanEnd\x12\x1b\n" +
+	"\tspan_line\x18\t \x01(\x06R\bspanLine\"\x97\x01\n" +
 	"\x0fSnapshotRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04oids\x18\x02 \x03(\fR\x04oids\x12\x1a\n" +
@@ -4145,7 +4180,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x05claim\x18\n" +
 	" \x01(\x04R\x05claim\x12\x14\n" +
 	"\x05share\x18\v \x01(\x06R\x05share\x12\x16\n" +
-	"\x06packed\x18\f \x01(\bR\x06packed\"\xbc\x01\n" +
+	"\x06packed\x18\f \x01(\bR\x06packed\"\xf4\x01\n" +
 	"\fScanResponse\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\fR\x04next\x12\x16\n" +
@@ -4153,7 +4188,10 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x06packed\x18\x06 \x01(\fR\x06packed\x12\x1b\n" +
 	"\tspan_from\x18\a \x01(\x04R\bspanFrom\x12\x1d\n" +
 	"\n" +
-	"span_until\x18\b \x01(\x04R\tspanUntilJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03R\x04oidsR\x06values\"\xde\x01\n" +
+	"span_until\x18\b \x01(\x04R\tspanUntil\x12\x19\n" +
+	"\bspan_end\x18\t \x01(\x04R\aspanEnd\x12\x1b\n" +
+	"\tspan_line\x18\n" +
+	" \x01(\x06R\bspanLineJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03R\x04oidsR\x06values\"\xde\x01\n" +
 	"\fWatchRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12.\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x16.viewline.v1.NameRangeR\x06ranges\x12\x1d\n" +
