@@ -200,6 +200,7 @@ func prefetchSurvivesReads(s *stateStage) bool {
 		between, err = writer.Commit(s.Context())
 		require.NoError(s, err)
 		s.number(tx.GetMulti, b)
+		s.write(tx, b)
 	})
 	return last.Timestamp() < between
 }

@@ -90,6 +90,10 @@ func commonMutants() []mutant {
 		{"history.RuleLaterBounds", boundedAdds, omit.Of("history.RuleLaterBounds")},
 		{"history.RuleWholeTransactions", watchedKeys, omit.Of("history.RuleWholeTransactions")},
 		{"shardserver.RuleSettle", atomicOps, omit.Of("shardserver.RuleSettle")},
+
+		{"history.RuleSpanRaisesReadTimestamps", successiveReads, omit.Of("history.RuleSpanRaisesReadTimestamps")},
+		{"history.RuleNoSpanWithUndecidedWriter", successiveReads, omit.Of("history.RuleNoSpanWithUndecidedWriter")},
+		{"history.RuleSpanFollowsDeletes", successiveReads, omit.Of("history.RuleSpanFollowsDeletes")},
 	}
 }
 
