@@ -61,6 +61,7 @@ var openAPI string
 // Options configure a Gateway. Only Clerk.Coordinators is required.
 type Options struct {
 	// Clerk is how to connect to the cluster. With an Identity, each caller must send a token, which replaces Token.
+	// Concurrency is ignored.
 	Clerk clerk.Options
 	// Timeout limits the time that a request waits for the cluster.
 	Timeout time.Duration

@@ -137,6 +137,8 @@ func (p *pool) dial(token string) (*clerk.Clerk, error) {
 	}
 	options := p.options
 	options.Token = token
+	// Clients get their reads from snapshots. A Txn only takes turns and validates, so its runs need not see one state.
+	options.Concurrency = clerk.Speculative
 	return clerk.Dial(ctx, options)
 }
 
