@@ -35,6 +35,8 @@ type OpenOptions struct {
 	// Logger receives the log messages of the node and the clerk. By default they are discarded. Its handler is
 	// called from a separate goroutine, and misses the oldest messages if it is too slow.
 	Logger *slog.Logger
+	// Concurrency sets clerk.Options.Concurrency for the store's clerk.
+	Concurrency clerk.Concurrency
 	// ConsistentReads sets clerk.Options.ConsistentReads for the store's clerk.
 	ConsistentReads bool
 	// Memory limits the keys and versions that each shard keeps in memory; the others are read from disk. It is at least
@@ -114,7 +116,7 @@ func Open(ctx context.Context, directory string, options OpenOptions) (*Store, e
 	}
 	connected, err := clerk.Dial(ctx, clerk.Options{
 		Coordinators: []string{node.Address}, Logger: logger, DialOptions: node.DialOptions(),
-		ConsistentReads: options.ConsistentReads,
+		Concurrency: options.Concurrency, ConsistentReads: options.ConsistentReads,
 	})
 	if err != nil {
 		return nil, errors.Join(err, stopNode())

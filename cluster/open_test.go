@@ -400,17 +400,31 @@ func TestOtherNodesJoinAStoreAtItsAddr(t *testing.T) {
 	})
 }
 
-func TestOpenWithConsistentReads(t *testing.T) {
+// Two keys are created together between their reads, in a transaction that only reads.
+func TestOpenConfiguresItsClerk(t *testing.T) {
 	withStores(t, func(s *storeTest) {
-		store, err := cluster.Open(s.ctx, s.directory, cluster.OpenOptions{Network: s.network, ConsistentReads: true})
-		require.NoError(s, err)
-		defer store.Close()
-		tx := store.Clerk().Begin()
-		defer tx.Abort()
-		for _, key := range []string{"a", "b"} {
-			_, err = tx.Get(s.ctx, key)
+		for name, c := range map[string]struct {
+			options      cluster.OpenOptions
+			read, commit error
+		}{
+			"default":     {cluster.OpenOptions{}, clerk.ErrNotFound, clerk.ErrAborted},
+			"consistent":  {cluster.OpenOptions{ConsistentReads: true}, clerk.ErrNotFound, nil},
+			"speculative": {cluster.OpenOptions{Concurrency: clerk.Speculative}, nil, clerk.ErrAborted},
+		} {
+			c.options.Network = s.network
+			store, err := cluster.Open(s.ctx, s.directory, c.options)
+			require.NoError(s, err)
+			tx := store.Clerk().Begin()
+			_, err = tx.Get(s.ctx, name+"/a")
 			require.ErrorIs(s, err, clerk.ErrNotFound)
-			require.NoError(s, store.Clerk().Put(s.ctx, "b", nil))
+			require.NoError(s, store.Clerk().Update(s.ctx, func(other *clerk.Txn) error {
+				return errors.Join(other.Put(name+"/a", nil), other.Put(name+"/b", nil))
+			}))
+			_, err = tx.Get(s.ctx, name+"/b")
+			require.ErrorIs(s, err, c.read, name)
+			_, err = tx.Commit(s.ctx)
+			require.ErrorIs(s, err, c.commit, name)
+			require.NoError(s, store.Close())
 		}
 	})
 }
