@@ -51,6 +51,16 @@ func (u *shardUse) take() (pages, participants int) {
 	return pages, participants
 }
 
+// confirmPrimaries reads a snapshot at every shard, so that their spans can reach the present, as under load.
+func confirmPrimaries(f *fixture) {
+	require.NoError(f, f.clerk.View(f.ctx, func(s *clerk.Snapshot) error {
+		for _, err := range s.Scan(f.ctx, clerk.Range{}, clerk.ScanOptions{KeysOnly: true}) {
+			require.NoError(f, err)
+		}
+		return nil
+	}))
+}
+
 // The figures are those of "Queries on many shards" in TABLES.md.
 func TestShardsOfAQueryAndItsCommit(t *testing.T) {
 	const shards = 8
@@ -75,18 +85,25 @@ func TestShardsOfAQueryAndItsCommit(t *testing.T) {
 			{"{tag} in name", "Rome", []string{"ID"}, 1, 1},
 		} {
 			users, most := open[user](f, Definition{Name: test.name, Key: test.key, Indexes: []Index{byCity}}), 0
-			for id := range 16 {
-				require.NoError(f, put(f, users, user{ID: id, City: test.city}))
+			query := Query{Index: "city", Prefix: []any{test.city}, Limit: 1}
+			update := func() (pages int) {
 				use.take()
 				require.NoError(f, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
-					rows, err := users.List(f.ctx, tx, Query{Index: "city", Prefix: []any{test.city}, Limit: 1})
+					rows, err := users.List(f.ctx, tx, query)
 					require.NoError(f, err)
 					rows[0].Age++
 					return users.Put(f.ctx, tx, rows[0])
 				}))
 				pages, participants := use.take()
-				require.Equal(f, test.pages, pages, test.name)
 				most = max(most, participants)
+				return pages
+			}
+			for id := range 16 {
+				require.NoError(f, put(f, users, user{ID: id, City: test.city}))
+				// The span of an idle shard ends before the new entry, so the query may continue on a snapshot.
+				require.Contains(f, []int{test.pages, 2 * test.pages}, update(), test.name)
+				confirmPrimaries(f)
+				require.Equal(f, test.pages, update(), test.name)
 			}
 			require.LessOrEqual(f, most, test.participants, test.name)
 			require.Equal(f, test.participants == shards, most == shards, test.name)

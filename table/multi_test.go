@@ -216,9 +216,28 @@ func TestALookupNeedsOnlyItsEntryAndRow(t *testing.T) {
 	})
 }
 
+func TestARowAndItsEntriesAreOneState(t *testing.T) {
+	runBackends(t, func(f *fixture) {
+		users := f.open(byEmail)
+		before := user{Email: new("old")}
+		require.NoError(f, put(f, users, before))
+		tx := f.clerk.Begin()
+		defer tx.Abort()
+		_, err := users.Get(f.ctx, tx, 0)
+		require.NoError(f, err)
+		require.NoError(f, put(f, users, user{Email: new("new")}))
+		_, err = users.GetBy(f.ctx, tx, "email", "new")
+		require.ErrorIs(f, err, clerk.ErrNotFound)
+		rows, err := users.List(f.ctx, tx, Query{Index: "email"})
+		require.NoError(f, err)
+		require.Equal(f, []user{before}, rows)
+	})
+}
+
 func TestAStaleRowIsNoDamage(t *testing.T) {
 	run(t, func(f *fixture) {
-		users, tx := f.open(byEmail), f.clerk.Begin()
+		speculative := clustertest.ClerkWith(f.T, f.cluster, clerk.Options{Concurrency: clerk.Speculative})
+		users, tx := f.open(byEmail), speculative.Begin()
 		require.NoError(f, put(f, users, someUsers(1)...))
 		_, err := users.Get(f.ctx, tx, 0)
 		require.NoError(f, err)

@@ -263,8 +263,8 @@ func (t *rowStore) decodeForEntry(x *boundIndex, entry clerk.Object, stored cler
 	return row, key == entry.OID, err
 }
 
-// checkRemoved fails if an entry that does not match its row still exists. A transaction may have read the two at
-// different times, so the index is damaged only if a snapshot shows the same.
+// checkRemoved fails if an entry that does not match its row still exists. A speculative or optimistic transaction may
+// have read the two at different times, so the index is damaged only if a snapshot shows the same.
 func (t *rowStore) checkRemoved(ctx context.Context, r clerk.Reader, x *boundIndex, entry clerk.Object) error {
 	current, err := r.GetMulti(ctx, entry.OID)
 	if err != nil || !bytes.Equal(current[0].Bytes, entry.Value) {

@@ -110,7 +110,7 @@ func (r *Reader) lookup(ctx context.Context, from source, path names, readRecord
 		return result, nil
 	}
 	if _, inTxn := from.(*clerk.Txn); inTxn && !values[0].Present {
-		return result, nil // the node was removed between two reads, so the transaction cannot commit
+		return result, nil // a speculative or optimistic run has read across a removal, and cannot commit
 	}
 	if current.session != "" && !values[0].Present {
 		return result, nil // its record has expired first

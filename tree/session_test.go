@@ -164,6 +164,38 @@ func TestSlowTransactionsAndRenewals(t *testing.T) {
 	})
 }
 
+// The read of a newer node advances the state of a run, although a renewal has changed its earlier reads.
+func TestRenewalBetweenReadsCausesNoRetry(t *testing.T) {
+	runOnBothBackends(t, func(t *testing.T, f *fixture) {
+		f.create("/dir", "/plain")
+		s := f.session("/dir/a")
+		other := open(t, clustertest.Clerk(t, f.cluster))
+		for name, use := range map[string]func(*Writer) error{
+			"get":  func(w *Writer) error { return errOf(w.Get(f.ctx, "/dir/a")) },
+			"set":  func(w *Writer) error { return errOf(w.Set(f.ctx, "/dir/a", nil)) },
+			"list": func(w *Writer) error { return firstErr(w.List(f.ctx, "/dir", ListOptions{})) },
+			"create": func(w *Writer) error {
+				return errOf(w.CreateWith(f.ctx, "/dir/b", nil, CreateOptions{Session: s.ID()}))
+			},
+		} {
+			runs := 0
+			require.NoError(t, other.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
+				runs++
+				require.Equal(t, 1, runs, name)
+				w := other.In(tx)
+				require.NoError(t, use(w), name)
+				time.Sleep(10 * time.Millisecond)
+				require.NoError(t, s.Renew(f.ctx))
+				require.NoError(t, errOf(f.Set(f.ctx, "/plain", []byte(name))))
+				node, err := w.Get(f.ctx, "/plain")
+				require.NoError(t, err, name)
+				require.Equal(t, name, string(node.Value))
+				return errOf(w.Set(f.ctx, "/plain", nil))
+			}), name)
+		}
+	})
+}
+
 // A commit overlooks a renewal, but no change that came with it.
 func TestRenewalHidesNoConflict(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {

@@ -1,5 +1,7 @@
 """When a first run asks for a turn. Tests move the clock of the client's memory instead of waiting."""
 
+import functools
+import itertools
 import pickle
 from unittest import mock
 
@@ -92,6 +94,28 @@ class HotKeysTest(RecordingTest):
 
         self.assertEqual(self.transact(function), "read, read new, release held, read")
         self.assertEqual(self.result, (None, b"2"))
+
+    def test_a_run_in_a_turn_sees_one_state(self):
+        a, b = self.key + b"a", self.key + b"b"
+
+        def put_both(tx, value):
+            tx.put(a, value)
+            tx.put(b, value)
+
+        def function(tx, first, second):
+            self.increment(tx)
+            before = first(tx, a)
+            if not runs:
+                self.db.transact(put_both, "2")
+            runs.append((before, second(tx, b)))
+
+        reads = viewline.Transaction.get, lambda tx, key: dict(tx.scan(key))[key]
+        for first, second in itertools.product(reads, repeat=2):
+            self.db.transact(put_both, "1")
+            runs = []
+            self.transact(functools.partial(function, first=first, second=second))
+            self.assertEqual(self.log[:3], ["read new", "read held", "read held"])
+            self.assertEqual(runs, [(b"1", b"1"), (b"2", b"2")])
 
     def test_no_turn_begins_after_reads_that_are_not_repeated(self):
         many = [self.cold + b"%d" % i for i in range(65)]

@@ -257,6 +257,30 @@ func TestReadsInATurnShareASnapshot(t *testing.T) {
 	})
 }
 
+// Two keys change together between their reads.
+func TestReadsWithAtSeeOneState(t *testing.T) {
+	onBackends(t, 1, func(t *testing.T, f *fixture) {
+		const get, scan = `"keys": ["%s"]`, `"ranges": [{"prefix": "%s"}]`
+		for _, header := range [][]string{nil, {turnHeader + ": " + newTurn}} {
+			for _, reads := range [][2]string{{get, get}, {get, scan}, {scan, get}, {scan, scan}} {
+				f.commit(200, `{"writes": [`+putNumber("a", 1)+`,`+putNumber("b", 1)+`]}`)
+				first := f.do(200, "POST", "/v1/read", "{"+fmt.Sprintf(reads[0], "a")+"}", header...)
+				f.commit(200, `{"writes": [`+putNumber("a", 2)+`,`+putNumber("b", 2)+`]}`)
+				var turn []string
+				if header != nil {
+					turn = []string{turnHeader + ": " + first.field("turn")}
+				}
+				request := fmt.Sprintf(`{%s, "at": %q}`, fmt.Sprintf(reads[1], "b"), first.field("at"))
+				second := f.do(200, "POST", "/v1/read", request, turn...)
+				require.Contains(t, second.body, `"key":"b","value":"1"`, "%v %v", header, reads)
+				if header != nil {
+					f.do(200, "POST", "/v1/release", "", turnHeader+": "+second.field("turn"))
+				}
+			}
+		}
+	})
+}
+
 func TestATurnDoesNotAdvancePastANewVersion(t *testing.T) {
 	onBackends(t, 1, func(t *testing.T, f *fixture) {
 		const lock = `{"op": "put", "key": "lock", "value": "me", "ttl": "1m"}`

@@ -86,6 +86,31 @@ func TestConsoleTransactions(t *testing.T) {
 	})
 }
 
+// Two keys or nodes change together between their reads.
+func TestATransactionSeesOneState(t *testing.T) {
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		withCluster(t, backend, func(t *testing.T, f fixture) {
+			require.Zero(t, f.shell(t, "create /a v\ncreate /b v", "--tree", "t").code)
+			for _, c := range []struct{ tree, write, first, second string }{
+				{"", "put a %s\rput b %[1]s", "get a", "get b"},
+				{"", "put a %s\rput b %[1]s", "get a", "scan b"},
+				{"", "put a %s\rput b %[1]s", "scan a", "get b"},
+				{"t", "set /a %s\rset /b %[1]s", "get /a", "get /b"},
+			} {
+				writer, reader := f.console(t, options{tree: c.tree}), f.console(t, options{tree: c.tree})
+				write := "begin\r" + c.write + "\rcommit\r"
+				require.Contains(t, writer.press(fmt.Sprintf(write, "before")), "COMMITTED")
+				require.Contains(t, reader.press("begin\r"+c.first+"\r"), "before")
+				require.Contains(t, writer.press(fmt.Sprintf(write, "after")), "COMMITTED")
+				require.Contains(t, reader.press(c.second+"\r"), "before", c)
+				require.Contains(t, reader.press("commit\r"), "type why")
+				writer.exit()
+				reader.exit()
+			}
+		})
+	}
+}
+
 func TestConsoleInterrupts(t *testing.T) {
 	withCluster(t, cluster.BackendVR, func(t *testing.T, f fixture) {
 		u := f.console(t, options{})

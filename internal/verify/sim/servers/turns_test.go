@@ -102,32 +102,42 @@ func TestPausedClientBlocksAKeyBriefly(t *testing.T) {
 	})
 }
 
-// A retry reads the keys of both shards in one round, and does not block those who read what it only reads.
+// A retry reads the keys of both shards in one round, and does not block those who read what it only reads. By default,
+// it reads them once more from a snapshot if their spans do not overlap.
 func TestRetryReadsAheadAndSharesItsReads(t *testing.T) {
-	withTwoKeys(t, func(t *testing.T, _ *world, first, second *clerk.Clerk, a, b string) {
-		ctx, runs := t.Context(), 0
-		require.NoError(t, first.Update(ctx, func(tx *clerk.Txn) error {
-			runs++
-			_, err := tx.GetMulti(ctx, b)
-			began := time.Now()
-			for i := range 8 {
-				_, failure := tx.GetMulti(ctx, fmt.Sprint("cold", i))
-				err = errors.Join(err, failure)
-			}
-			err = errors.Join(err, add(ctx, tx, a))
-			if runs == 1 {
-				return errors.Join(err, second.Update(ctx, func(tx *clerk.Txn) error { return add(ctx, tx, a) }))
-			}
-			assert.Zero(t, time.Since(began))
-			assert.NoError(t, second.Update(ctx, func(tx *clerk.Txn) error {
+	for concurrency, waitsMax := range map[clerk.Concurrency]int{0: 1, clerk.Speculative: 0} {
+		withTwoKeys(t, func(t *testing.T, w *world, _, second *clerk.Clerk, a, b string) {
+			first := w.clerk(t, "retrying", func(o *clerk.Options) { o.Concurrency = concurrency })
+			defer func() { assert.NoError(t, first.Close()) }()
+			ctx, runs := t.Context(), 0
+			require.NoError(t, first.Update(ctx, func(tx *clerk.Txn) error {
+				runs++
 				_, err := tx.GetMulti(ctx, b)
+				waits := 0
+				for _, key := range []string{"c0", "c1", "c2", "c3", "c4", "c5", "c6", "c7", a} {
+					sent := time.Now()
+					_, failure := tx.GetMulti(ctx, key)
+					err = errors.Join(err, failure)
+					if time.Since(sent) > 0 {
+						waits++
+					}
+				}
+				err = errors.Join(err, add(ctx, tx, a))
+				if runs == 1 {
+					return errors.Join(err, second.Update(ctx, func(tx *clerk.Txn) error { return add(ctx, tx, a) }))
+				}
+				assert.LessOrEqual(t, waits, waitsMax)
+				began := time.Now()
+				assert.NoError(t, second.Update(ctx, func(tx *clerk.Txn) error {
+					_, err := tx.GetMulti(ctx, b)
+					return err
+				}))
+				assert.Less(t, time.Since(began), 60*time.Millisecond)
 				return err
 			}))
-			assert.Less(t, time.Since(began), 60*time.Millisecond)
-			return err
-		}))
-		require.Equal(t, 2, runs)
-	})
+			require.Equal(t, 2, runs)
+		})
+	}
 }
 
 // A function that is usually fast runs for longer than any reservation's timeout, and its reads renew the reservation.

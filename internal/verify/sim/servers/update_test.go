@@ -48,7 +48,8 @@ func TestUpdateDoesNotTrustInconsistentReads(t *testing.T) {
 	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		w.start()
 		defer w.close()
-		c, other := w.clerk(t, "one"), w.clerk(t, "other")
+		c := w.clerk(t, "one", func(o *clerk.Options) { o.Concurrency = clerk.Speculative })
+		other := w.clerk(t, "other")
 		one, two := keyOn(c, 1, "a"), keyOn(c, 2, "b")
 		within := func(t *testing.T) context.Context {
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
