@@ -66,6 +66,7 @@ func TestContentionThroughput(t *testing.T) {
 	} {
 		t.Run(load.name, func(t *testing.T) {
 			withRaftInFull(t, cmp.Or(load.shards, 2), func(t *testing.T, w *world) {
+				w.leases = true // the limits assume that a timestamp takes one round trip
 				run := startLoad(t, w, load)
 				time.Sleep(load.duration)
 				run.stop()
