@@ -97,8 +97,8 @@ func (rpcs *rpc) handleHeartbeat(in incoming) {
 	}
 }
 
-// confirmLeader responds to a heartbeat without the library, if it comes from the current leader, and reports whether it
-// did. It does not block.
+// confirmLeader responds to a heartbeat without the library, if it comes from the current leader, and reports whether
+// it did. It does not block.
 func (rpcs *rpc) confirmLeader(in incoming) bool {
 	if !rpcs.election.follows(in.from, in.message.GetTerm()) { // rule: ConfirmCurrentLeader
 		return false

@@ -51,7 +51,8 @@ func (r *leaseRig) Send(to replication.ReplicaID, payload []byte) {
 	case m.GetKind() == pb.RaftKind_RAFT_KIND_TIMEOUT_NOW:
 		r.releasedTerm.Store(m.GetReleasedTerm())
 	case r.deposes.Load() && isConfirmationRequest(m):
-		encoded, _ := proto.Marshal(&pb.RaftMessage{Kind: m.GetKind(), Answer: true, Call: m.GetCall(), Term: m.GetTerm() + 1})
+		response := &pb.RaftMessage{Kind: m.GetKind(), Answer: true, Call: m.GetCall(), Term: m.GetTerm() + 1}
+		encoded, _ := proto.Marshal(response)
 		r.deliver(1, encoded)
 	case r.follows.Load():
 		storeMax(&r.releasedTerm, m.GetReleasedTerm())

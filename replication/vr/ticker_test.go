@@ -43,7 +43,9 @@ func TestIdleGroupWakesOnlyForHeartbeats(t *testing.T) {
 			const heartbeat = vr.HeartbeatIntervalDefault
 			time.Sleep(start)
 			timers := &timerLog{Env: env.Machine()}
-			g := newMemoryGroup(t, 3, func(o *vr.Options) { o.HeartbeatInterval, o.LeaseDuration = heartbeat, testLease })
+			g := newMemoryGroup(t, 3, func(o *vr.Options) {
+				o.HeartbeatInterval, o.LeaseDuration = heartbeat, testLease
+			})
 			defer g.closeAll()
 			for i := range g.replicas {
 				g.stop(i)

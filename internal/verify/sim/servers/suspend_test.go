@@ -36,8 +36,8 @@ func (c *stoppingClock) stop(duration time.Duration) {
 	c.until, c.lost = time.Now().Add(duration), c.lost+duration
 }
 
-// suspend pauses a node together with its clock, as in a suspended virtual machine. Afterwards it hears from its clients
-// a little earlier than from its group.
+// suspend pauses a node together with its clock, as in a suspended virtual machine. Afterwards it hears from its
+// clients a little earlier than from its group.
 func (w *world) suspend(n *node, duration time.Duration) {
 	n.clock.stop(duration)
 	w.set(w.mute, n.address, duration)
