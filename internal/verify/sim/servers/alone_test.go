@@ -15,10 +15,10 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// The quick suite has one size of groups for each placement.
+// The quick suite has each placement, and each kind of clerk that the model selects by the seed.
 func TestOnlyCallerHasNoConflicts(t *testing.T) {
 	placements := []string{"hash", "hashtag", "range"}
-	for i := range uint64(*seeds * testutil.Size(3, 6)) {
+	for i := range uint64(*seeds * testutil.Size(4, 8)) {
 		seed := *firstSeed + i
 		placement := placements[seed%3]
 		replicas := []uint32{3, 1}[seed%2]
@@ -60,7 +60,6 @@ func runOnlyCaller(t *testing.T, w *world, seed uint64) {
 	dial := func(_ int, configure func(*clerk.Options)) *clerk.Clerk {
 		c = w.clerk(t, "only", configure, func(o *clerk.Options) {
 			o.CacheBytes = cacheBytes
-			o.ConsistentReads = seed%4 >= 2
 			if distance > 0 {
 				w.withLink(distance, 0)(o)
 			}
