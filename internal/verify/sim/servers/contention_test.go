@@ -23,7 +23,7 @@ import (
 // The loads of this file run in virtual time, so they measure the protocol and not the CPU: a client's round trip takes
 // 0.5 ms and replication about 1 ms. This command prints their results as a table:
 //
-//	go test ./internal/verify/sim/servers -v -run 'TestContention/./vr' | grep '|'
+//	go test ./internal/verify/sim/servers -v -run 'TestContentionThroughput/././vr' | grep '|'
 
 const (
 	manyKeys   = 100_000
@@ -43,40 +43,53 @@ type contentionLoad struct {
 	replication     time.Duration
 	distance        time.Duration // the round trip of the last clerk
 	duration        time.Duration
-	rateMin         float64 // commits per second
-	short           bool    // the load also runs outside `make full`
+	concurrency     clerk.Concurrency
+	short           bool // the load also runs outside `make full`
 }
 
 func TestContentionThroughput(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	const ms = time.Millisecond
-	t.Logf("| %-8s | %9s | %4s | %8s | %6s | %6s |", "load", "commits/s", "runs", "max runs", "p50 ms", "p99 ms")
-	for _, load := range []contentionLoad{
-		{name: "pair", keys: 2, duration: 400 * ms, rateMin: 700},
-		{name: "ten", keys: 10, duration: 600 * ms, rateMin: 1800},
-		{name: "crowd", keys: 10, callers: 320, oneClerk: true, duration: 600 * ms, rateMin: 700},
-		{name: "tengets", keys: 10, sequentialReads: true, duration: 600 * ms, rateMin: 800},
-		{name: "zipf1", shards: 1, keys: manyKeys, theta: 0.99, duration: 200 * ms, rateMin: 10_048},
-		{name: "zipf2", keys: manyKeys, theta: 0.99, duration: 500 * ms, rateMin: 9600},
-		{name: "wide", shards: 4, keys: manyKeys, theta: 0.9, reads: 8, duration: 500 * ms, rateMin: 2480},
-		{name: "viewed", keys: manyKeys, theta: 0.99, viewers: 8, duration: 750 * ms, rateMin: 5936},
-		{name: "zones", keys: manyKeys, theta: 0.99, replication: 5 * ms, duration: 1200 * ms, rateMin: 3896},
-		{name: "distant", keys: manyKeys, theta: 0.99, distance: 20 * ms, duration: 1000 * ms, rateMin: 850},
-		{name: "r4w1", keys: manyKeys, theta: 0.99, reads: 4, writes: 1, duration: 200 * ms, rateMin: 3200},
+	t.Logf("| %-8s | %-11s | %9s | %4s | %8s | %6s | %6s |",
+		"load", "mode", "commits/s", "runs", "max runs", "p50 ms", "p99 ms")
+	for _, c := range []struct {
+		load                       contentionLoad
+		defaultMin, speculativeMin float64 // commits per second
+	}{
+		{contentionLoad{name: "pair", keys: 2, duration: 400 * ms}, 350, 700},
+		{contentionLoad{name: "ten", keys: 10, duration: 600 * ms}, 600, 1800},
+		{contentionLoad{name: "crowd", keys: 10, callers: 320, oneClerk: true, duration: 600 * ms}, 580, 700},
+		{contentionLoad{name: "tengets", keys: 10, sequentialReads: true, duration: 600 * ms}, 510, 800},
+		{contentionLoad{name: "zipf1", shards: 1, keys: manyKeys, theta: 0.99, duration: 200 * ms}, 10_048, 10_048},
+		{contentionLoad{name: "zipf2", keys: manyKeys, theta: 0.99, duration: 500 * ms}, 2240, 9600},
+		{contentionLoad{name: "wide", shards: 4, keys: manyKeys, theta: 0.9, reads: 8, duration: 500 * ms}, 1120, 2480},
+		{contentionLoad{name: "viewed", keys: manyKeys, theta: 0.99, viewers: 8, duration: 750 * ms}, 1970, 5936},
+		{contentionLoad{name: "zones", keys: manyKeys, theta: 0.99, replication: 5 * ms, duration: 1200 * ms}, 510, 3896},
+		{contentionLoad{name: "distant", keys: manyKeys, theta: 0.99, distance: 20 * ms, duration: 1000 * ms}, 430, 850},
+		{contentionLoad{name: "r4w1", keys: manyKeys, theta: 0.99, reads: 4, writes: 1, duration: 200 * ms}, 2700, 3200},
 	} {
-		t.Run(load.name, func(t *testing.T) {
-			withRaftInFull(t, cmp.Or(load.shards, 2), func(t *testing.T, w *world) {
-				w.leases = true // the limits assume that a timestamp takes one round trip
-				run := startLoad(t, w, load)
-				time.Sleep(load.duration)
-				run.stop()
-				rate := float64(run.commits) / load.duration.Seconds()
-				t.Logf("| %-8s | %9.0f | %4.2f | %8d | %6.1f | %6.0f |", load.name, rate,
-					float64(run.runs)/float64(len(run.latencies)), run.runsMax, run.percentile(50), run.percentile(99))
-				require.GreaterOrEqual(t, rate, load.rateMin)
-			})
+		t.Run(c.load.name, func(t *testing.T) {
+			requireRate(t, "default", c.load, c.defaultMin)
+			c.load.concurrency = clerk.Speculative
+			requireRate(t, "speculative", c.load, c.speculativeMin)
 		})
 	}
+}
+
+// requireRate runs a load as a subtest, and logs its row of the table.
+func requireRate(t *testing.T, mode string, load contentionLoad, rateMin float64) {
+	t.Run(mode, func(t *testing.T) {
+		withRaftInFull(t, cmp.Or(load.shards, 2), func(t *testing.T, w *world) {
+			w.leases = true // the limits assume that a timestamp takes one round trip
+			run := startLoad(t, w, load)
+			time.Sleep(load.duration)
+			run.stop()
+			rate := float64(run.commits) / load.duration.Seconds()
+			t.Logf("| %-8s | %-11s | %9.0f | %4.2f | %8d | %6.1f | %6.0f |", load.name, mode, rate,
+				float64(run.runs)/float64(len(run.latencies)), run.runsMax, run.percentile(50), run.percentile(99))
+			require.GreaterOrEqual(t, rate, rateMin)
+		})
+	})
 }
 
 // One Update that is much slower than those that use its keys commits within three runs.
@@ -172,7 +185,7 @@ func startLoad(t *testing.T, w *world, load contentionLoad) *loadRun {
 	w.start()
 	r := &loadRun{contentionLoad: load, t: t, world: w, increments: map[string]int{}}
 	for i := range loadClerks {
-		c := w.clerk(t, strconv.Itoa(i))
+		c := w.clerk(t, strconv.Itoa(i), func(o *clerk.Options) { o.Concurrency = load.concurrency })
 		for shard := range w.shards {
 			require.NoError(t, c.Put(t.Context(), keyOn(c, uint32(shard+1), "connect"), nil))
 		}
