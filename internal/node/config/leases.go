@@ -14,9 +14,9 @@ import (
 // SettingLeases is the key of the setting that enables leases.
 const SettingLeases = "leases"
 
-// leasesFile, next to node.toml, shows that an operator has asked for leases. Releases up to 1.4.0 wrote `leases =
-// true` without being asked, so the key alone does not enable them. A new key would keep those releases from reading
-// the file.
+// leasesFile, next to node.toml, shows that an operator has asked for leases. Releases up to 1.4.0 set the key to
+// true without being asked, so it alone does not enable them. A new key would keep those releases from reading the
+// file.
 const leasesFile = "LEASES"
 
 // UsesLeases reports whether leases are enabled.
