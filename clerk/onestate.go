@@ -69,7 +69,7 @@ func (t *Txn) readOneState(ctx context.Context, oids []string, intent control.In
 	}
 	oids = slices.DeleteFunc(oids, func(oid string) bool {
 		read := t.run.Local.Known[oid]
-		if read.Span.Contains(t.view.at) {
+		if read.Span.And(t.view.span).IsState() {
 			t.set.AddRead(read)
 		}
 		return t.set.Reads.Has(oid)

@@ -58,11 +58,6 @@ func (s Span) Snapshot() txn.Timestamp {
 	return s.Until
 }
 
-// Contains reports whether the values are certain to be those of a snapshot.
-func (s Span) Contains(snapshot txn.Timestamp) bool {
-	return s.From <= snapshot && snapshot <= s.Until
-}
-
 // SpanAfter returns the span of the reads that follow the first ones.
 func (s *Set) SpanAfter(first int) Span {
 	span := Always()
