@@ -17,7 +17,6 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/admin/operator"
-	"github.com/viewline/viewline/txn"
 )
 
 // While one shard is paused, txns lists the prepared transaction at the other, and resolve cannot decide it until the
@@ -61,7 +60,7 @@ func testTxnsShowsATransactionBlockedOnAShard(t *testing.T) {
 	require.Regexp(t, `^ID .*\n`+unknown.Attempt.String()+` +1  [0-9.]+m?s +1  1,2 +1  "`+oids[1]+`" +shard 2\n$`, got.out)
 	refused := execute(t, fmt.Sprintf("get %q\nput %q mine", oids[1], oids[1]), "txn", "--timeout", "2s")
 	require.NotZero(t, refused.code)
-	for _, part := range []string{txn.ConflictWithPrepared.String(), fmt.Sprintf("on [%q]", oids[1]), unknown.Attempt.String(), "shard 1"} {
+	for _, part := range []string{"blocked by undecided transaction", fmt.Sprintf("on [%q]", oids[1]), unknown.Attempt.String(), "shard 1"} {
 		require.Contains(t, refused.err, part)
 	}
 	require.Equal(t, cli.ExitUnavailable, execute(t, "", "resolve", unknown.Attempt.String(), "--timeout", "300ms").code)
