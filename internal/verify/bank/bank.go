@@ -151,6 +151,11 @@ func (l *Ledger) CheckTotal(ctx context.Context, c *clerk.Clerk) (total int64, e
 // SumAndAbort is a step that sums all balances in a transaction that it aborts, so that nothing validates the reads. It
 // pauses between them. If the sum has changed, the error is ErrAudit. It ignores the errors that faults cause.
 func (l *Ledger) SumAndAbort(ctx context.Context, client *workload.Client) error {
+	if client.Steps == 0 { // the state of a run may be stale, and that of a new clerk could even precede Setup
+		if _, err := l.CheckTotal(ctx, client.Clerk); errors.Is(err, ErrAudit) {
+			return err
+		}
+	}
 	tx := client.Clerk.Begin()
 	defer tx.Abort()
 	size := min(batch, 1+l.accounts/(2+client.Random.IntN(4)))
