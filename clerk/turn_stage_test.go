@@ -97,6 +97,18 @@ func newTurnStage(t *testing.T, c *cluster.Cluster, seed uint64, omitted omit.Se
 	return s
 }
 
+// speculating plays a scenario with Speculative clerks.
+func speculating(play func(*turnStage) float64) func(*turnStage) float64 {
+	return func(s *turnStage) float64 {
+		options := clerk.Options{Concurrency: clerk.Speculative}
+		s.own, s.other = clustertest.ClerkWith(s.t, s.cluster, options), clustertest.ClerkWith(s.t, s.cluster, options)
+		s.omitted.Apply(s.own)
+		s.connect(s.other)
+		s.connect(s.own)
+		return play(s)
+	}
+}
+
 // connect makes a clerk connect to both shards and measure its round trip, and writes the keys.
 func (s *turnStage) connect(k *clerk.Clerk) {
 	require.NoError(s.t, k.View(s.t.Context(), func(snapshot *clerk.Snapshot) error {
