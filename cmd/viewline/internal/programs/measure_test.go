@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/gateway"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/testing/memnet"
 )
 
@@ -96,7 +97,8 @@ func (b *testbed) begin(wrapped bool) *run {
 		for key := range all.Reads {
 			all.keys = append(all.keys, fmt.Sprint("connect", b.runs, "/", i, "/", key))
 		}
-		require.NoError(b.t, r.clients[i].run(b.t.Context(), &call{job: all}))
+		ctx := callopt.Declare(b.t.Context(), callopt.Keys{Reads: all.keys, Writes: all.keys}) // for a mode with locks
+		require.NoError(b.t, r.clients[i].run(ctx, &call{job: all}))
 	}
 	return r
 }
