@@ -98,6 +98,7 @@ func TestStandardWorkloadsDetectADisabledRule(t *testing.T) {
 		clustertest.Run(t, layout, func(t *testing.T, c *cluster.Cluster) {
 			for _, options := range []bench.Options{smallBank(), smallTPCC(1), smallTPCC(4)} {
 				options.Callers = 32
+				options.Concurrency = bench.OCC // turns make stale reads so rare that a run may have none
 				_, err := bench.Run(t.Context(), targetOf(c), options)
 				require.ErrorIs(t, err, bench.ErrNotSerializable, "%s on %s", options.Kind, backend)
 			}
