@@ -295,7 +295,8 @@ func TestCommitThatWaitsForTheLinkAbortsAtItsDeadline(t *testing.T) {
 			require.Positive(t, aborted, name)
 			require.InDelta(t, aborted, failedPercent(calls...), 4, "%s: at most one outcome is unknown", name)
 			time.Sleep(2 * time.Second)
-			require.Zero(t, failedPercent(s.startEach(10, 22*time.Second, function)...), "%s: the token is free", name)
+			// A retry that does not need the token may be delayed by the others, and so need a third attempt.
+			require.Zero(t, failedPercent(s.startEach(10, 32*time.Second, function)...), "%s: the token is free", name)
 		}
 	})
 }
