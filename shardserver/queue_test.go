@@ -460,6 +460,30 @@ func TestSnapshotsYieldToOvertakenWriter(t *testing.T) {
 	}
 }
 
+// A read for a span does not wait for an overtaken writer, so its span must end below the writer's next attempt.
+func TestSpanDoesNotOvertakeAWriterAgain(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		server, writer := c.shards[1].primary(), newRuns(t, c, 1)[0]
+		writer.mustRead(t)
+		writer.ts = c.newTimestamp()
+		ask(t, server, snapshotRequest(c.newTimestamp(), writer.oid))
+		requireStatus(t, txn.StatusRefused, txn.ReadByLater, writer.commit("a").await(t))
+		writer.ts = c.newTimestamp()
+		later, unrelated := c.newTimestamp(), c.key(1, 1)
+		ask(t, server, snapshotRequest(later, unrelated))
+		spanEnd := func(oid string) txn.Timestamp {
+			request := readRequest(pb.ReadMode_READ_MODE_UPDATE, oid)
+			request.HoldUntil = uint64(later)
+			return txn.Timestamp(ask(t, server, request).GetRead().GetSpanEnd())
+		}
+		require.Equal(t, later, spanEnd(unrelated))
+		end := spanEnd(writer.oid)
+		require.NotZero(t, end)
+		require.Less(t, end, writer.ts)
+		writer.mustCommit(t, "a")
+	})
+}
+
 // An older clerk asks for no timeout, so the shard extends it with each conflict, even if the previous one has expired.
 func TestSlowFunctionOfOlderClerk(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {

@@ -36,7 +36,8 @@ func (c *contender) holdPage(page history.Page) history.Span {
 	return s.primary.HoldRange(page.Covers, hold)
 }
 
-// hold keeps the span as short as possible if later reads have overtaken a writer, whose next attempt is on its way.
+// hold describes the span that the request wants. If a writer of the keys has been overtaken, it asks for the shortest
+// span instead, because a longer one could reject that writer's next attempt too.
 func (c *contender) hold(hasOvertakenWriter bool) history.Hold {
 	hold := history.Hold{Confirmed: c.server.servingTerm().confirmed}
 	if !hasOvertakenWriter {
