@@ -32,7 +32,7 @@ func dropUnrequestedLeases(path string, c *NodeConfig) {
 	if !UsesLeases(c) {
 		return
 	}
-	if _, err := os.Stat(leasesPath(path)); err != nil {
+	if _, err := os.Stat(leasesPath(path)); err != nil { // rule: LeasesAreRequested
 		SetLeases(c, false)
 	}
 }

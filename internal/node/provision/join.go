@@ -402,7 +402,8 @@ func groupSettings(members []operator.Replica, primary uint32, recorded func() m
 			value = strings.Join(slices.DeleteFunc(config.SplitNames(value), func(name string) bool {
 				return slices.ContainsFunc(reported, func(names string) bool { return !slices.Contains(config.SplitNames(names), name) })
 			}), ",")
-		} else if key == config.SettingLeases { // not from the record, which an earlier release may have written
+		} else if key == config.SettingLeases { // rule: JoinCopiesRequestedLeases
+			// An earlier release may have written the record.
 			value, source = strconv.FormatBool(allRequestLeases(members)), "leases need the request of all members"
 		} else if len(reported) > 1 {
 			value, source = resolveSetting(members, primary, key, recorded())

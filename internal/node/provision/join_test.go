@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/node/config"
 )
 
@@ -46,5 +47,11 @@ func TestJoinCopiesOnlyRequestedLeases(t *testing.T) {
 		recorded := func() map[string]string { return map[string]string{"leases": "true"} }
 		values, _ := groupSettings(test.members, 0, recorded)
 		require.Equal(t, test.want, values["leases"], name)
+		if omit.Enabled {
+			omit.Of("provision.RuleJoinCopiesRequestedLeases").Apply(&joiner{})
+			values, _ = groupSettings(test.members, 0, recorded)
+			omit.Of().Apply(&joiner{})
+			require.Equal(t, "true", values["leases"], name)
+		}
 	}
 }
