@@ -16,6 +16,7 @@ import (
 
 	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -247,6 +248,29 @@ func TestUncacheableValues(t *testing.T) {
 			require.Zero(t, c.bytes)
 		})
 	}
+}
+
+// Another run may use the cache after a commit has recorded its reads, and before it has stored all its writes.
+func TestCommitExtendsNoValueThatItOverwrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := startCached(t)
+		omit.Of("clerk.RuleOwnWriteEndsSpan").Apply(c)
+		tx := c.Begin()
+		defer tx.Abort()
+		for _, oid := range []string{"kept", "written"} {
+			read := valueFor(oid, 1)
+			read.Span = workset.At(10)
+			c.cache.put(read)
+			tx.set.AddRead(read)
+		}
+		require.NoError(t, tx.Put("written", nil))
+
+		c.cache.recordValid(20, &tx.set)
+		kept, _ := c.cache.get("kept", c.env)
+		require.EqualValues(t, 20, kept.Span.Snapshot())
+		written, _ := c.cache.get("written", c.env)
+		require.Equal(t, !omit.Enabled, written.Span.Snapshot() == 10)
+	})
 }
 
 // TestCacheIsBounded: the least recently used entry is evicted first.
