@@ -11,8 +11,8 @@ const absentRunMax = 8
 // readTime is the position of a read: it sees the versions up to at, and evaluates their expiry at now.
 type readTime struct {
 	at, now txn.Timestamp
-	// passedExpiry, if it is not nil, is raised to the expiry of each expired key that the walk may skip.
-	passedExpiry *txn.Timestamp
+	// passed, if it is not nil, is raised to the expiries and deletes that the visited keys may not show.
+	passed *txn.Timestamp
 }
 
 // keyWalk visits the objects of a range in order.
@@ -65,6 +65,8 @@ func (w *keyWalk) lastDeleted(leaf *orderLeaf) *object {
 	if o := w.objects.get(leaf.lastDelete.oid); o.hasVersions() {
 		return o
 	}
+	w.pass(min(leaf.lastDelete.ts, w.now)) // rule: SpanFollowsDroppedKeys
+
 	return w.objects.at(leaf.numbers[0]) // that key has left the table
 }
 
@@ -98,10 +100,16 @@ func (w *keyWalk) visitKeys(numbers []uint32, fn func(*object) bool) bool {
 func (w *keyWalk) isAbsent(o *object) bool {
 	m := o.current.meta // a keyState would be much slower
 	isAbsent := m != nil && w.sees(o.current.ts) && (!m.present || (m.expires != 0 && w.now >= m.expires))
-	if isAbsent && m.present && w.passedExpiry != nil { // rule: SpanFollowsExpiries
-		*w.passedExpiry = max(*w.passedExpiry, m.expires)
+	if isAbsent && m.present { // rule: SpanFollowsExpiries
+		w.pass(m.expires)
 	}
 	return isAbsent
+}
+
+func (t readTime) pass(change txn.Timestamp) {
+	if t.passed != nil {
+		*t.passed = max(*t.passed, change)
+	}
 }
 
 func (w *keyWalk) sees(version txn.Timestamp) bool {

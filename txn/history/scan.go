@@ -162,15 +162,20 @@ func (p *Primary) eachObjectWith(scan Scan, writes []string, fn func(found Found
 	if now == latest {
 		now = p.MaxObserved()
 	}
+	when := readTime{at: scan.At, now: now, passed: &p.changed}
+	// A hidden key may be the last delete of a run, and so stand for keys that the shard serves; see keyWalk.
+	visitHidden := func(oid string, steps int) bool {
+		when.pass(min(p.state.objects.get(oid).current.ts, now)) // rule: SpanFollowsHiddenKeys
+		return fn(Found{OID: oid}, steps)
+	}
 	visitProposed := func(oid string) bool {
 		if p.state.isHidden(oid) {
-			return fn(Found{OID: oid}, 1)
+			return visitHidden(oid, 1)
 		}
 		v := p.proposedVersion(oid, scan.At, txn.TxnID{}, !scan.NamesOnly)
 		return fn(Found{OID: oid, Value: v.read(now)}, 1)
 	}
 	more := true
-	when := readTime{at: scan.At, now: now, passedExpiry: &p.changed}
 	p.state.eachKeyAt(scan.Range, scan.Reverse, when, func(o keyView) bool {
 		for more && len(writes) > 0 && compareKeys(writes[0], o.oid, scan.Reverse) < 0 {
 			more, writes = visitProposed(writes[0]), writes[1:]
@@ -180,7 +185,7 @@ func (p *Primary) eachObjectWith(scan Scan, writes []string, fn func(found Found
 		case len(writes) > 0 && writes[0] == o.oid:
 			more, writes = visitProposed(o.oid), writes[1:]
 		case p.state.isHidden(o.oid):
-			more = fn(Found{OID: o.oid}, o.steps)
+			more = visitHidden(o.oid, o.steps)
 		default:
 			more = fn(Found{OID: o.oid, Value: p.state.versions.ofView(o, scan.At).read(now)}, o.steps)
 		}

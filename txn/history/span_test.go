@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -52,7 +53,7 @@ func (s *shard) inFlight(b *txnBuilder) *txnBuilder {
 }
 
 func holdRules() []ruleTest {
-	return append(holdEndRules(), holdStartRules()...)
+	return slices.Concat(holdEndRules(), holdStartRules(), holdMoveRules())
 }
 
 func holdEndRules() []ruleTest {
@@ -140,6 +141,40 @@ func holdStartRules() []ruleTest {
 			return s.holdAll(s.upTo(expiry + 5))
 		},
 		with: fmt.Sprint(expiry, " to ", expiry+5), without: fmt.Sprint("20 to ", expiry+5),
+	}}
+}
+
+// deleteAndMove deletes w, x and y in that order, and then releases the slot of y. The other keys remain present.
+func deleteAndMove(s *shard, others ...string) *shard {
+	m := movingAll(s)
+	m.part = []uint16{slotOf("y")}
+	source := m.source
+	for i, oid := range append([]string{"w", "x", "y"}, others...) {
+		source.logged(source.txn(1+i, txn.Timestamp(5+i)).put(oid, "1"))
+	}
+	source.logged(source.txn(11, 15).del("w"))
+	source.logged(source.txn(12, 20).del("x"))
+	source.logged(source.txn(13, 25).del("y"))
+	m.release(30)
+	return source
+}
+
+func holdMoveRules() []ruleTest {
+	return []ruleTest{{
+		rule: "history.RuleSpanFollowsHiddenKeys", name: "the span of a page whose last delete is of a moved key",
+		run: func(s *shard) string {
+			all, some := deleteAndMove(s), deleteAndMove(s, "z")
+			return all.holdAll(all.upTo(40)) + ", " + some.holdAll(some.upTo(40))
+		},
+		with: "25 to 40, 25 to 40", without: "1 to 40, 8 to 40",
+	}, {
+		rule: "history.RuleSpanFollowsDroppedKeys", name: "the span of a page whose last delete is of a dropped key",
+		run: func(s *shard) string {
+			source := deleteAndMove(s)
+			source.dropAll(1)
+			return source.holdAll(source.upTo(40))
+		},
+		with: "25 to 40", without: "15 to 40",
 	}}
 }
 
