@@ -569,12 +569,16 @@ func (p *prepareCall) writersTimeout() time.Duration {
 	return max(p.server.options.readWait, min(p.reservationTimeout()/2, 2*timeouts.Blocked))
 }
 
-// newest returns the current values of the keys that the transaction read, or nil if they are too large.
+// newest returns the current values of the keys that the transaction read, or nil if they are too large or one has
+// moved. A queue can reject a commit before validation checks its slots.
 func (p *prepareCall) newest() *pb.ReadResponse {
 	values, size := make([]*pb.Value, len(p.txn.Reads)), 0
 	oids := make([]string, len(values))
 	for i := range p.txn.Reads {
 		oids[i] = p.txn.Reads[i].OID
+		if !p.server.state.Owns(oids[i]) { // rule: RejectionHasOwnKeys
+			return nil
+		}
 		value := p.readForUpdate(oids[i])
 		size += len(value.Value)
 		if size > newestBytesMax {

@@ -223,6 +223,37 @@ func TestRejectionOmitsLargeValues(t *testing.T) {
 	})
 }
 
+// rejectWithAKeyOfAnotherShard sends a commit by an outdated map, which waits for an older reader until it is rejected.
+func rejectWithAKeyOfAnotherShard(t *testing.T, c *cluster) (wrong string) {
+	runs, moved := newRuns(t, c, 3), c.key(2, 0)
+	reader, earlier, writer := runs[0], runs[1], runs[2]
+	reader.timeout = timeouts.ReservationMax
+	reader.mustOnlyRead(t)
+	earlier.value, writer.value = reader.value, reader.value
+
+	// After a retry that writes another key, retries no longer wait for the readers of this one.
+	requireStatus(t, txn.StatusRefused, txn.ConflictWithPrepared, earlier.commit("a").await(t))
+	retry := earlier.transaction("a", 1)
+	retry.Writes[0].OID = c.key(1, 1)
+	request := onePhaseRequest(retry)
+	request.GetCommitOnePhase().Claim = earlier.claim
+	requireStatus(t, txn.StatusCommitted, txn.ReasonNone, earlier.send(request).await(t))
+
+	writer.s.put(t, c, 2, moved, "present")
+	commit := writer.transaction("a", 1)
+	commit.Reads = append(commit.Reads, txn.ReadEntry{OID: moved, Shard: 1, Printed: true})
+	slices.SortFunc(commit.Reads, func(a, b txn.ReadEntry) int { return strings.Compare(a.OID, b.OID) })
+	request = onePhaseRequest(commit)
+	request.GetCommitOnePhase().Claim, request.HoldUntil = writer.claim, 1
+
+	rejection := writer.send(request).await(t)
+	requireStatus(t, txn.StatusRefused, txn.ConflictWithPrepared, rejection)
+	if newest := rejection.GetNewest(); newest != nil {
+		return fmt.Sprintf("the rejection has a value for a key of another shard: %v", newest)
+	}
+	return ""
+}
+
 // An older transaction does not wait for a younger one. The younger one's commit waits for a reader, or is
 // rejected if it has several shards.
 func TestOlderTransactionGoesFirst(t *testing.T) {

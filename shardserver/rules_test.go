@@ -51,6 +51,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"a turn's snapshot rejects earlier writes", "shardserver.RuleTurnRecordsSnapshot", writeBelowATurnsSnapshot},
 		{"a turn's snapshot has a barrier", "shardserver.RuleTurnBarrier", takeATurnAtAReplacedPrimary},
 		{"a turn's snapshot waits for commits", "shardserver.RuleTurnAwaitsCommits", takeATurnDuringReplication},
+		{"a rejection has only keys of its shard", "shardserver.RuleRejectionHasOwnKeys", rejectWithAKeyOfAnotherShard},
 	}
 	require.Len(t, scenarios, len(rulefile.Names(t, ".")))
 	for _, scenario := range scenarios {
