@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
 )
 
 // deposed simulates a primary whose process was paused after a read barrier of its view succeeded. When it resumes, it
@@ -88,5 +89,37 @@ func TestDeposedPrimaryServesWithinItsOwnMark(t *testing.T) {
 		before, answer, _ := deposed(t, g)
 		require.NotNil(t, answer.GetTimestamps())
 		require.Less(t, answer.GetTimestamps().GetFirst(), before)
+	})
+}
+
+// A provisional timestamp needs no barrier, and its mark tells this primary's timestamps from those of its successor.
+func TestProvisionalTimestamp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members := 0
+		g := newGroup(t, 3, func(o *Options) {
+			if members++; members == 1 {
+				began := time.Now()
+				o.Now = func() time.Time { return began } // the clock stands still
+			}
+		})
+		old, next := g.members[0], g.members[1]
+		fetch := func(m *member) txn.Timestamp {
+			return txn.Timestamp((<-m.ask(timestamps(1), time.Time{})).GetTimestamps().GetFirst())
+		}
+		g.elect(old, false)
+		before := fetch(old)
+		ts, mark := old.server.Provisional()
+		after := fetch(old)
+		require.IsIncreasing(t, []txn.Timestamp{before, ts, after, mark})
+		ts, mark = next.server.Provisional()
+		require.Zero(t, ts+mark, "a backup")
+
+		time.Sleep(5 * time.Second) // longer than the headroom
+		g.elect(next, true)
+		later := fetch(next)
+		synctest.Wait()
+		ts, mark = old.server.Provisional()
+		require.NotZero(t, ts, "the old primary has not learned of its successor")
+		require.Less(t, mark, later)
 	})
 }

@@ -156,6 +156,23 @@ func (s *Server) issue(now uint64, w *waiter) (*pb.TimestampsResponse, error) {
 	return &pb.TimestampsResponse{First: uint64(common), Count: 1}, err
 }
 
+// Provisional issues a timestamp without a read barrier, and returns it with the high-water mark of this term. It
+// returns zeros unless this replica takes itself for the primary.
+//
+// A later primary may already have issued higher timestamps, all of them above mark. So the timestamp is as good as any
+// other only if an ordinary request, which begins no earlier than the caller's operation, gets one up to mark.
+func (s *Server) Provisional() (ts, mark txn.Timestamp) {
+	s.run.Step(func() {
+		if t := s.term; t == nil || !t.serving || t.waking {
+			return
+		}
+		if first, err := s.oracle.Allocate(s.nowMillis(), 1); err == nil {
+			ts, mark = first, s.oracle.Mark()
+		}
+	})
+	return ts, mark
+}
+
 // clocks holds the last samples of the other members' clocks.
 type clocks struct {
 	// origin is the zero point of monotonicMicros; only its monotonic reading is used.

@@ -55,6 +55,9 @@ type Options struct {
 	AddressOf func(replication.ReplicaID) string
 	// Router connects to the coordinator and the other shards. The Server does not close it.
 	Router Router
+	// LocalCoordinator, if set, returns the coordinator's replica in this process, or nil. With one, a read that needs a
+	// new timestamp waits for one round of messages instead of two. It must not block.
+	LocalCoordinator func() Coordinator
 	// Logger receives messages for operators. By default they are discarded.
 	Logger *slog.Logger
 	// Leads, if set, is called whenever this replica starts to serve as primary.

@@ -39,6 +39,13 @@ type Router interface {
 	Send(shard txn.ShardID, request *pb.Request, deadline time.Time, done func(*pb.Response, error))
 }
 
+// Coordinator is a replica of the coordinator in the Server's process.
+type Coordinator interface {
+	// Provisional returns a timestamp that no majority has confirmed, and the high-water mark of its term. Both are 0
+	// on a backup.
+	Provisional() (ts, mark txn.Timestamp)
+}
+
 // OverRoute returns a Router that uses the process's route.Router.
 func OverRoute(router *route.Router) Router { return overRoute{router} }
 

@@ -48,6 +48,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"a commit without writes has a barrier", "shardserver.RuleReadOnlyBarrier", validateAtAReplacedPrimary},
 		{"a round of the watches has a barrier", "shardserver.RuleRoundBarrier", watchAtAReplacedPrimary},
 		{"a write below the index wakes its watches", "shardserver.RuleWriteBelowIndex", writeBelowTheWatchIndex},
+		{"a provisional timestamp has a barrier", "shardserver.RuleProvisionalBarrier", readEarlyAtAReplacedPrimary},
+		{"it is not from a replaced coordinator", "shardserver.RuleProvisionalIsConfirmed", readBesideAReplacedCoordinator},
 		{"a turn's snapshot rejects earlier writes", "shardserver.RuleTurnRecordsSnapshot", writeBelowATurnsSnapshot},
 		{"a turn's snapshot has a barrier", "shardserver.RuleTurnBarrier", takeATurnAtAReplacedPrimary},
 		{"a turn's snapshot waits for commits", "shardserver.RuleTurnAwaitsCommits", takeATurnDuringReplication},

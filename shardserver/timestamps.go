@@ -32,7 +32,7 @@ const (
 //
 //   - awaitIssued verifies that a client's timestamp was issued.
 //   - assign fetches the timestamp of a commit that arrived without one.
-//   - assignRead does the same for a snapshot read.
+//   - assignRead does the same for a snapshot read (read_current.go).
 //   - awaitCurrent fetches a timestamp for a read that has found a key whose TTL may have passed.
 //   - prefetch and refill fetch a block of timestamps for transactions in a wait queue.
 //   - fetch serves the primary's own work: floors, resolved timestamps and horizons.
@@ -48,6 +48,8 @@ type timestamps struct {
 	reads   batcher[*snapshotRead]
 	// waiting counts the waiters of each reason against Options.waitsMax. The batch in flight is not counted.
 	waiting [waitReasonCount]int
+	// awaitsProvisional is set during a call of Coordinator.Provisional, so that a hung coordinator blocks one goroutine.
+	awaitsProvisional bool
 
 	block      timestampBlock
 	prefetches int // in flight
@@ -244,32 +246,6 @@ func (t *timestamps) finishCommon(w commitWaiter, ts txn.Timestamp, err error) {
 	} else {
 		w.afterFetch(err)
 	}
-}
-
-// assignRead fetches the timestamp of a snapshot read, unless too many reads wait for one.
-func (t *timestamps) assignRead(r *snapshotRead) {
-	if len(t.reads.queue) >= t.server.options.waitsMax {
-		r.resumeCurrent(0)
-		return
-	}
-	t.reads.add(r)
-}
-
-// assignReads fetches one timestamp for all reads of a batch.
-func (t *timestamps) assignReads(batch []*snapshotRead) {
-	s := t.server
-	s.loop.Call(readTimestampTimeout, func(ctx context.Context) func() {
-		ts, err := s.options.Router.Timestamp(ctx)
-		if err != nil {
-			ts = 0
-		}
-		return func() {
-			for _, r := range batch {
-				r.resumeCurrent(ts)
-			}
-			t.reads.done()
-		}
-	})
 }
 
 // awaitCurrent suspends a read until it has a new timestamp.

@@ -79,6 +79,9 @@ func (o *Oracle) Resume(mark txn.Timestamp, left Unissued) (last txn.Timestamp) 
 	return last
 }
 
+// Mark returns the limit of the timestamps of this term. Those of other replicas' later terms are above it.
+func (o *Oracle) Mark() txn.Timestamp { return o.mark }
+
 // StepDown ends the term.
 func (o *Oracle) StepDown() { o.leading = false }
 

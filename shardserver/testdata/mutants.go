@@ -8,6 +8,8 @@ func (c *call) omits(rule omit.Rule) bool { return c.server.omits(rule) }
 
 func (t *timestamps) omits(rule omit.Rule) bool { return t.server.omits(rule) }
 
+func (b *currentBatch) omits(rule omit.Rule) bool { return b.timestamps.omits(rule) }
+
 func (d *diskDriver) omits(rule omit.Rule) bool { return d.server.omits(rule) }
 
 type ruleSet = omit.Set

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/node/audit"
 	"github.com/viewline/viewline/internal/node/backend"
@@ -86,6 +87,8 @@ type RunningNode struct {
 	serveErr  error // the result of Serve; read it only after done is closed
 	closeOnce sync.Once
 	closeErr  error
+
+	coordinator atomic.Pointer[coordinator.Server] // nil unless a replica of the coordinator runs here
 }
 
 // StartNode opens a replica's data directory and starts serving. Errors are ErrOlderPeer, provision.ErrBackend,

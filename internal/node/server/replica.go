@@ -327,7 +327,9 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		if err != nil {
 			return nil, nil, fmt.Errorf("cluster: %w", err)
 		}
+		r.node.coordinator.Store(serving)
 		r.onClose(func() error {
+			r.node.coordinator.CompareAndSwap(serving, nil)
 			r.saveUnissued(serving)
 			return nil
 		})
@@ -347,11 +349,21 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		PageBytesMax: r.options.test.pageBytes, Backlog: &r.backlog, MayRest: r.mayRest,
 		ExtraHistoryBytesMax: r.extraHistoryBytesMax,
 		ExtraHistory:         r.keepsExtraHistory(),
+		LocalCoordinator:     r.localCoordinator,
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("cluster: %w", err)
 	}
 	return serving, serving.Machine(), nil
+}
+
+// localCoordinator returns the node's replica of the coordinator, unless it has none or reads need no rounds.
+func (r *localReplica) localCoordinator() shardserver.Coordinator {
+	local := r.node.coordinator.Load()
+	if local == nil || config.UsesLeases(r.config) || r.node.owner.isSingle() {
+		return nil
+	}
+	return local
 }
 
 // mayRest reports whether the replica may stop logging while it is idle. A further checkpoint needs a new operation.
