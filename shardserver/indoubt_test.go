@@ -53,6 +53,7 @@ func TestWaitingReadsDoNotStarveDecisions(t *testing.T) {
 			require.Less(t, time.Since(began), 50*time.Millisecond, "with %d reads", readers)
 			stop()
 			reading.Wait()
+			pass(deferDelayMax) // the requests that end the transaction may still be deferred
 			require.Zero(t, requestBytesOf(server))
 		})
 	}

@@ -77,6 +77,12 @@ func TestDeferrableCommits(t *testing.T) {
 		"read": {after: func(t *testing.T, f fixture) {
 			requireValue(t, "new", ask(t, f.server, readRequest(pb.ReadMode_READ_MODE_LATEST, f.key(1, 0))))
 		}},
+		"earlier read": {before: func(_ *testing.T, f fixture) {
+			begin(f.server, readRequest(pb.ReadMode_READ_MODE_LATEST, f.key(1, 0)), time.Time{})
+		}},
+		"earlier snapshot": {delay: deferDelayMax, before: func(t *testing.T, f fixture) {
+			require.False(t, begin(f.server, snapshotRequest(f.newTimestamp(), f.key(1, 0)), time.Time{}).done())
+		}},
 		"copy that is not deferrable": {delay: deferDelay, after: func(_ *testing.T, f fixture) {
 			begin(f.server, commitRequest(f.writer.Attempt), time.Time{})
 		}},

@@ -101,7 +101,9 @@ func (c *call) awaitBlockers(
 	}
 	s.counters.waits++
 	c.awaitedDecision = true
-	s.flushProposals() // the awaited decision may be among the deferred proposals
+	if s.primary.AwaitsApplied() { // the awaited decision may be among the deferred proposals
+		s.flushProposals()
+	}
 	s.blocked[id] = w
 	w.setTimeout(timeout)
 	w.cancel = func() {

@@ -142,6 +142,7 @@ func TestWaits(t *testing.T) {
 	require.False(t, s.primary.Wait(9, all), "it waits already")
 	require.Equal(t, []uint64{6}, s.primary.TakeReleased())
 	require.Equal(t, 3, s.primary.Waiting())
+	require.True(t, s.primary.AwaitsApplied())
 	checkPrimary(t, s.primary)
 
 	s.commitTxn(second)
@@ -184,6 +185,7 @@ func TestWaitsEndWithTheTermOrWhenDropped(t *testing.T) {
 	checkPrimary(t, primary)
 	require.Equal(t, []uint64{0, 2, 4}, primary.TakeReleased())
 	require.Zero(t, primary.Waiting())
+	require.False(t, primary.AwaitsApplied())
 	require.True(t, primary.StartServing(1))
 	require.True(t, primary.Wait(5, blockers))
 	require.True(t, primary.StartServing(1), "again")

@@ -36,6 +36,10 @@ func (p *Primary) DropWait(id uint64) { p.waits.drop(id) }
 // Waiting returns the number of waiting ids, including released ones that were not taken yet.
 func (p *Primary) Waiting() int { return len(p.waits.byID) }
 
+// AwaitsApplied reports whether a request of Wait is blocked. For those of WaitForNewest, a CommitTxn need not be
+// replicated.
+func (p *Primary) AwaitsApplied() bool { return p.waits.forApplied > 0 }
+
 // isBlocking reports whether an attempt still blocks a request; for newest, see WaitForNewest.
 func (p *Primary) isBlocking(attempt txn.Attempt, newest bool) bool {
 	return p.IsUndecided(attempt) && !(newest && p.isCommitting(attempt))
@@ -74,6 +78,7 @@ type waitTable struct {
 	byBlocker  map[txn.Attempt]map[uint64]*waiter
 	released   []*waiter
 	sequence   uint64 // the last waiter.sequence
+	forApplied int    // the listed requests without waiter.newest
 }
 
 func newWaitTable(undecided func(txn.Attempt, bool) bool) waitTable {
@@ -89,6 +94,7 @@ func (t *waitTable) add(id uint64, blockers []txn.Attempt, newest bool) bool {
 	t.sequence++
 	w := &waiter{id: id, sequence: t.sequence, blockers: slices.Clone(blockers), newest: newest}
 	t.byID[id] = w
+	t.count(w, 1)
 	t.park(w)
 	return true
 }
@@ -110,7 +116,14 @@ func (t *waitTable) park(w *waiter) {
 	listed[w.id] = w
 }
 
+func (t *waitTable) count(w *waiter, change int) {
+	if !w.newest {
+		t.forApplied += change
+	}
+}
+
 func (t *waitTable) release(w *waiter) {
+	t.count(w, -1)
 	w.released = true
 	t.released = append(t.released, w)
 }
@@ -134,6 +147,7 @@ func (t *waitTable) drop(id uint64) {
 		t.released = slices.DeleteFunc(t.released, func(other *waiter) bool { return other == w })
 		return
 	}
+	t.count(w, -1)
 	listed := t.byBlocker[w.blockers[0]]
 	delete(listed, id)
 	if len(listed) == 0 {
