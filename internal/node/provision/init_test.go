@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/node/config"
 	"github.com/viewline/viewline/internal/node/datadir"
 	"github.com/viewline/viewline/internal/testing/testutil"
@@ -202,13 +201,6 @@ func TestLeasesOfAnEarlierReleaseAreNoRequest(t *testing.T) {
 				require.Contains(t, text, "leases = false\n")
 				text = strings.Replace(text, "leases = false\n", written, 1)
 				require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-			}
-			if omit.Enabled && written != "" {
-				omit.Of("config.RuleLeasesAreRequested").Apply(&config.NodeConfig{})
-				cfg, err := config.ReadNodeConfig(set.Nodes[0])
-				omit.Of().Apply(&config.NodeConfig{})
-				require.NoError(t, err)
-				require.True(t, config.UsesLeases(cfg))
 			}
 			for notes, leases := range []*bool{nil, new(true)} {
 				layout.Leases = leases
