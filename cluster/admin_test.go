@@ -241,7 +241,8 @@ func TestEveryMetricIsDocumentedAndMoves(t *testing.T) {
 }
 
 func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
-	c := startCluster(t, cluster.Options{Admin: true, Tuning: cluster.Tuning{CheckpointEvery: 50, InDoubtAge: time.Second}})
+	tuning := cluster.Tuning{CheckpointEvery: 50, InDoubtAge: time.Second}
+	c := startCluster(t, cluster.Options{Admin: true, Leases: true, Tuning: tuning})
 	before := scrape(t, c)
 	text, err := os.ReadFile(metricsDocument)
 	require.NoError(t, err)
