@@ -135,6 +135,8 @@ func TestANodeRefusesLargeWritesBeyondItsMemoryAndCommitsThemLater(t *testing.T)
 		all, _ := f.foundWithData()
 		c := f.clerk(clerk.Hooks{}, all...)
 		const writers = 8
+		// The partition stops timestamps. A clerk that has a recent one leaves the next ones to the shard.
+		require.NoError(f, c.Put(f.ctx, "first", nil))
 		f.network.Partition(f.address(1), f.address(2))
 		f.network.Partition(f.address(1), f.address(3))
 		f.network.Partition(f.address(2), f.address(3))

@@ -145,9 +145,10 @@ func TestHotKeysOnTwoShards(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	const callers, duration = 48, 2 * time.Second
 	withRaftInFull(t, 2, func(t *testing.T, w *world) {
+		w.leases = true // the limit assumes that a turn takes one round trip, and no round of replication
 		w.start()
 		defer w.close()
-		c := w.clerk(t, "clerk")
+		c := w.clerk(t, "clerk", func(o *clerk.Options) { o.Concurrency = clerk.Speculative })
 		var objects [2][]string
 		for shard := range objects {
 			for i := range 300 {
