@@ -281,7 +281,10 @@ pageTest("an exported seed needs no network, and is controlled by keyboard", asy
   for (const [forward, back] of [["]", "["], ["ArrowRight", "ArrowLeft"]]) {
     await page.keyboard.press(forward);
     const sentence = await textOf(page, ".sentence");
-    await page.keyboard.press(forward);
+    // Neighboring events may have the same sentence.
+    for (let left = 5; left > 0 && (await textOf(page, ".sentence")) === sentence; left--) {
+      await page.keyboard.press(forward);
+    }
     assert.notEqual(await textOf(page, ".sentence"), sentence);
     await page.keyboard.press(back);
     assert.equal(await textOf(page, ".sentence"), sentence);
