@@ -1,8 +1,8 @@
 package history
 
 import (
-	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/viewline/viewline/txn"
 )
@@ -114,14 +114,20 @@ func (t *rangeReadTimestamps) get(oid string) txn.Timestamp {
 }
 
 func (t *rangeReadTimestamps) find(name string) (pos int, found bool) {
-	return slices.BinarySearchFunc(t.spans, name, func(e readSpan, name string) int { return cmp.Compare(e.from, name) })
+	compare := func(e readSpan, name string) int { return strings.Compare(e.from, name) }
+	return slices.BinarySearchFunc(t.spans, name, compare)
 }
 
 // raise records a read of a range at ts.
 func (t *rangeReadTimestamps) raise(r txn.Range, ts txn.Timestamp) {
-	first, last := t.splitAt(r.From), len(t.spans)
+	first, _ := t.find(r.From)
+	t.splitAt(first, r.From)
+	last := first // most ranges cover few spans, so a second search would cost more
+	for last < len(t.spans) && (r.To == "" || t.spans[last].from < r.To) {
+		last++
+	}
 	if r.To != "" {
-		last = t.splitAt(r.To)
+		t.splitAt(last, r.To)
 	}
 	for i := range t.spans[first:last] {
 		t.spans[first+i].readTS = max(t.spans[first+i].readTS, ts)
@@ -132,13 +138,11 @@ func (t *rangeReadTimestamps) raise(r txn.Range, ts txn.Timestamp) {
 	}
 }
 
-// splitAt returns the index of the span that starts at a key, splitting a span if necessary.
-func (t *rangeReadTimestamps) splitAt(name string) int {
-	pos, found := t.find(name)
-	if !found {
+// splitAt makes a span start at a key. pos is the index of the first span that does not start below the key.
+func (t *rangeReadTimestamps) splitAt(pos int, name string) {
+	if pos == len(t.spans) || t.spans[pos].from != name {
 		t.spans = slices.Insert(t.spans, pos, readSpan{from: name, readTS: t.spans[pos-1].readTS})
 	}
-	return pos
 }
 
 // mergeEqual merges neighbors with equal timestamps in spans[first:last].
