@@ -35,7 +35,7 @@ type Locks struct {
 }
 
 func newLocks(s *Shared, wait bool) *Locks {
-	start, _ := s.ClusterTime(s.Env.Now())
+	start, _ := s.Router.ClusterTime(s.Env.Now())
 	return &Locks{Plain: Plain{s}, age: locktable.Age{Start: uint64(start), Tiebreak: s.Env.Uint64()}, wait: wait}
 }
 

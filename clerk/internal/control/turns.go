@@ -153,7 +153,7 @@ func (t *Turns) updatePriority(at int64) (isNew bool) {
 		return false
 	}
 	t.priorityAt = at
-	t.priority, t.provisional = t.ClusterTime(t.began.Add(time.Duration(at - callOrigin)))
+	t.priority, t.provisional = t.Router.ClusterTime(t.began.Add(time.Duration(at - callOrigin)))
 	t.call.SetRoundTrip(int64(t.Router.TimestampRTT()))
 	return true
 }

@@ -72,17 +72,6 @@ func (l *Link) AdmitRead(ctx context.Context, oids []string) error {
 	return nil
 }
 
-// ClusterTime converts a local time to a timestamp, relative to the last one that the coordinator issued. The counter
-// holds the fraction of the millisecond. If no timestamp is known, it falls back to the local clock and reports that.
-func (l *Link) ClusterTime(at time.Time) (ts txn.Timestamp, fallback bool) {
-	last, age := l.Router.LastTimestamp()
-	if last != 0 {
-		at = time.UnixMilli(int64(last.Millis())).Add(age - env.Since(l.Env, at))
-	}
-	micros := uint64(max(at.UnixMicro(), 1))
-	return txn.TimestampAt(micros/1000) + txn.Timestamp(micros%1000), last == 0
-}
-
 // Prefetch is a request for a timestamp that a run makes before its commit. The zero value is none.
 type Prefetch struct {
 	Pending route.PendingTimestamp

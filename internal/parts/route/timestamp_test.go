@@ -489,3 +489,21 @@ func TestATimestampIsIssuedAfterTheCall(t *testing.T) {
 		require.Equal(t, txn.Timestamp(102), timestamp)
 	})
 }
+
+// A call's priority is the cluster time of its start, also if its first timestamp has taken long.
+func TestClusterTimeAfterADelayedRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const clusterMillis, delay = 1_000_000, 800 * time.Millisecond
+		_, c, r := start(t, "", nil)
+		o := &oracle{next: uint64(txn.TimestampAt(clusterMillis + uint64(delay.Milliseconds())))}
+		c.handler(o.handle)
+		began := time.Now()
+		time.AfterFunc(delay, o.answer)
+		_, err := r.Timestamp(t.Context())
+		require.NoError(t, err)
+
+		priority, fallback := r.ClusterTime(began)
+		require.False(t, fallback)
+		require.Equal(t, txn.TimestampAt(clusterMillis), priority)
+	})
+}

@@ -47,10 +47,11 @@ func (r *Router) CommonTimestamp(ctx context.Context, id txn.TxnID, earlier txn.
 	return common, nil
 }
 
-// issued is a timestamp, the time of its request, and the lag as of then.
+// issued is a timestamp, the times of its request and its response, and the lag as of then.
 type issued struct {
 	timestamp txn.Timestamp
 	requested time.Time
+	received  time.Time
 	lag       pace.Lag
 }
 
@@ -62,6 +63,20 @@ func (r *Router) LastTimestamp() (timestamp txn.Timestamp, since time.Duration) 
 		return 0, 0
 	}
 	return last.timestamp, env.Since(r.env, last.requested)
+}
+
+// ClusterTime converts a local time to a timestamp, relative to the last one that the coordinator issued. The counter
+// holds the fraction of the millisecond. If no timestamp is known, it falls back to the local clock and reports that.
+//
+// It counts from the receipt of that timestamp, so it is not ahead of the cluster. Counted from the request, a call
+// that began during an outage would seem younger than all calls that began within as long again.
+func (r *Router) ClusterTime(at time.Time) (ts txn.Timestamp, fallback bool) {
+	last := r.last.Load()
+	if last != nil {
+		at = time.UnixMilli(int64(last.timestamp.Millis())).Add(at.Sub(last.received))
+	}
+	micros := uint64(max(at.UnixMicro(), 1))
+	return txn.TimestampAt(micros/1000) + txn.Timestamp(micros%1000), last == nil
 }
 
 // PendingTimestamp is a timestamp that has been requested. Wait or Discard must be called once. The zero value
@@ -76,7 +91,7 @@ func (r *Router) TimestampRTT() time.Duration { return r.timestampRTT.At(r.env.N
 
 // ObserveTimestamp records a timestamp that was issued after the given time.
 func (r *Router) ObserveTimestamp(timestamp txn.Timestamp, since time.Time) {
-	next := &issued{timestamp: timestamp, requested: since, lag: r.Lag()}
+	next := &issued{timestamp: timestamp, requested: since, received: r.env.Now(), lag: r.Lag()}
 	for {
 		last := r.last.Load()
 		if last != nil && last.timestamp >= timestamp || r.last.CompareAndSwap(last, next) {
