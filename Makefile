@@ -203,7 +203,7 @@ programs: ## compare the goodput of drawn programs in virtual time with stored r
 
 starvation: ## search drawn functions of Update for starvation in virtual time: a quarter of a second for each seed; takes SEED, SEEDS (400) and BACKEND
 	GOGC=400 go test -C internal/testing/starvation -vet=off -run '^TestSearch$$' -timeout 0 \
-		-seed $(or $(SEED),1) -seeds $(or $(SEEDS),400) -backend $(or $(BACKEND),vr)
+		-seed $(or $(SEED),1) -seeds $(or $(SEEDS),400) -backend $(or $(BACKEND),vr) $(if $(UNKEPT),-unkept)
 
 mixed-versions: ## chaos and the mixed workload with nodes and clerks of the latest release: eight cases of $(MINUTES) minutes; needs flock; takes CASES, PARALLEL, PAUSE, KINDS
 	scripts/mixed-versions.sh $(MINUTES) $(RESULTS)/mixed-versions

@@ -67,7 +67,7 @@ func (s *stage) disrupt(ctx, calling context.Context) error {
 		}
 		return s.stopNode(place.Primary.Address)
 	default:
-		return s.move(ctx)
+		return s.move(ctx, s.nextShard())
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func (s *stage) leaveInDoubt(ctx context.Context) (keys []string) {
 		return nil
 	}
 	for i := range s.fault.inDoubt {
-		keys = append(keys, s.keyOn(s.nextShard(), fmt.Sprint("doubt", i)))
+		keys = append(keys, s.keyInDoubt(i))
 	}
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
@@ -92,7 +92,9 @@ func (s *stage) leaveInDoubt(ctx context.Context) (keys []string) {
 	return keys
 }
 
-func (s *stage) nextShard() uint32 { return s.fault.group%uint32(s.shards) + 1 }
+func (s *stage) keyInDoubt(i int) string { return s.keyOn(s.nextShard(), fmt.Sprint("doubt", i)) }
+
+func (p *program) nextShard() uint32 { return p.fault.group%uint32(p.shards) + 1 }
 
 // runCrowd lets many callers of the call's clerk use the keys in doubt.
 func (s *stage) runCrowd(ctx context.Context, inDoubt []string) {
@@ -137,8 +139,8 @@ func (s *stage) callInDoubt(ctx context.Context, key, own string) error {
 	})
 }
 
-// move moves all keys of the fault's shard to the next one.
-func (s *stage) move(ctx context.Context) error {
+// move moves all keys that the fault's shard had at the start.
+func (s *stage) move(ctx context.Context, to uint32) error {
 	options := manage.Options{Coordinators: []string{s.address(0)}}
 	options.DialOptions = server.DialThrough(s.network, nearEndpoint)
 	manager, err := manage.Dial(ctx, options)
@@ -158,7 +160,7 @@ func (s *stage) move(ctx context.Context) error {
 	if err := manager.EnableMoves(ctx, manage.ChangeOptions{}); err != nil {
 		return err
 	}
-	if _, err := manager.MoveSlots(ctx, slots, s.nextShard(), manage.ChangeOptions{}); err != nil {
+	if _, err := manager.MoveSlots(ctx, slots, to, manage.ChangeOptions{}); err != nil {
 		return err
 	}
 	_, err = manager.WaitForMoves(ctx, nil)

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/internal/testing/memnet"
 )
 
-// program is everything that a seed draws.
+// program is the first thing that a seed draws: one call of Update, and all that surrounds it.
 type program struct {
 	seed    uint64
 	shards  int
@@ -127,6 +127,7 @@ const (
 	faultRestart  faultKind = "restart"
 	faultFailover faultKind = "failover"
 	faultMove     faultKind = "move"
+	faultHandover faultKind = "handover" // only in scenes
 )
 
 type fault struct {
@@ -178,11 +179,7 @@ func drawProgram(seed uint64) *program {
 		busyKeys:     oneOf(d, 1, 1, 2, 4),
 		items:        oneOf(d, 0, 3, 3, 10, 10, 40),
 	}
-	if p.shards > 1 && d.percent(50) {
-		splits := []string{"busy/1", "busy/2", "cold", "empty", "items", "items/0003", "out/1", "session"}
-		d.Shuffle(len(splits), func(i, j int) { splits[i], splits[j] = splits[j], splits[i] })
-		p.splits = slices.Sorted(slices.Values(splits[:p.shards-1]))
-	}
+	p.drawSplits(d)
 	if d.percent(60) {
 		p.delay = between(d, time.Millisecond, 150*time.Millisecond)
 	}
@@ -200,6 +197,14 @@ func drawProgram(seed uint64) *program {
 	p.drawSharing()
 	p.drawStamps()
 	return p
+}
+
+func (p *program) drawSplits(d dice) {
+	if p.shards > 1 && d.percent(50) {
+		splits := []string{"busy/1", "busy/2", "cold", "empty", "items", "items/0003", "out/1", "session"}
+		d.Shuffle(len(splits), func(i, j int) { splits[i], splits[j] = splits[j], splits[i] })
+		p.splits = slices.Sorted(slices.Values(splits[:p.shards-1]))
+	}
 }
 
 func (p *program) drawSteps(d dice) {

@@ -89,14 +89,67 @@ func (s *stage) describeVisit(v visit) string {
 		round(v.from-s.record.runs[0].from), when(v.err != nil, ": %v", v.err))
 }
 
+func (s *scene) String() string {
+	text := fmt.Sprintf("the scene of seed %d:\ncluster: %d shards%s\nfar clerk: delay %v%s\n", s.seed, s.shards,
+		when(s.splits != nil, " split at %q", s.splits), round(s.delay), when(s.isConsistent, ", ConsistentReads"))
+	for i, r := range s.roles {
+		text += fmt.Sprintf("caller%d: %v\n", i, r)
+	}
+	text += when(s.fault.crowd > 0, "crowd: %d x %v\n", s.fault.crowd, s.crowd)
+	return text + when(s.fault.kind != faultNone, "fault: %s, group %d%s%s%s\n", s.fault.kind, s.fault.group,
+		when(s.repeats > 0, ", %d times", s.repeats), when(s.restarts, ", with restarts"),
+		when(s.fault.inDoubt > 0, ", %d keys in doubt on shard %d", s.fault.inDoubt, s.nextShard()))
+}
+
+func (r role) String() string {
+	text := string(r.form) + when(r.isFar, ", far") + when(r.isShared, ", shared by goroutines") +
+		fmt.Sprintf(", timeout %v", round(r.timeout)) + when(r.cancels, " by cancellation") +
+		when(r.company != companyNone, ", beside %s every %v", r.company, round(r.companyGap))
+	for _, a := range r.actions {
+		text += fmt.Sprintf("\n  %s", a.kind) + when(a.inDoubt, " in doubt") +
+			when(!a.inDoubt, " %d/%d", a.shard, a.file) + when(a.timeout > 0, ", own timeout %v", round(a.timeout))
+	}
+	return text
+}
+
+// describe gives all times from the beginning of the fault, and marks the evidence.
+func (b breach) describe(began time.Duration) string {
+	const operationsMax = 20
+	t := b.transaction
+	text := fmt.Sprintf("%s of %s, at %v for %v: %v\n", t.form, t.caller, round(t.from-began), round(t.length()), t.err)
+	for i, o := range t.operations {
+		if (o.run > 0 || i == b.operation) && max(i-b.operation, b.operation-i) < operationsMax {
+			text += fmt.Sprintf("%2s run %d: %s%s, at %v for %v%s\n", when(i == b.operation, ">"), o.run, o.kind,
+				when(o.key != "", " %q on %v", o.key, o.shards), round(o.from-began), round(o.length()),
+				when(o.err != nil, ": %v", o.err))
+		}
+	}
+	return text
+}
+
 // totals show what a search has exercised.
 type totals struct {
 	mu            sync.Mutex
 	seeds, visits int
+	transactions  int // in scenes
+	waitingMax    int // the most that were in progress at the end of a fault
 	counts        map[string]int
+	broken        map[promise][]uint64 // the seeds
 }
 
-func newTotals() *totals { return &totals{counts: map[string]int{}} }
+func newTotals() *totals { return &totals{counts: map[string]int{}, broken: map[promise][]uint64{}} }
+
+func (t *totals) addScene(s *scene, transactions, waiting int, found map[promise]breach) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.transactions += transactions
+	t.waitingMax = max(t.waitingMax, waiting)
+	t.counts["scene: "+cmp.Or(string(s.fault.kind), "no fault")+when(s.fault.crowd > 0, ", with a crowd")+
+		when(s.fault.crowd > 1200, " of more than 1,200")]++
+	for broken := range found {
+		t.broken[broken] = append(t.broken[broken], s.seed)
+	}
+}
 
 func (t *totals) add(s *stage, result outcome, isDisturbed bool) {
 	t.mu.Lock()
@@ -127,9 +180,15 @@ func (t *totals) add(s *stage, result outcome, isDisturbed bool) {
 
 func (t *totals) String() string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "%d seeds, with %d calls of bystanders\n", t.seeds, t.visits)
+	fmt.Fprintf(&text, "%d seeds, with %d calls of bystanders and %d transactions in scenes, up to %d at once\n",
+		t.seeds, t.visits, t.transactions, t.waitingMax)
 	for _, name := range slices.Sorted(maps.Keys(t.counts)) {
 		fmt.Fprintf(&text, "%7d  %s\n", t.counts[name], name)
+	}
+	for _, broken := range slices.Sorted(maps.Keys(t.broken)) {
+		seeds := t.broken[broken]
+		fmt.Fprintf(&text, "%7d  broken%s: %s; first in seed %d\n",
+			len(seeds), when(!isDemanded(broken), ", as is known"), broken, slices.Min(seeds))
 	}
 	return text.String()
 }

@@ -29,20 +29,24 @@ func TestSearch(t *testing.T) {
 		backends = []string{*onlyBackend}
 	}
 	for _, backend := range backends {
-		totals := newTotals()
+		counts := newTotals()
 		t.Run(backend, func(t *testing.T) {
 			for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
-				t.Run(fmt.Sprint(seed), func(t *testing.T) {
-					t.Parallel()
-					synctest.Test(t, func(t *testing.T) { runSeed(t, seed, backend, totals) })
-				})
+				start := func(name string, part func(*testing.T, uint64, string, *totals)) {
+					t.Run(fmt.Sprint(name, seed), func(t *testing.T) {
+						t.Parallel()
+						synctest.Test(t, func(t *testing.T) { part(t, seed, backend, counts) })
+					})
+				}
+				start("program", runProgram)
+				start("scene", runScene)
 			}
 		})
-		fmt.Printf("%s: %v", backend, totals)
+		fmt.Printf("%s: %v", backend, counts)
 	}
 }
 
-func runSeed(t *testing.T, seed uint64, backend string, totals *totals) {
+func runProgram(t *testing.T, seed uint64, backend string, totals *totals) {
 	s := newStage(t, drawProgram(seed), backend)
 	s.populate()
 	c, faultErr := s.play()
@@ -72,8 +76,13 @@ func runSeed(t *testing.T, seed uint64, backend string, totals *totals) {
 		t.Error(failure)
 	}
 	if t.Failed() || *seedCount == 1 {
-		t.Logf("%v%vrepeat with: make starvation SEED=%d SEEDS=1 BACKEND=%s", s.program, &s.record, seed, backend)
+		t.Logf("%v%v%s", s.program, &s.record, repeatCommand(seed, backend))
 	}
+}
+
+func repeatCommand(seed uint64, backend string) string {
+	return fmt.Sprintf("repeat with: make starvation SEED=%d SEEDS=1 BACKEND=%s", seed, backend) +
+		when(*demandsUnkept, " UNKEPT=1")
 }
 
 // play runs the call with all that surrounds it, and returns when everything has stopped.

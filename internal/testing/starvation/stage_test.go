@@ -70,12 +70,17 @@ func newStage(t *testing.T, p *program, backend string) *stage {
 }
 
 func (s *stage) startCluster(backend string) {
-	layout, err := config.LayoutOn(s.network, tempdir.New(s.t), 1, s.shards, 3)
+	replicas := func(group uint32) int {
+		if group == s.fault.group && (s.fault.kind == faultFailover || s.fault.kind == faultHandover) {
+			return 3
+		}
+		return 1
+	}
+	layout, err := config.LayoutOn(s.network, tempdir.New(s.t), replicas(0), s.shards, 3)
 	require.NoError(s.t, err)
 	for i := range layout.Shards {
-		if shard := &layout.Shards[i]; s.fault.kind != faultFailover || shard.ID != s.fault.group {
-			shard.Replicas = shard.Replicas[:1]
-		}
+		shard := &layout.Shards[i]
+		shard.Replicas = shard.Replicas[:replicas(shard.ID)]
 	}
 	layout.Backend = backend
 	if s.splits != nil {
