@@ -145,7 +145,8 @@ func (w *worker) repeatableReads(ctx context.Context, t *testing.T, tx *clerk.Tx
 }
 
 func TestEveryReadEndsWithTheContextOfUpdate(t *testing.T) {
-	runWorker(t, omit.Of("clerk.RuleReadsEndWithContext"), func(t *testing.T, w *worker) {
+	rules := omit.Of("clerk.RuleReadsEndWithContext", "clerk.RuleWaitsEndWithUpdate")
+	runWorker(t, rules, func(t *testing.T, w *worker) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		_ = w.clerk.Update(ctx, func(tx *clerk.Txn) error {

@@ -97,6 +97,15 @@ func (t *Txn) guardRead(ctx context.Context) error {
 	return t.checkAlive(ctx)
 }
 
+// bind returns the context for the waits of a call, which also end with that of Update. The function of a remote client
+// is an exception: each of its requests has a timeout of its own.
+func (t *Txn) bind(ctx context.Context) (_ context.Context, release func()) {
+	if t.call == nil || t.run.RemoteDeadline != nil { // rule: WaitsEndWithUpdate (true)
+		return ctx, func() {}
+	}
+	return env.Join(ctx, t.clerk.env, t.call.ctx)
+}
+
 // checkAlive is guardRead without a new check of the reads.
 func (t *Txn) checkAlive(ctx context.Context) error {
 	if t.call != nil && t.run.RemoteDeadline == nil && ctx.Err() == nil { // the function may read with another context

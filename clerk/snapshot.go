@@ -23,6 +23,7 @@ import (
 type Snapshot struct {
 	clerk *Clerk
 	watch *link.Stopwatch
+	txn   *Txn // set for Txn.Snapshot
 	// timestamp is 0 until the read of a snapshot from viewKeys.
 	timestamp txn.Timestamp
 	// shared is set for Txn.Snapshot with consistent reads. The reads then use the timestamp of the run.
@@ -89,6 +90,8 @@ func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*
 // transaction's other reads. That state may advance for a hot key, or when the history ends. It is fixed once a key
 // that was read changes, or Snapshot.Timestamp is called. So call GetForUpdate for hot keys beforehand.
 func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
+	ctx, release := t.bind(ctx)
+	defer release()
 	if err := t.lock.enter(ctx, control.ToRead); err != nil {
 		return nil, err
 	}
@@ -97,7 +100,7 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 		return nil, err
 	}
 	defer t.run.Watch.Start(link.StageTimestamp).End()
-	s := &Snapshot{clerk: t.clerk, watch: t.run.Watch}
+	s := &Snapshot{clerk: t.clerk, watch: t.run.Watch, txn: t}
 	s.admitted.Store(t.run.IsAdmitted)
 	var err error
 	began := t.run.Began // before the timestamp was issued
@@ -224,7 +227,17 @@ func (s *Snapshot) Objects(ctx context.Context, oids ...string) (map[string]Obje
 	return found, err
 }
 
+// bind is Txn.bind for a read. A snapshot that is used after its transaction no longer depends on Update.
+func (s *Snapshot) bind(ctx context.Context) (_ context.Context, release func()) {
+	if s.txn == nil || s.txn.lock.closedError() != nil {
+		return ctx, func() {}
+	}
+	return s.txn.bind(ctx)
+}
+
 func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid string, value *pb.Value)) error {
+	ctx, release := s.bind(ctx)
+	defer release()
 	if s.shared != nil {
 		return s.shared.fetch(ctx, s, oids, take)
 	}

@@ -14,6 +14,7 @@
 package env
 
 import (
+	"cmp"
 	"context"
 	crypto "crypto/rand"
 	"encoding/binary"
@@ -191,4 +192,55 @@ func (l *limited) Err() error {
 		return err
 	}
 	return context.DeadlineExceeded
+}
+
+// Join returns a context with the values of ctx, which also ends when other does. The caller must call release. It
+// costs nothing if other cannot end first.
+func Join(ctx context.Context, e Env, other context.Context) (_ context.Context, release func()) {
+	if ended := other.Done(); ended == nil || ended == ctx.Done() {
+		return ctx, func() {}
+	}
+	both, cancel := context.WithCancelCause(ctx)
+	follow := func() { cancel(ctxerr.Cause(other)) }
+	stop := func() bool { return false }
+	_, simulated := e.(Simulator)
+	switch {
+	case other.Err() != nil:
+		follow()
+	case simulated:
+		e.Go(func() {
+			Receive(both, e, other.Done())
+			follow()
+		})
+	default:
+		stop = context.AfterFunc(other, follow)
+	}
+	return &joined{Context: both, own: ctx, other: other}, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// joined is a context that ends with either of two.
+type joined struct {
+	context.Context
+	own, other context.Context
+}
+
+// Deadline implements context.Context.
+func (j *joined) Deadline() (time.Time, bool) {
+	own, isLimited := j.own.Deadline()
+	if other, ok := j.other.Deadline(); ok && (!isLimited || other.Before(own)) {
+		return other, true
+	}
+	return own, isLimited
+}
+
+// Err implements context.Context. It is that of the context whose cause it has.
+func (j *joined) Err() error {
+	err := j.Context.Err()
+	if err == nil || (j.own.Err() != nil && ctxerr.SameCause(j.Context, j.own)) {
+		return err
+	}
+	return cmp.Or(j.other.Err(), err)
 }
