@@ -50,9 +50,13 @@ func TestRulesOfSharedTransactions(t *testing.T) {
 		rule  omit.Rule
 		holds func(*readerStage) bool
 	}{
-		{"one key", "clerk.RuleGetsDoNotOverlap", concurrentGetsSeeOneValue},
-		{"joined", "clerk.RuleWaitingGetsAreJoined", manyGetsTakeTwoRoundTrips},
-		{"hung shard", "clerk.RuleJoinedGetEndsWithAnyContext", getOutlivesAnImpatientOne},
+		{"one key", "clerk.RuleFirstValueStays", concurrentGetsSeeOneValue},
+		{"many gets", "clerk.RuleReadsWaitUnlocked", manyGetsTakeTwoRoundTrips},
+		{"hung shard", "clerk.RuleReadsWaitUnlocked", callsPassAHungRead},
+		{"hung advance", "clerk.RuleWritesPassAdvance", writePassesAHungAdvance},
+		{"old values", "clerk.RuleValuesBelongToSnapshot", waitingGetSeesOneState},
+		{"old offer", "clerk.RuleOfferCoversAllReads", waitingTurnSeesOneState},
+		{"snapshot during a get", "clerk.RuleCommitFollowsLaterSnapshot", commitFollowsASnapshotDuringAGet},
 		{"old page", "clerk.RulePageBelongsToSnapshot", waitingScanSeesOneState},
 		{"early commit", "clerk.RuleCommitNeedsIdleTxn", commitDuringACallFails},
 		{"snapshot", "clerk.RuleCommitFollowsSnapshot", commitFollowsItsSnapshot},
@@ -103,25 +107,99 @@ func manyGetsTakeTwoRoundTrips(s *readerStage) bool {
 	return took(s.other) <= 2*roundTrip && took(s.reader) <= 3*roundTrip // that also needs a timestamp
 }
 
-// The second get reads the key of the third too, whose shard does not respond.
-func getOutlivesAnImpatientOne(s *readerStage) (holds bool) {
+// Each kind of read waits for a shard that does not respond, while another goroutine uses the other shard.
+func callsPassAHungRead(s *readerStage) bool {
+	healthy, hung := onShard(s.other, 1, "healthy"), onShard(s.other, 2, "hung")
 	defer clustertest.Unreachable(s, s.cluster, 2)()
+	holds := true
+	for _, through := range []*clerk.Clerk{s.other, s.reader} {
+		for name, call := range waitingCalls {
+			tx := through.Begin()
+			ctx, cancel := context.WithTimeout(s.Context(), 100*time.Millisecond)
+			staggered(func() { assert.ErrorContains(s, call(ctx, tx, hung), "shard 2", name) }, func() {
+				s.number(tx.GetMulti, healthy)
+				s.write(tx, healthy)
+				holds = holds && ctx.Err() == nil
+			})
+			cancel()
+			tx.Abort()
+		}
+	}
+	return holds
+}
+
+// A get finds a new value, so it reads the earlier key again, whose shard no longer responds. A further get has to wait
+// for that, but only within its own context.
+func writePassesAHungAdvance(s *readerStage) (holds bool) {
+	earlier, newer := onShard(s.other, 2, "earlier"), onShard(s.other, 1, "newer")
 	tx := s.other.Begin()
 	defer tx.Abort()
-	get := func(key string, timeout time.Duration) error {
-		ctx, cancel := context.WithTimeout(s.Context(), timeout)
+	s.number(tx.GetMulti, earlier)
+	s.bump(newer)
+	defer clustertest.Unreachable(s, s.cluster, 2)()
+	ctx, cancel := context.WithTimeout(s.Context(), 100*time.Millisecond)
+	defer cancel()
+	staggered(func() { assert.ErrorContains(s, getOf(ctx, tx, newer), "shard 2") }, func() {
+		time.Sleep(10 * roundTrip)
+		brief, cancel := context.WithTimeout(s.Context(), roundTrip)
 		defer cancel()
-		_, err := tx.GetMulti(ctx, key)
-		return err
-	}
-	staggered(
-		func() { assert.NoError(s, get(onShard(s.other, 1, "first"), time.Second)) },
-		func() { holds = get(onShard(s.other, 1, "second"), time.Second) == nil },
-		func() {
-			assert.ErrorIs(s, get(onShard(s.other, 2, "third"), 50*time.Millisecond), clerk.ErrUnavailable)
-		},
-	)
+		assert.ErrorContains(s, getOf(brief, tx, newer), "shard 2")
+		s.write(tx, newer)
+		holds = ctx.Err() == nil
+	})
 	return holds
+}
+
+// whilePaused runs a read of a key of shard 2, which responds only after another function has returned.
+func (s *readerStage) whilePaused(read, meanwhile func()) {
+	heal := clustertest.Unreachable(s, s.cluster, 2)
+	staggered(read, func() {
+		defer heal()
+		time.Sleep(2 * roundTrip)
+		meanwhile()
+	})
+}
+
+// A turn advances the snapshot while a get waits for its value.
+func waitingGetSeesOneState(s *readerStage) (holds bool) {
+	near, far := onShard(s.other, 1, "near"), onShard(s.other, 2, "far")
+	s.update(func(tx *clerk.Txn, run int) {
+		if run == 1 {
+			s.number(tx.GetMulti, onShard(s.other, 1, "constant"))
+			s.bump(near, far)
+			var a, b int
+			s.whilePaused(func() { a = s.number(tx.GetMulti, far) }, func() { b = s.number(tx.GetMultiForUpdate, near) })
+			holds = a == b
+		}
+	})
+	return holds
+}
+
+// A get reads from the old snapshot while a turn waits for the offer of a new one.
+func waitingTurnSeesOneState(s *readerStage) (holds bool) {
+	near, far := onShard(s.other, 1, "near"), onShard(s.other, 2, "far")
+	s.update(func(tx *clerk.Txn, run int) {
+		if run == 1 {
+			s.number(tx.GetMulti, onShard(s.other, 2, "constant"))
+			s.bump(near, far)
+			var a, b int
+			s.whilePaused(func() { a = s.number(tx.GetMultiForUpdate, far) }, func() { b = s.number(tx.GetMulti, near) })
+			holds = a == b
+		}
+	})
+	return holds
+}
+
+func commitFollowsASnapshotDuringAGet(s *readerStage) bool {
+	key := onShard(s.other, 2, "a")
+	s.number(s.other.GetMulti, key) // connects
+	tx := s.other.Begin()
+	var snapshot *clerk.Snapshot
+	s.whilePaused(func() { s.number(tx.GetMulti, key) }, func() { snapshot = s.snapshot(tx) })
+	require.NoError(s, tx.Put(key, nil))
+	committed, err := tx.Commit(s.Context())
+	require.NoError(s, err)
+	return committed > snapshot.Timestamp()
 }
 
 // A get advances the snapshot while a scan waits for its first page.
@@ -228,7 +306,7 @@ func TestOneFailedGetDoesNotFailTheOthers(t *testing.T) {
 }
 
 // Goroutines read keys that a writer keeps equal, in random ways and at random times. All values that they see in a run
-// must be equal if it commits, and with consistent reads in every run.
+// must be equal.
 func TestSharedRunsSeeOneState(t *testing.T) {
 	keys := []string{"k/a", "k/b", "k/c", "k/d"}
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
@@ -236,7 +314,6 @@ func TestSharedRunsSeeOneState(t *testing.T) {
 		s.bump(keys...)
 		defer s.keepBumping(keys...)()
 		for seed := range uint64(testutil.Size(60, 600)) {
-			isConsistent := seed%2 == 1
 			var seen []int
 			err := []*clerk.Clerk{s.other, s.reader}[seed%2].Update(t.Context(), func(tx *clerk.Txn) error {
 				seen = make([]int, 2+seed%7)
@@ -245,13 +322,10 @@ func TestSharedRunsSeeOneState(t *testing.T) {
 					time.Sleep(time.Duration(random.Int64N(int64(3 * roundTrip))))
 					seen[i] = s.readSomehow(tx, keys[random.IntN(len(keys))], random.IntN(3+int(seed%2)))
 				})
-				if isConsistent {
-					assert.Len(t, slices.Compact(slices.Clone(seen)), 1, "seed %d", seed)
-				}
+				assert.Len(t, slices.Compact(slices.Clone(seen)), 1, "seed %d", seed)
 				return tx.Put("result", nil)
 			})
 			require.NoError(t, err)
-			require.Len(t, slices.Compact(seen), 1, "seed %d", seed)
 		}
 	})
 }

@@ -142,6 +142,7 @@ func (t *Txn) findStaleRead(ctx context.Context) string {
 	if !t.set.HasRead() {
 		return ""
 	}
+	defer t.lock.reclaim(t.lock.lend())
 	defer t.run.Watch.Start(link.StageReads).End()
 	// The limit grows with the run, so that even a large check eventually completes.
 	ctx, cancel := env.WithTimeout(ctx, t.clerk.env, max(checkInterval, t.age()))

@@ -50,17 +50,23 @@ func (v *runView) fix(at txn.Timestamp) {
 
 // readOneState adds keys to the reads, with values that belong to the run's state.
 func (t *Txn) readOneState(ctx context.Context, oids []string, intent control.Intent) error {
-	seen := t.set.Reads.Len()
+	side := t.clerk.newSideRun()
+	defer t.clerk.freeSideRun(side)
 	t.askForSpans()
-	err := t.readNewest(ctx, oids, intent)
-	if err == nil && t.view.join(t.set.SpanAfter(seen)) {
+	err := t.findNewest(ctx, side, oids, intent)
+	if err != nil { // rule: FailedReadIsForgotten
+		return err
+	}
+	if t.view.join(side.found.SpanBeyond(&t.set)) {
+		t.addReads(&side.found)
 		return nil
 	}
 	newest := t.beginAuxiliary()
 	defer newest.Abort()
-	t.set.MoveReads(seen, &newest.set) // rule: FailedReadIsForgotten
-	if err != nil {
-		return err
+	for oid, read := range side.found.Reads.All {
+		if !t.set.Reads.Has(oid) {
+			newest.set.AddRead(read)
+		}
 	}
 	defer t.run.Watch.Start(link.StageReads).End()
 	oids = newest.set.Reads.Keys()
@@ -97,8 +103,7 @@ func (t *Txn) prepareSnapshot(ctx context.Context, newest *Txn) error {
 	}
 	t.view.fix(t.view.at) // rule: SnapshotNarrowsState
 	if t.view.at == before && newest.set.Reads.Len() > wanted {
-		move := viewMove{txn: t}
-		move.keepAhead(t.snapshotAt(before).readAhead(ctx, newest.set.Reads.Keys()))
+		t.readAheadInView(ctx, newest.set.Reads.Keys())
 	}
 	return nil
 }

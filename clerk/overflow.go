@@ -30,8 +30,11 @@ func (t *Txn) readUnrecorded(ctx context.Context, oids []string) (*workset.Set, 
 	found := &workset.Set{}
 	snapshot := t.snapshotAt(t.view.at)
 	snapshot.admitted.Store(t.run.IsAdmitted)
-	err := snapshot.readForRun(ctx, slices.Compact(slices.Sorted(slices.Values(oids))), found.AddRead)
-	t.run.IsAdmitted = snapshot.admitted.Load()
+	oids = slices.Compact(slices.Sorted(slices.Values(oids)))
+	err := t.lock.unlocked(ctx, func() error { return snapshot.readForRun(ctx, oids, found.AddRead) })
+	if err == nil {
+		t.run.IsAdmitted = true
+	}
 	if errors.Is(err, ErrSnapshotTooOld) {
 		err = t.replaceSnapshot(ctx, err)
 	}

@@ -41,7 +41,7 @@ type sharedView struct {
 	reads, bytes int
 }
 
-// shareView opens the run's view, and gives it a sharedView. A new one is locked, as txnLock.enter would have left it.
+// shareView opens the run's view, and gives it a sharedView. A new one is locked, as after txnLock.acquire.
 func (t *Txn) shareView(ctx context.Context) error {
 	err := t.openView(ctx)
 	if err == nil && t.view.shared == nil {
@@ -140,6 +140,9 @@ func (v *sharedView) read(ctx context.Context, r sharedRead) error {
 			return err
 		}
 		isCurrent, failure := r.request()
+		if errors.Is(failure, ErrUnavailable) {
+			return failure
+		}
 		isFinal := false
 		err = v.locked(ctx, func(ctx context.Context) error {
 			mustAdvance := errors.Is(failure, ErrSnapshotTooOld) || (failure == nil && !isCurrent && isFirst)

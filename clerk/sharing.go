@@ -3,6 +3,7 @@ package clerk
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -10,66 +11,103 @@ import (
 	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/env"
-	"github.com/viewline/viewline/internal/parts/callopt"
+	"github.com/viewline/viewline/internal/base/text/groupname"
 	"github.com/viewline/viewline/txn"
 )
 
-// txnLock lets goroutines share a Txn. Each call holds it, with one exception: a scan releases it while it waits for a
-// page, and adds a result to the reads only when it has the lock again.
+// txnLock lets goroutines share a Txn. A write holds the lock data, and a read also the lock reads. A read waits in one
+// of two ways:
 //
-// A get keeps the lock during its requests. Otherwise two gets of one key could return different values, of which the
-// commit would validate only one. Instead, a get also reads the keys of the gets that wait for it.
+//   - For its own keys, it holds neither lock; see unlocked. It adds the results to the transaction afterwards, and
+//     only if they fit what the other goroutines have seen meanwhile.
+//   - To choose or advance the run's state, it keeps reads, because every other read depends on that state; see lend.
+//
+// So a write never waits for a request.
 type txnLock struct {
-	clerk *Clerk
-	set   *workset.Set
-	// shared is locked too, once Txn.Snapshot has created it. Only the holder may use this field.
+	clerk       *Clerk
+	set         *workset.Set
+	reads, data queueLock
+	// isReader is set while one call holds both locks.
+	isReader bool
+	// shared is locked together with reads, once Txn.Snapshot has created it.
 	shared *sharedView
 
-	mu      sync.Mutex
-	calls   int // in progress, with or without the lock
-	isHeld  bool
-	waiters []*lockWaiter // in the order of arrival
+	mu    sync.Mutex
+	calls int // in progress, with or without a lock
 	// refusal is the error of every new call, once the transaction is closed.
 	refusal    error
 	isFinished bool // Commit or Abort has begun
 	hasRead    bool // the function may have seen a value
 }
 
-// lockWaiter is a call that waits for the lock.
-type lockWaiter struct {
-	granted chan struct{}
-	// oids and kind describe a get, until another one has tried to read its keys. stopRead ends that attempt.
-	oids     []string
-	kind     getKind
-	stopRead context.CancelFunc
+// queueLock is a mutex whose holder may wait. It is granted in the order of arrival.
+type queueLock struct {
+	mu      sync.Mutex
+	isHeld  bool
+	waiters []chan struct{}
 }
 
-// getKind has what two gets must agree on to share their requests.
-type getKind struct {
-	intent         control.Intent
-	readOnlyPrefix string
-	isTolerant     bool
+// lock reports false if ctx ends first.
+func (q *queueLock) lock(ctx context.Context, e env.Env) bool {
+	q.mu.Lock()
+	if !q.isHeld {
+		q.isHeld = true
+		q.mu.Unlock()
+		return true
+	}
+	granted := make(chan struct{}, 1)
+	q.waiters = append(q.waiters, granted)
+	q.mu.Unlock()
+	if _, isGranted := env.Receive(ctx, e, granted); isGranted {
+		return true
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := slices.Index(q.waiters, granted)
+	if i >= 0 {
+		q.waiters = slices.Delete(q.waiters, i, i+1)
+	}
+	return i < 0
 }
 
-func kindOf(ctx context.Context, intent control.Intent) getKind {
-	return getKind{intent, callopt.ReadOnly(ctx), callopt.ToleratedRenewals(ctx) != nil}
+func (q *queueLock) unlock() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.isHeld = len(q.waiters) > 0
+	if q.isHeld {
+		q.waiters[0] <- struct{}{}
+		q.waiters = q.waiters[1:]
+	}
 }
 
-// enter begins a call and acquires the lock, and leave ends it. A get passes its keys.
-func (l *txnLock) enter(ctx context.Context, intent control.Intent, oids ...string) error {
+// enterRead begins a read, and leave ends it.
+func (l *txnLock) enterRead(ctx context.Context) error {
 	if err := l.begin(); err != nil {
 		return err
 	}
-	err := l.acquire(ctx, intent, oids...)
+	err := l.acquire(ctx)
 	if err != nil {
-		l.end()
+		l.leave()
+	}
+	return err
+}
+
+// enterWrite begins a call that neither waits nor reads, and leave ends it.
+func (l *txnLock) enterWrite() error {
+	err := l.begin()
+	if err == nil {
+		l.lockData()
 	}
 	return err
 }
 
 func (l *txnLock) leave() {
+	hasRead := l.set.HasRead()
 	l.release()
-	l.end()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hasRead = l.hasRead || hasRead
+	l.calls--
 }
 
 // begin counts a call until end. The transaction cannot commit meanwhile.
@@ -88,74 +126,82 @@ func (l *txnLock) end() {
 	l.calls--
 }
 
-// acquire waits for the lock. It fails if ctx ends, or the transaction is closed meanwhile.
-func (l *txnLock) acquire(ctx context.Context, intent control.Intent, oids ...string) error {
-	l.mu.Lock()
-	if l.isHeld { // rule: GetsDoNotOverlap
-		w := &lockWaiter{granted: make(chan struct{}, 1), oids: slices.Clone(oids), kind: kindOf(ctx, intent)}
-		l.waiters = append(l.waiters, w)
-		l.mu.Unlock()
-		_, isGranted := env.Receive(ctx, l.clerk.env, w.granted)
-		if !isGranted && l.withdraw(w) {
-			return l.clerk.link.Unavailable(ctx, ctxerr.Cause(ctx))
-		}
-		l.mu.Lock()
+func (l *txnLock) lockData() { l.data.lock(context.Background(), l.clerk.env) }
+
+// acquire waits for both locks. If ctx ends or the transaction is closed meanwhile, the caller gets only data, and must
+// end its call without using the run.
+func (l *txnLock) acquire(ctx context.Context) error {
+	if !l.reads.lock(ctx, l.clerk.env) {
+		l.lockData()
+		cause := fmt.Errorf("%w: another read of the transaction waits for %s", ctxerr.Cause(ctx), l.describeAwaited())
+		return l.clerk.link.Unavailable(ctx, cause)
 	}
-	l.isHeld = true
-	refusal := l.refusal
-	l.mu.Unlock()
+	if err := l.closedError(); err != nil {
+		l.reads.unlock()
+		l.lockData()
+		return err
+	}
 	l.shared.lock()
-	if refusal != nil {
-		l.release()
-	}
-	return refusal
+	l.lockData()
+	l.isReader = true
+	return nil
 }
 
-// withdraw removes a waiter whose context has ended. It reports false if that has been granted the lock.
-func (l *txnLock) withdraw(w *lockWaiter) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	i := slices.Index(l.waiters, w)
-	if i < 0 {
+// describeAwaited names the groups for which a read can wait while it lends the data.
+func (l *txnLock) describeAwaited() string {
+	shards := l.clerk.link.ShardsOf(l.set.Reads.Keys(), nil)
+	for _, scan := range l.set.Scans {
+		shards = append(shards, l.clerk.router.Map().Holding(scan.Covers.From, scan.Covers.To)...)
+	}
+	slices.Sort(shards)
+	groups := groupname.Phrase(0)
+	for _, shard := range slices.Compact(shards) {
+		groups += " or " + groupname.Phrase(uint32(shard))
+	}
+	return groups
+}
+
+// release gives up the locks that the caller holds.
+func (l *txnLock) release() {
+	if l.isReader {
+		l.isReader = false
+		l.shared.unlock()
+		l.reads.unlock()
+	}
+	l.data.unlock()
+}
+
+// unlocked releases the locks of a read during a wait, which must not use the transaction. Other calls may change
+// anything meanwhile. If it cannot get them back, the error is ErrUnavailable or that of a closed transaction; see
+// acquire. For any caller but a read, it only calls wait.
+func (l *txnLock) unlocked(ctx context.Context, wait func() error) error {
+	if !l.isReader { // rule: ReadsWaitUnlocked (true)
+		return wait()
+	}
+	l.release()
+	failure := wait()
+	if err := l.acquire(ctx); err != nil && !errors.Is(failure, ErrUnavailable) {
+		return err
+	}
+	return failure
+}
+
+// lend lets writes pass a read until reclaim. The read may use the run's state and timestamps meanwhile, and look at
+// its reads and scans. For any other caller, lend does nothing.
+func (l *txnLock) lend() (isLent bool) {
+	if !l.isReader { // rule: WritesPassAdvance (true)
 		return false
 	}
-	l.waiters = slices.Delete(l.waiters, i, i+1)
-	if w.stopRead != nil { // the holder must not keep waiting for these keys; rule: JoinedGetEndsWithAnyContext
-		w.stopRead()
-	}
+	l.isReader = false
+	l.data.unlock()
 	return true
 }
 
-// release passes the lock to the first waiter.
-func (l *txnLock) release() {
-	l.shared.unlock()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.hasRead = l.set.HasRead()
-	l.isHeld = len(l.waiters) > 0
-	if l.isHeld {
-		l.waiters[0].granted <- struct{}{}
-		l.waiters = l.waiters[1:]
+func (l *txnLock) reclaim(isLent bool) {
+	if isLent {
+		l.lockData()
+		l.isReader = true
 	}
-}
-
-// joinGets returns the keys of the waiting gets of one kind, and a context that ends with that of any of them. The
-// holder calls it, and must call stop if there are keys. A get is joined only once: after a failure, it reads alone.
-func (l *txnLock) joinGets(ctx context.Context, intent control.Intent) (_ []string, _ context.Context, stop func()) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var oids []string
-	for _, w := range l.waiters {
-		if len(w.oids) > 0 && w.kind == kindOf(ctx, intent) { // rule: WaitingGetsAreJoined
-			if stop == nil {
-				ctx, stop = context.WithCancel(ctx)
-			}
-			oids = append(oids, w.oids...)
-			w.oids = nil
-			w.stopRead = stop
-		}
-	}
-	return oids, ctx, stop
 }
 
 // close refuses all further calls, so that the caller needs no lock but that of shared. If a call is in progress, the
@@ -182,7 +228,7 @@ func (l *txnLock) closeLocked() error {
 	return nil
 }
 
-// finish is close and enter for Commit and Abort, of which only one call succeeds.
+// finish is close for Commit and Abort, of which only one call succeeds. That one must call leaveFinished.
 func (l *txnLock) finish() (err error) {
 	l.mu.Lock()
 	if l.isFinished {
@@ -198,12 +244,61 @@ func (l *txnLock) finish() (err error) {
 	return err
 }
 
+func (l *txnLock) leaveFinished() {
+	l.shared.unlock()
+	l.end()
+}
+
 // Replacement implements callopt.Writes. A transaction that has ended has none.
 func (l *txnLock) Replacement(key string) (txn.WriteEntry, bool) {
-	if l.enter(context.Background(), control.ToWrite) != nil {
+	if l.enterWrite() != nil {
 		return txn.WriteEntry{}, false
 	}
 	defer l.leave()
 	write, found := l.set.Writes.Get(key)
 	return write, found && write.Kind <= txn.Delete
+}
+
+// sideRun is what one get uses instead of the transaction while it waits.
+type sideRun struct {
+	control.Run
+	found workset.Set
+}
+
+// newSideRun returns an empty sideRun, which the caller must free.
+func (c *Clerk) newSideRun() *sideRun {
+	side, isReused := c.sideRuns.Get().(*sideRun)
+	if !isReused {
+		side = &sideRun{}
+	}
+	side.found.Init()
+	return side
+}
+
+func (c *Clerk) freeSideRun(side *sideRun) {
+	side.Prefetch.Discard()
+	*side = sideRun{}
+	c.sideRuns.Put(side)
+}
+
+// waitAside is txnLock.unlocked for requests that use a side run.
+func (t *Txn) waitAside(ctx context.Context, side *sideRun, wait func() error) error {
+	side.Run = t.run.Fork(&side.found)
+	err := t.lock.unlocked(ctx, wait)
+	if err == nil {
+		t.run.Join(&side.Run)
+	}
+	return err
+}
+
+// addReads adds the values that a get has found. It omits those for which other calls have left no room.
+func (t *Txn) addReads(found *workset.Set) {
+	for oid, read := range found.Reads.All {
+		if t.set.Reads.Has(oid) { // rule: FirstValueStays
+			continue
+		}
+		if _, limit := t.set.CheckReads(oid); limit == nil {
+			t.set.AddRead(read)
+		}
+	}
 }

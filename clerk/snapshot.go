@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/clerk/internal/link"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/parts/wire"
@@ -92,7 +91,7 @@ func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*
 func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 	ctx, release := t.bind(ctx)
 	defer release()
-	if err := t.lock.enter(ctx, control.ToRead); err != nil {
+	if err := t.lock.enterRead(ctx); err != nil {
 		return nil, err
 	}
 	defer t.lock.leave()
@@ -110,6 +109,8 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 		s.shared = t.view.shared
 	} else {
 		began = t.clerk.env.Now()
+		defer t.lock.reclaim(t.lock.lend())
+		t.run.Snapshots++ // rule: CommitFollowsLaterSnapshot
 		s.timestamp, err = t.timestamps.forSnapshot(ctx)
 	}
 	if err != nil {

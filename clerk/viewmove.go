@@ -67,6 +67,9 @@ func (m *viewMove) requestOffer() *control.Offer {
 // it pins a snapshot that is older than the keys of the turn.
 func (m *viewMove) useOffer(turn *control.Run, isStale bool) bool {
 	t, offer := m.txn, turn.Offer
+	if m.isOutdated() { // rule: OfferCoversAllReads
+		return false
+	}
 	for i, oid := range offer.Compared {
 		if offer.Prints[i] == m.prints[i] { // rule: AdvanceKeepsReads
 			continue
@@ -83,9 +86,16 @@ func (m *viewMove) useOffer(turn *control.Run, isStale bool) bool {
 	return true
 }
 
+// isOutdated reports whether other goroutines have read more, or pinned the snapshot, since requestOffer.
+func (m *viewMove) isOutdated() bool {
+	now := viewMove{txn: m.txn}
+	return now.requestOffer() == nil || len(now.prints) != len(m.prints)
+}
+
 // check returns a read of the run that differs in the new snapshot, or "". It reads some more keys in the same round.
 func (m *viewMove) check(ctx context.Context, ahead []string) (changed string, err error) {
 	t := m.txn
+	defer t.lock.reclaim(t.lock.lend())
 	defer t.run.Watch.Start(link.StageReads).End()
 	t.control.Observe(control.Event{Kind: control.Reading})
 	checks := m.checks()
@@ -158,6 +168,13 @@ func (m *viewMove) keepAhead(reads map[string]workset.Read) {
 		t.run.Local.Known = reads
 		t.run.Local.KnownAt = t.clerk.env.Now()
 	}
+}
+
+// readAheadInView reads keys from the run's snapshot before the function asks for them.
+func (t *Txn) readAheadInView(ctx context.Context, oids []string) {
+	defer t.lock.reclaim(t.lock.lend())
+	move := viewMove{txn: t}
+	move.keepAhead(t.snapshotAt(t.view.at).readAhead(ctx, oids))
 }
 
 // readAhead reads keys in one round. It ignores an error, because the function's own reads may still succeed.

@@ -43,6 +43,10 @@ type ruleSet = omit.Set
 
 func (t *Txn) omits(rule omit.Rule) bool { return t.clerk.omitted.Has(rule) }
 
+func (l *txnLock) omits(rule omit.Rule) bool { return l.clerk.omitted.Has(rule) }
+
+func (m *viewMove) omits(rule omit.Rule) bool { return m.txn.omits(rule) }
+
 // mutated returns the mutant's value if a rule is omitted.
 func mutated[T any](omitted bool, mutant, correct T) T {
 	if omitted {

@@ -27,7 +27,7 @@ type Control interface {
 	BeginRun(run *Run) Control
 	// ExpectsConflict reports whether a run that reads some keys from a snapshot should Read them first.
 	ExpectsConflict(oids []string, intent Intent) bool
-	// ReadAhead precedes a read of some keys, and may add values to run.Local.
+	// ReadAhead precedes the first read of a retry that knows no values, and may add some to run.Local.
 	ReadAhead(ctx context.Context, run *Run, oids []string) error
 	// Read adds the newest values of some distinct, sorted keys to run.Set.
 	Read(ctx context.Context, run *Run, oids []string, intent Intent) error
@@ -79,6 +79,8 @@ type Run struct {
 	Piggybacked   txn.Timestamp
 	PiggybackedAt time.Time
 
+	Snapshots int // counts the calls of Txn.Snapshot, which discard those timestamps
+
 	IsAdmitted     bool // the call has passed the gate
 	IsCommitting   bool // Txn.Commit was called
 	SharesSnapshot bool // Txn.Snapshot has the snapshot of the run's consistent reads
@@ -86,7 +88,35 @@ type Run struct {
 	// BeginRun sets IsLocked if no value that the run reads can change, so that it needs no snapshot and can use no
 	// cache. It sets IsBaseline if every conflict must run the function again, as in the textbook.
 	IsLocked, IsBaseline bool
+
+	// These describe the run from which Fork has made this one.
+	hasRead, knowsValues bool
 }
+
+// Fork returns a run for one read, which puts its values into a set of its own. It shares nothing with r that can
+// change, so the reads of several goroutines can overlap. It has the timestamps of r until Join.
+func (r *Run) Fork(found *workset.Set) Run {
+	side := Run{
+		Set: found, Watch: r.Watch, Began: r.Began, RemoteDeadline: r.RemoteDeadline, Offer: r.Offer,
+		Local: Local{Previous: r.Local.Previous}, HoldUntil: r.HoldUntil, Snapshots: r.Snapshots,
+		IsAdmitted: r.IsAdmitted, IsCommitting: r.IsCommitting,
+		hasRead: r.Set.Reads.Len() > 0, knowsValues: len(r.Local.Known) > 0,
+	}
+	side.TakeTimestamps(r)
+	return side
+}
+
+// Join follows a successful read of a run from Fork. The commit must follow every snapshot, so it cannot use the
+// timestamps of a read that has overlapped with one.
+func (r *Run) Join(side *Run) {
+	r.IsAdmitted = r.IsAdmitted || side.IsAdmitted
+	if side.Snapshots == r.Snapshots && (side.Prefetch.IsRequested() || side.Piggybacked != 0) {
+		r.TakeTimestamps(side)
+	}
+	side.Prefetch.Discard()
+}
+
+func (r *Run) hasValues() bool { return r.hasRead || r.Set.Reads.Len() > 0 }
 
 // Local is what a run knows without a request. It is empty unless the control fills it.
 type Local struct {
@@ -108,7 +138,7 @@ func (r *Run) HasFootprint() bool { return r.Local.Previous.writes != nil }
 
 // PrefetchTimestamp requests a timestamp at the run's first read or scan.
 func (r *Run) PrefetchTimestamp(l *link.Link) {
-	if r.Set.Reads.Len() == 0 && !r.Prefetch.IsRequested() {
+	if !r.hasValues() && !r.Prefetch.IsRequested() {
 		r.Prefetch.Request(l)
 	}
 }

@@ -52,6 +52,8 @@ type Turns struct {
 	provisional   bool
 	firstShard    txn.ShardID // whose gate has admitted the current run, or 0
 	rounds        int         // of reads in the current run
+	reading       int         // the reads in progress
+	waitEnded     int64       // see countWait
 	rejected      rejectedRun
 	isRetryStrict bool // see turns.Rejection
 	// wroteElsewhere is set during the commit of a retry that was wrongly expected to write in a scanned range.
@@ -232,7 +234,7 @@ func (t *Turns) Observe(event Event) {
 	defer t.mu.Unlock()
 	switch event.Kind {
 	case Admitted:
-		t.call.Waited(int64(event.Duration))
+		t.call.Waited(t.countWait(event.Duration, t.now()))
 		t.firstShard = event.Shard
 	case Reading:
 		t.renew(t.call.RenewExpiring(t.now()), 0)

@@ -38,7 +38,7 @@ func (t *Turns) Read(ctx context.Context, run *Run, oids []string, intent Intent
 		run.PrefetchTimestamp(t.Link)
 	}
 	next := t.beginRound(oids, intent)
-	defer t.resumeFunction()
+	defer t.endRound()
 	for {
 		t.Observe(Event{Kind: Reading})
 		var result readResult
@@ -70,10 +70,34 @@ func (t *Turns) beginRound(oids []string, intent Intent) nextRead {
 	shards := t.ShardsOf(oids, make([]txn.ShardID, 0, 4))
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.rounds++
+	t.reading++
+	if t.reading == 1 {
+		t.rounds++
+	} else {
+		t.call.Overlap()
+	}
 	round := t.call.BeginRound(oids, shards, intent == ToWrite, t.moment())
 	t.renew(round.Renew, 0)
 	return nextRead{oids, round.IsAwaited}
+}
+
+func (t *Turns) endRound() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.reading--
+	if t.reading == 0 {
+		t.resumeFunction()
+	}
+}
+
+// countWait returns the part of a wait that has just ended which no other goroutine has counted. The caller holds the
+// lock.
+func (t *Turns) countWait(waited time.Duration, now int64) int64 {
+	counted := min(int64(waited), now-t.waitEnded)
+	if counted > 0 {
+		t.waitEnded = now
+	}
+	return counted
 }
 
 // continueRound follows the responses to a read of some keys. It returns those that must be read next, or an
@@ -83,7 +107,7 @@ func (t *Turns) continueRound(ctx context.Context, oids []string, result readRes
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	at := t.moment()
-	step := t.call.AfterRead(result.Blockage, int64(result.waited), int64(result.roundTrip), at)
+	step := t.call.AfterRead(result.Blockage, t.countWait(result.waited, at.Now), int64(result.roundTrip), at)
 	if step.Refuse {
 		return nextRead{}, t.ReadError(ctx, result.refusal(step))
 	}
@@ -113,7 +137,7 @@ type readResult struct {
 func (t *Turns) readOnce(ctx context.Context, run *Run, next nextRead, intent Intent) (result readResult, err error) {
 	sent := t.Env.Now()
 	piggybacked := run.Piggybacked
-	usesKeys := run.Set.Reads.Len()+len(run.Local.Known) > 0
+	usesKeys := run.hasValues() || run.knowsValues
 	var longestWait time.Duration
 	err = t.ReadAll(ctx, next.oids, func(part *link.Part) *pb.Request {
 		request := run.readRequest(part.OIDs, intent)
@@ -199,10 +223,9 @@ func (b *blockage) refusal(step turns.Step) error {
 		time.Duration(step.Waited).Round(time.Millisecond), key, b.Shard)}
 }
 
-// resumeFunction is called when the caller's code continues. It starts the timer that ends the turn.
+// resumeFunction is called when the caller's code continues. It starts the timer that ends the turn. The caller
+// holds the lock.
 func (t *Turns) resumeFunction() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	at := t.moment()
 	if checkAt := t.call.ResumeFunction(at); checkAt != 0 {
 		if t.timer == nil {

@@ -176,9 +176,9 @@ func (t *Turns) BeginRun(run *Run) Control {
 		t.hasBegun = true
 		return t
 	}
-	defer t.resumeFunction()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	defer t.resumeFunction()
 	run.Local = Local{Previous: t.rejected.Footprint, Known: t.rejected.known, KnownAt: t.Env.Now()}
 	t.isStrict = t.call.BeginRetry(t.rejected.known != nil || !t.rejected.waitsByReading, t.now())
 	t.rejected.known = nil
@@ -192,7 +192,7 @@ func (t *Turns) BeginRun(run *Run) Control {
 // failure, the function's own reads may still succeed.
 func (t *Turns) ReadAhead(ctx context.Context, run *Run, oids []string) error {
 	local := &run.Local
-	if local.Known != nil || len(local.Previous.Reads) == 0 || len(oids) == 0 { // rule: ReadAhead (true)
+	if len(local.Previous.Reads) == 0 { // rule: ReadAhead (true)
 		return nil
 	}
 	local.Known = map[string]workset.Read{}

@@ -100,6 +100,16 @@ func (s *Set) Lacks(oid string) bool {
 	return (!written || write.Kind > txn.Delete) && !s.Reads.Has(oid)
 }
 
+// Lacking returns a new list of the keys that the run Lacks.
+func (s *Set) Lacking(oids []string) (missing []string) {
+	for i, oid := range oids {
+		if s.Lacks(oid) {
+			missing = append(slices.Grow(missing, len(oids)-i), oid)
+		}
+	}
+	return missing
+}
+
 // Get returns the value of a key after the run's own writes.
 func (s *Set) Get(oid string) (Value, *Misfit) {
 	read, _ := s.Reads.Get(oid)

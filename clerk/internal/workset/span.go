@@ -58,23 +58,13 @@ func (s Span) Snapshot() txn.Timestamp {
 	return s.Until
 }
 
-// SpanAfter returns the span of the reads that follow the first ones.
-func (s *Set) SpanAfter(first int) Span {
+// SpanBeyond returns the span of the reads that another set lacks.
+func (s *Set) SpanBeyond(other *Set) Span {
 	span := Always()
-	for i := first; i < s.Reads.Len(); i++ {
-		span = span.And(s.Reads.items[i].item.Span)
+	for i := range s.Reads.items {
+		if read := &s.Reads.items[i]; !other.Reads.Has(read.oid) {
+			span = span.And(read.item.Span)
+		}
 	}
 	return span
-}
-
-// MoveReads moves the reads that follow the first ones to another set.
-func (s *Set) MoveReads(first int, to *Set) {
-	moved := s.Reads.items[first:]
-	s.Reads.items = s.Reads.items[:first]
-	for _, read := range moved {
-		delete(s.Reads.index, read.oid)
-		s.size.keys -= s.newKeys(read.oid)
-		s.size.bytes -= len(read.oid)
-		to.AddRead(read.item)
-	}
 }

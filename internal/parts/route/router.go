@@ -283,7 +283,7 @@ func (r *Router) admissionError(q *request, group uint32, now int64) error {
 	case q.group == nil:
 		return fmt.Errorf("%s: %w: the map has no group %d", groupname.Label(group), ErrUnknownGroup, group)
 	case q.deadline <= now:
-		return ErrDeadline
+		return fmt.Errorf("%s: %w", groupname.Label(group), ErrDeadline)
 	case q.watch:
 		return nil
 	}

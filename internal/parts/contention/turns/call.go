@@ -98,6 +98,7 @@ type runState struct {
 	// atOneShard is set if all its keys are at one shard.
 	atOneShard bool
 	hasIntent  bool
+	overlaps   bool // see Overlap
 }
 
 // Begin starts the first run of a zero Call. If the call ignores its deadline, its Moments must have none.

@@ -42,6 +42,8 @@ func (c *Call) BeginRound(keys []string, shards []txn.ShardID, isIntent bool, at
 	}
 	isFirst := !c.run.usesKeys && !c.run.unqueued && !c.record.usesIntents
 	switch {
+	case c.run.overlaps:
+		c.run.mode = waitEverywhere
 	case c.mustLearn(at):
 		c.run.mode = learn
 	case isFirst && len(shards) > 1 && c.hasTry(at): // rule: WaitWithoutKeys
@@ -52,6 +54,10 @@ func (c *Call) BeginRound(keys []string, shards []txn.ShardID, isIntent bool, at
 	c.run.usesKeys = true
 	return c.RepeatRound(shards)
 }
+
+// Overlap precedes a BeginRound during another read. All reads of a run have one mode, and only waitEverywhere is valid
+// for any of them at any step. So the run keeps that mode from now on.
+func (c *Call) Overlap() { c.run.overlaps = true }
 
 // RepeatRound is BeginRound for the further requests of a read. A try or a move may have changed its shards.
 func (c *Call) RepeatRound(shards []txn.ShardID) Round {
@@ -95,7 +101,7 @@ func (c *Call) canWasteRuns(at Moment) bool {
 // that promise, so before it waits elsewhere, the run withdraws it by a renewal at the returned shards.
 func (c *Call) updatePromise(shards []txn.ShardID) (renew []txn.ShardID) {
 	isElsewhere := func(r Reservation) bool { return !slices.Contains(shards, r.Shard) }
-	c.run.atOneShard = len(shards) == 1 && !slices.ContainsFunc(c.held, isElsewhere)
+	c.run.atOneShard = !c.run.overlaps && len(shards) == 1 && !slices.ContainsFunc(c.held, isElsewhere)
 	c.run.lastWait = c.run.atOneShard || c.run.mode == try // rule: PromiseLastWait
 	switch {
 	case c.run.lastWait:
