@@ -123,6 +123,12 @@ func fencing() []scriptTest {
 			{"wrongshard 2", "Fence 2"},
 			{"aborted:fenced 2", "AbortTxn 1, Answer aborted (wrong shard) rerun"},
 		}},
+		{"a shard that is removed after its refusal cannot have prepared", Options{}, both(), script{
+			{"timestamp 10", prepareBoth},
+			{"prepared 1", ""},
+			{"wrongshard 2", "Fence 2"},
+			{"forgotten 2", "AbortTxn 1, Answer aborted (wrong shard) rerun"},
+		}},
 		{"a fence is abandoned after the outcome is reported", Options{TriesMax: 1}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},

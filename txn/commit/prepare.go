@@ -165,6 +165,10 @@ func (m *Machine) onVerdict(i int, send Send, verdict txn.Verdict) {
 	case txn.StatusCommitted:
 		m.recordVote(p, voteCommitted, verdict) // rule: CommittedEverywhere
 	case txn.StatusForgotten:
+		if p.allCopiesRejected() { // the shard has refused the keys, and was then removed
+			m.recordVote(p, voteAborted, p.verdict)
+			return
+		}
 		m.recordVote(p, voteForgotten, verdict)
 	case txn.StatusAborted:
 		m.recordVote(p, voteAborted, verdict)
