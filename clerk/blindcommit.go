@@ -33,7 +33,7 @@ func (t *Txn) runCommitPastReaders(ctx context.Context, all workset.Content) (*c
 			t.call = t.clerk.newUpdateCall(ctx)
 			t.control = t.call.control.BeginRun(&t.run)
 		}
-		err = t.call.awaitRetry(ctx, &t.run, control.RetryBlindCommit)
+		err = t.call.awaitRetry(ctx, &t.run, control.RetryCommit)
 		if cause := cmp.Or(ctxerr.Cause(ctx), err); cause != nil {
 			t.recordAbort(outcome.Verdict, nil)
 			return nil, outcome, &AbortedError{Attempt: outcome.Attempt, Verdict: outcome.Verdict, Cause: cause}

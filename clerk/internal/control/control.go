@@ -180,9 +180,9 @@ type Retry uint8
 
 // The kinds of retry.
 const (
-	RetryFunction    Retry = iota
-	RetryBlindCommit       // the same commit, which has read nothing
-	RetryRefreshed         // the commit, with reads that only renewals have changed
+	RetryFunction  Retry = iota
+	RetryCommit          // the same commit
+	RetryRefreshed       // the commit, with reads that only renewals have changed
 )
 
 // EventKind is what has happened to a run. Its comment names the fields of the Event.

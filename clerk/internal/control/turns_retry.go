@@ -114,8 +114,10 @@ func (t *Turns) AwaitRetry(ctx context.Context, run *Run, retry Retry) (isDue bo
 // holds the lock.
 func (t *Turns) recordRejection(run *Run, retry Retry) (isDue bool) {
 	rejection := t.call.Rejected(t.now())
-	if retry == RetryBlindCommit {
+	if retry == RetryCommit {
 		t.keepForRetry(run, nil)
+		t.rejected.waitsByReading = false
+		t.call.RepeatCommit()
 	} else {
 		t.overlongRun = max(t.overlongRun, time.Duration(rejection.OverlongRun))
 	}

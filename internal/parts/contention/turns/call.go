@@ -253,6 +253,9 @@ func (c *Call) BeginRetry(hasTurn bool, now int64) (isStrict bool) {
 	return c.isStrict()
 }
 
+// RepeatCommit counts a commit that is sent again as a retry, so that its call eventually becomes strict.
+func (c *Call) RepeatCommit() { c.retries++ }
+
 func (c *Call) isRetry() bool { return c.retries > 0 }
 
 func (c *Call) isStrict() bool {
