@@ -430,7 +430,7 @@ func (s *turnStage) holdAsReader() *turnCall {
 }
 
 func TestCommitWithoutReadsWaitsForAReader(t *testing.T) {
-	onStages(t, omit.Of("clerk.RuleBlindCommitIsRepeated"), func(t *testing.T, s *turnStage) {
+	onStages(t, omit.Of("clerk.RuleUnchangedCommitIsResent"), func(t *testing.T, s *turnStage) {
 		for _, keys := range [][]string{{s.a}, {s.a, s.b}} {
 			reader := s.holdAsReader()
 			update := s.start(s.own, 0, write(keys...))
@@ -447,12 +447,10 @@ func TestCommitWithoutReadsWaitsForAReader(t *testing.T) {
 func TestErrorNamesAReservation(t *testing.T) {
 	onStages(t, "", func(t *testing.T, s *turnStage) {
 		reader := s.holdAsReader()
-		ctx, cancel := context.WithTimeout(t.Context(), 500*ms)
-		defer cancel()
 		for _, actions := range [][]action{{read(s.c), write(s.a)}, {write(s.a, s.b)}} {
-			tx := s.own.Begin()
-			require.NoError(t, inOrder(actions...)(turnRun{ctx: ctx, tx: tx}))
-			_, err := tx.Commit(ctx)
+			ctx, cancel := context.WithTimeout(t.Context(), 400*ms)
+			_, err := commitFromBegin(ctx, s.own, actions...)
+			cancel()
 			require.ErrorIs(t, err, clerk.ErrAborted)
 			require.ErrorContains(t, err, fmt.Sprintf("another transaction has a reservation on [%q]", s.a))
 		}

@@ -100,9 +100,8 @@ func TestSpuriousConditionFailureIsRetried(t *testing.T) {
 			tx := c.Begin()
 			require.NoError(t, errors.Join(tx.Expect("a", nil), tx.Add("b", 1)))
 			_, err := tx.Commit(t.Context())
-			var conflict *AbortedError
-			require.ErrorAs(t, err, &conflict, "without Update, the caller retries")
-			require.NoError(t, conflict.Cause)
+			require.NoError(t, err, "without Update, the clerk resends the commit")
+			require.Equal(t, "2", string(s.objects["b"].value))
 		})
 	}
 }

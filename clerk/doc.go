@@ -108,6 +108,6 @@
 //     validate the reads. If the clerk dies, they finish the transaction; see package txn/terminate.
 //  5. readonly.go commits a run without writes. If a function returns an error, update.go commits only its reads.
 //
-// Other files add features. Commit reaches commitWith through refresh.go and atomic.go, and runCommit through
-// blindcommit.go; all three pass a simple commit through.
+// Other files add features. Commit reaches commitWith through refresh.go and resend.go; both pass a simple commit
+// through.
 package clerk

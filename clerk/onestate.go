@@ -96,7 +96,9 @@ func (t *Txn) prepareSnapshot(ctx context.Context, newest *Txn) error {
 		}
 	}
 	before := t.view.at
-	if before == 0 || !newest.set.IsBelow(before+1) { // rule: NewerValuesAdvanceState
+	// An undecided writer may have returned before the transaction began. Only Update can afford to miss it.
+	mayMissWriter := t.isManual() && t.view.advances == 0
+	if before == 0 || mayMissWriter || !newest.set.IsBelow(before+1) { // rule: NewerValuesAdvanceState
 		if err := t.catchUp(ctx, newest); err != nil {
 			return err
 		}

@@ -27,7 +27,7 @@ const (
 	readsValid      readOnlyResult = iota
 	needsPause                     // repeat the round after a backoff
 	needsTimestamp                 // repeat the round at once
-	readsConflict                  // retry the function
+	readsConflict                  // see Txn.resends
 	validationFails                // every retry would fail too
 )
 
@@ -62,8 +62,9 @@ type readOnlyRound struct {
 // commitReadOnly commits a transaction without writes.
 func (t *Txn) commitReadOnly(ctx context.Context, all workset.Content) (txn.Timestamp, error) {
 	if ctx.Err() != nil {
-		t.recordAbort(txn.Verdict{}, nil)
-		return 0, &AbortedError{Cause: ctxerr.Cause(ctx)}
+		aborted := &AbortedError{Cause: ctxerr.Cause(ctx)}
+		t.recordAbort(aborted, nil)
+		return 0, aborted
 	}
 	if t.view.kind == freshView && len(all.Conditions) == 0 { // rule: ConditionsAreValidated
 		return t.finishCommit(txn.Attempt{ID: t.clerk.newID(0), Number: 1, TS: t.view.at}, all), nil
@@ -96,7 +97,7 @@ func (t *Txn) commitReadOnly(ctx context.Context, all workset.Content) (txn.Time
 		default:
 		}
 		if aborted.Cause != nil || round.result == readsConflict || rejections == commit.DefaultAttemptsMax {
-			t.recordAbort(aborted.Verdict, round.newest)
+			t.recordAbort(aborted, round.newest)
 			if aborted.Cause == nil && aborted.Verdict.Reason == txn.ConditionFailed {
 				return 0, t.explainRejection(ctx, aborted)
 			}

@@ -553,8 +553,11 @@ func (p *prepareCall) offerTimestamp(response *pb.Response) bool {
 	return response.GetNewest() != nil
 }
 
-// mayAwaitWriters reports whether a commit may wait for undecided writers. One with a claim may do so once.
-func (p *prepareCall) mayAwaitWriters() bool { return p.claim != 0 && !p.awaitedDecisions }
+// mayAwaitWriters reports whether a commit may wait for undecided writers. It may do so once, unless it is from
+// plain optimistic concurrency control.
+func (p *prepareCall) mayAwaitWriters() bool {
+	return (p.claim != 0 || p.isManual) && !p.awaitedDecisions
+}
 
 // awaitWriters suspends a commit until the earlier writers of these keys are decided, and continues at proceed. They
 // have lower timestamps, so such waits cannot form a cycle.

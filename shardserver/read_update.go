@@ -22,6 +22,7 @@ type updateRead struct {
 	readOnly       []byte        // see pb.ReadRequest
 	commitTS       txn.Timestamp // the timestamp piggybacked on the response after a wait in a queue, or 0
 	timestamped    bool          // see needsTimestamp
+	isBehind       bool          // see awaitApplied
 	snapshot       *turnSnapshot // nil unless the read asks for one, and the shard has not declined
 }
 
@@ -92,8 +93,12 @@ func (r *updateRead) blockingWriters() []txn.Attempt {
 
 // awaitApplied extends the wait of a read of the applied state, for those writers that only need replication. Their
 // clerks may have reported the commit, so on a slow shard a caller would otherwise conflict with its own last write.
+//
+// The clerks of the other writers may have done so too, for example if a handover has delayed their CommitTxn. So the
+// values get no span, and a clerk that needs one reads a snapshot, which waits for all writers.
 func (r *updateRead) awaitApplied(writers []txn.Attempt) {
 	s := r.server
+	r.isBehind = true
 	undecided := map[txn.Attempt]bool{}
 	for _, writer := range s.primary.Undecided(r.oids) {
 		undecided[writer] = true
@@ -146,7 +151,9 @@ func (r *updateRead) readValues() {
 		}
 		response, body := newReadResponse(values.all, at)
 		body.Timestamp = uint64(r.commitTS)
-		r.holdValues(r.oids, body)
+		if !r.isBehind {
+			r.holdValues(r.oids, body)
+		}
 		response.Reserved = r.renew()
 		r.reply(response)
 	}

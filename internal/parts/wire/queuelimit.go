@@ -25,4 +25,5 @@ const (
 	RunWroteNothing
 	RunKeepsTurn
 	RunWroteElsewhere
+	RunIsManual
 )

@@ -196,6 +196,7 @@ type Request struct {
 	//	8: the run keeps its reservation after the shard has accepted a prepare, or a commit without writes. The client
 	//	   releases it.
 	//	16: in a commit, the run has not written in a range that it has scanned, although the previous run did.
+	//	32: in a commit, even without a claim: the transaction cannot run again, so it waits for undecided writers.
 	RunFlags uint32 `protobuf:"varint,9,opt,name=run_flags,json=runFlags,proto3" json:"run_flags,omitempty"`
 	// If it is not 0, the newest values in the response come with a span, which should reach this timestamp. That applies
 	// to a read for update, a scan without a timestamp, and the rejection of a commit.

@@ -1,0 +1,82 @@
+package clerk
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/viewline/viewline/clerk/internal/control"
+	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/txn"
+)
+
+// Only a stale read shows that a transaction cannot commit. After any other rejection, such as one for a move, a
+// reservation or an undecided writer, the clerk waits and sends the same reads and writes under a new id. That is safe,
+// because the rejected commit has certainly aborted, and the shards validate the next one like any other.
+
+// commit commits, and resends the commit until its outcome is final.
+func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
+	var previous *AbortedError
+	for {
+		timestamp, err := t.commitWith(ctx, foldGuess{})
+		conflict, _ := splitConflict(err)
+		if conflict == nil || !t.resends(conflict) { // rule: UnchangedCommitIsResent
+			return timestamp, withConflict(ctx, previous, err)
+		}
+		if !t.awaitResend(ctx, conflict) {
+			t.reportAbort(conflict.Verdict)
+			return 0, conflict
+		}
+		previous = conflict
+	}
+}
+
+// resends reports whether an aborted commit is sent again. A function of Update runs again instead if other
+// transactions contend for its reads: they will probably change them, and a retry reads them at its turn.
+func (t *Txn) resends(aborted *AbortedError) bool {
+	switch reason := aborted.Verdict.Reason; {
+	case aborted.Cause != nil, aborted.Attempt == txn.Attempt{}, reason == txn.StaleRead:
+		return false
+	case t.isManual(), reason == txn.WrongShard:
+		return true
+	default:
+		return !t.set.HasRead() && !t.run.IsBaseline && !isFailedCheck(reason)
+	}
+}
+
+// isManual reports whether the transaction is from Begin, and so cannot run again.
+func (t *Txn) isManual() bool { return t.call == nil || t.call.isManual }
+
+// isFailedCheck reports whether a shard has rejected a condition or an atomic operation.
+func isFailedCheck(reason txn.Reason) bool {
+	return reason == txn.ConditionFailed || reason == txn.Unfit
+}
+
+// isContention reports whether another transaction was in the way, so that the commit needs a turn.
+func isContention(reason txn.Reason) bool {
+	return reason == txn.ConflictWithPrepared || reason == txn.ReadByLater
+}
+
+// awaitResend waits until a commit may be sent again. If it returns false, it has added the reason to the conflict. A
+// transaction from Begin gets the control of a call of Update, and with it a place in the wait queues.
+func (t *Txn) awaitResend(ctx context.Context, conflict *AbortedError) bool {
+	// A snapshot waits for a move or an undecided writer without blocking the commit's other keys, as an attempt would.
+	if oid := t.findStaleRead(ctx); oid != "" {
+		conflict.Verdict = txn.Verdict{
+			Status: txn.StatusRefused, Reason: txn.StaleRead, OIDs: []string{oid}, Shard: t.clerk.router.Map().Locate(oid),
+		}
+		return false
+	}
+	if t.call == nil {
+		t.call = t.clerk.newUpdateCall(ctx)
+		t.call.isManual = true
+		t.control = t.call.control.BeginRun(&t.run)
+	}
+	var refusal error
+	if isContention(conflict.Verdict.Reason) {
+		refusal = t.call.awaitRetry(ctx, &t.run, control.RetryCommit)
+	} else {
+		t.call.backOff(ctx)
+	}
+	conflict.Cause = cmp.Or(ctxerr.Cause(ctx), refusal)
+	return conflict.Cause == nil
+}
