@@ -521,6 +521,72 @@ func TestDistantStampedCommitIsAnnounced(t *testing.T) {
 	})
 }
 
+// readUntil reads the keys a and b about every 10 ms, until a call has ended.
+func (s *turnStage) readUntil(call *turnCall, reader func(keys ...string) error) {
+	for _, key := range []string{s.a, s.b} {
+		s.repeatUntil(call, 2, 20*ms, func() { assert.NoError(s.t, reader(key)) })
+	}
+}
+
+func (s *turnStage) get(keys ...string) error {
+	_, err := s.other.GetMulti(s.t.Context(), keys...)
+	return err
+}
+
+func TestReadersOfFixedKeysDoNotStarveAStampedCommit(t *testing.T) {
+	onStages(t, omit.Of("clerk.RuleOvertakenStampKeepsTurn"), func(t *testing.T, s *turnStage) {
+		readers := []func(...string) error{
+			s.get,
+			func(keys ...string) error { return s.start(s.other, 0, read(keys...)).wait().err },
+			func(keys ...string) error {
+				_, err := commitFromBegin(t.Context(), s.other, read(keys...))
+				if aborted, ok := errors.AsType[*clerk.AbortedError](err); ok && aborted.Verdict.Reason == txn.StaleRead {
+					return nil
+				}
+				return err
+			},
+		}
+		roundTrips := testutil.Size([]time.Duration{150 * ms}, []time.Duration{150 * ms, 60 * ms, 280 * ms, 700 * ms})
+		if omit.Enabled {
+			readers, roundTrips = readers[:1], roundTrips[:1]
+		}
+		for _, roundTrip := range roundTrips {
+			s.replaceOwn(roundTrip)
+			for i, reader := range readers {
+				builds := 0
+				function := inOrder(read(s.c), write(s.a, s.b), func(r turnRun) error {
+					return r.tx.PutStamped(func(stamp txn.Timestamp) (string, []byte, error) {
+						builds++
+						return logKey(stamp), nil, nil
+					})
+				})
+				commits := &turnCall{done: make(chan struct{})}
+				s.readUntil(commits, reader)
+				_, err := commitFromBegin(t.Context(), s.own, function)
+				err = errors.Join(err, s.start(s.own, 0, function).wait().err)
+				close(commits.done)
+				s.running.Wait()
+				require.Equal(t, !omit.Enabled, err == nil && builds <= 12,
+					"reader %d, round trip %v, %d builds: %v", i, roundTrip, builds, err)
+			}
+		}
+	})
+}
+
+func TestErrorOfAStampedCommitNamesAnOvertakenFixedKey(t *testing.T) {
+	onStages(t, "", func(t *testing.T, s *turnStage) {
+		optimistic := clustertest.ClerkWith(t, s.cluster, clerk.Options{Concurrency: clerk.Optimistic})
+		call := s.start(optimistic, 0, write(s.a), func(r turnRun) error {
+			return r.tx.PutStamped(func(stamp txn.Timestamp) (string, []byte, error) {
+				return logKey(stamp), nil, s.get(s.a)
+			})
+		})
+		require.ErrorIs(t, call.wait().err, txn.ErrLimit)
+		require.ErrorContains(t, call.err, fmt.Sprintf("readers of %q overtake it", s.a))
+		require.NotContains(t, call.err.Error(), "scan")
+	})
+}
+
 func TestStampedCommitsTakeTurns(t *testing.T) {
 	onStages(t, "", func(t *testing.T, s *turnStage) {
 		version := func(r turnRun) error {
