@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -126,6 +127,30 @@ func TestUserWhoMayOnlyWriteCommitsAtAnOldNode(t *testing.T) {
 		require.ErrorIs(t, getA(t.Context(), c), ErrDenied)
 		require.Equal(t, 1, n.others, "a read still needs a probe")
 	})
+}
+
+func TestOldNodeGetsNoConditionWithAPrefetchedTimestamp(t *testing.T) {
+	for _, writes := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			n, c := startOldNode(t, withFormat(wire.FormatServed))
+			c.options.Concurrency = Speculative // otherwise a snapshot would use up the timestamp
+			serve := n.shard
+			n.shard = func(request *pb.Request) *pb.Response {
+				assert.False(t, request.GetCommitOnePhase().GetPrefetched())
+				return serve(request)
+			}
+			require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
+				_, err := tx.Get(t.Context(), "a")
+				synctest.Wait()
+				if writes {
+					err = errors.Join(err, tx.Put("a", nil))
+				}
+				return errors.Join(err, tx.Expect("b", nil))
+			}))
+			require.Equal(t, 2, n.probes)
+			require.Len(t, n.commits, 1)
+		})
+	}
 }
 
 // 1.3.0 has the format, but its pages are lists, which would pass for empty pages.

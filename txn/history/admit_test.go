@@ -162,3 +162,47 @@ func TestAPrefetchedOperationAppliesToTheValueAtTheCommit(t *testing.T) {
 		}
 	}
 }
+
+// prefetchedConditionRules commit at the prefetched timestamp 10, if the key x is "1".
+func prefetchedConditionRules() (tests []ruleTest) {
+	const rejected = "refused: needs newer timestamp"
+	for name, c := range map[string]struct {
+		ttl           uint64
+		first, later  string // the values at 5 and at 20
+		state         string // of the later write
+		with, without string
+	}{
+		"an applied write above":  {first: "1", later: "2", state: "applied", with: rejected, without: "passed"},
+		"a write in flight above": {first: "1", later: "2", state: "in flight", with: rejected, without: "passed"},
+		"a prepared write above":  {first: "1", later: "2", state: "prepared", with: rejected, without: "passed"},
+		"an expiry just above":    {first: "1", ttl: 50, with: rejected, without: "passed"},
+		"a distant expiry above":  {first: "1", ttl: 5000, with: "passed", without: "passed"},
+		"the expected value above": {
+			first: "2", later: "1", state: "applied", with: rejected, without: "refused: condition failed",
+		},
+	} {
+		for _, writes := range []bool{false, true} {
+			run := func(s *shard) string {
+				s.commit(s.txn(1, 5).putWithTTL("x", c.first, c.ttl))
+				if c.later != "" {
+					s.runStep(2, step{20, txn.Put, c.later, c.state})
+				}
+				own := s.txn(3, 10).condition("x", "1")
+				verdict, _ := s.primary.ValidateReadOnly(own.Transaction, true)
+				passed := verdict.Status == txn.StatusCommitted
+				if writes {
+					verdict, passed = s.primary.AdmitPrefetched(own.put("y", "").Transaction, true)
+				}
+				if passed {
+					return "passed"
+				}
+				return describe(verdict)
+			}
+			tests = append(tests, ruleTest{
+				rule: "history.RulePrefetchedCondition", name: fmt.Sprintf("%s a condition, writes: %t", name, writes),
+				run: run, with: c.with, without: c.without,
+			})
+		}
+	}
+	return tests
+}

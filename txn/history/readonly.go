@@ -54,7 +54,7 @@ func (p *Primary) checkReadOnly(t *txn.Transaction, prefetched bool) rejection {
 		return rejection{reason: txn.TooOld}
 	}
 	found, _ := p.validateKeys(t)
-	if prefetched && found.mayPass() { // rule: ReadOnlyGuards
+	if prefetched && (found.mayPass() || found.mayPassLater()) { // rule: ReadOnlyGuards
 		if later := p.checkPrefetched(t); later.reason != txn.ReasonNone {
 			return later
 		}

@@ -61,7 +61,7 @@ func TestRules(t *testing.T) {
 			readRules(), writeRules(), attemptRules(), recordRules(), sealRules(),
 			horizonRules(), spanRules(),
 		)),
-		primaryRules(), keyWalkRules(), prefetchedRangeRules(),
+		primaryRules(), keyWalkRules(), prefetchedRangeRules(), prefetchedConditionRules(),
 		largeTxnRules(),
 		formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(),
 		shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(),

@@ -19,6 +19,9 @@ import (
 // node is replaced with a probe under the same id. The response becomes an error that means "no effect": a final one
 // for an old shard, and otherwise one after which the router sends the request again.
 //
+// Such a node also would not check a prefetched timestamp against the keys of conditions. It gets a probe instead of a
+// commit with both, and the response becomes a rejection that asks for a newer timestamp.
+//
 // For 1.4.0: its nodes report a format only in the response to a scan. Afterwards, the greeting suffices.
 func RefuseOldShards() grpc.DialOption {
 	known := &shardFormats{}
@@ -48,6 +51,7 @@ type probingStream struct {
 	known          *shardFormats
 	greeted, isOld bool
 	probes         sync.Map // probe by request id
+	rejections     sync.Map // *pb.Verdict by request id
 }
 
 // probe describes the request that a probe has replaced.
@@ -68,6 +72,13 @@ func (s *probingStream) SendMsg(message any) error {
 
 // replace returns the request, or the probe that must precede it.
 func (s *probingStream) replace(request *pb.Request) *pb.Request {
+	if t := prefetchedPart(request); t != nil && len(t.Conditions) > 0 {
+		s.rejections.Store(request.GetId(), wire.Verdict(txn.Verdict{
+			Status: txn.StatusRefused, Reason: txn.NeedsNewerTimestamp,
+			Attempt: t.Attempt, Shard: txn.ShardID(request.GetGroup()),
+		}))
+		return probeFor(request, t.Conditions[0].OID)
+	}
 	p := probe{shard: request.GetGroup(), isCommit: wire.TransactionOf(request) != nil}
 	if _, isCurrent := s.known.current.Load(p.shard); isCurrent {
 		return request
@@ -78,10 +89,27 @@ func (s *probingStream) replace(request *pb.Request) *pb.Request {
 		return request
 	}
 	s.probes.Store(request.GetId(), p)
+	return probeFor(request, key)
+}
+
+// prefetchedPart returns the transaction of a commit with a prefetched timestamp, and otherwise nil.
+func prefetchedPart(request *pb.Request) *txn.Transaction {
+	if !request.GetPrepareTxn().GetPrefetched() && !request.GetCommitOnePhase().GetPrefetched() {
+		return nil
+	}
+	t, err := wire.ParseTransaction(wire.TransactionOf(request))
+	if err != nil { // the shard refuses it too
+		return nil
+	}
+	return t
+}
+
+// probeFor returns a scan of one key, with the id of a request.
+func probeFor(request *pb.Request, key string) *pb.Request {
 	key = max(key[:min(len(key), txn.OIDBytesMax)], "\x00") // the start of a range need not be a valid key
 	scan := &pb.ScanRequest{From: []byte(key), To: []byte(txn.Successor(key)), NamesOnly: true, Limit: 1, Packed: true}
 	return &pb.Request{
-		Id: request.GetId(), Group: p.shard, RemainingMillis: request.GetRemainingMillis(),
+		Id: request.GetId(), Group: request.GetGroup(), RemainingMillis: request.GetRemainingMillis(),
 		Body: &pb.Request_Scan{Scan: scan},
 	}
 }
@@ -130,7 +158,9 @@ func (s *probingStream) RecvMsg(message any) error {
 		return nil
 	}
 	for _, response := range frame.GetResponses() {
-		if refusal := s.judge(response); refusal != nil {
+		if rejection, found := s.rejections.LoadAndDelete(response.GetId()); found {
+			response.Body = &pb.Response_Verdict{Verdict: rejection.(*pb.Verdict)}
+		} else if refusal := s.judge(response); refusal != nil {
 			response.Body = &pb.Response_Error{Error: refusal}
 		}
 	}

@@ -1379,7 +1379,7 @@ type CommitOnePhaseRequest struct {
 	// retry. If no older transaction has reserved them, the rejection has their newest values.
 	Claim uint64 `protobuf:"varint,2,opt,name=claim,proto3" json:"claim,omitempty"`
 	// The timestamp was issued before the caller asked to commit. The shard rejects the attempt if another transaction
-	// writes one of its keys with a later timestamp. Not logged.
+	// writes one of its keys with a later timestamp. Release 1.4.0 does not check the keys of conditions. Not logged.
 	Prefetched bool `protobuf:"varint,3,opt,name=prefetched,proto3" json:"prefetched,omitempty"`
 	// The sender never asks for the outcome of this transaction, so the shard need not log it if it has no writes.
 	Unlogged      bool `protobuf:"varint,4,opt,name=unlogged,proto3" json:"unlogged,omitempty"`
