@@ -540,7 +540,8 @@ func TestReadersOfFixedKeysDoNotStarveAStampedCommit(t *testing.T) {
 			func(keys ...string) error { return s.start(s.other, 0, read(keys...)).wait().err },
 			func(keys ...string) error {
 				_, err := commitFromBegin(t.Context(), s.other, read(keys...))
-				if aborted, ok := errors.AsType[*clerk.AbortedError](err); ok && aborted.Verdict.Reason == txn.StaleRead {
+				aborted, ok := errors.AsType[*clerk.AbortedError](err)
+				if ok && aborted.Verdict.Reason == txn.StaleRead {
 					return nil
 				}
 				return err

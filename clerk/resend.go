@@ -62,7 +62,8 @@ func (t *Txn) awaitResend(ctx context.Context, conflict *AbortedError) bool {
 	// A snapshot waits for a move or an undecided writer without blocking the commit's other keys, as an attempt would.
 	if oid := t.findStaleRead(ctx); oid != "" {
 		conflict.Verdict = txn.Verdict{
-			Status: txn.StatusRefused, Reason: txn.StaleRead, OIDs: []string{oid}, Shard: t.clerk.router.Map().Locate(oid),
+			Status: txn.StatusRefused, Reason: txn.StaleRead, OIDs: []string{oid},
+			Shard: t.clerk.router.Map().Locate(oid),
 		}
 		return false
 	}
