@@ -209,15 +209,20 @@ func (p *Primary) walkSegment(w *rangeWalk, proposed []string, steps int) (left 
 }
 
 // checkRanges is check 3 for the ranges that T scanned. If the walk needs more steps, it sets v.unfinished.
+//
+// As with a key, an undecided writer prevents the comparison. T may have read its writes from an earlier primary, which
+// had received its CommitTxn.
 func (v *validator) checkRanges() {
 	p := v.primary
-	w := p.beginWalk(v.txn)
+	w, isUndecided := p.beginWalk(v.txn), false
 	steps := p.advance(&w, p.walkStepsMax, func(writer *pendingTxn, oid string) {
 		if writer.txn.ID != v.txn.ID { // 3c, rule: ConflictWithPrepared
 			v.found.add(txn.ConflictWithPrepared, oid, writer.txn.Attempt)
+			isUndecided = true
 		}
 	})
 	switch {
+	case isUndecided:
 	case w.found > txn.TxnScannedKeysMax: // T cannot have read them all
 		v.found.add(txn.StaleRead, w.lastWritten(txn.Range{From: w.segments[0].from}), txn.Attempt{})
 	case !w.isComplete():
@@ -263,7 +268,8 @@ func (p *Primary) checkPrefetchedRanges(t *txn.Transaction, found *rejection) {
 			found.add(txn.NeedsNewerTimestamp, writes[0].OID, txn.Attempt{})
 		}
 	})
-	p.advance(&w, pageStepsMax, func(*pendingTxn, string) {})
+	changed := txn.StaleRead
+	p.advance(&w, pageStepsMax, func(*pendingTxn, string) { changed = txn.NeedsNewerTimestamp }) // see checkRanges
 	if !w.isComplete() {
 		found.add(txn.NeedsNewerTimestamp, w.from, txn.Attempt{})
 		return
@@ -273,7 +279,7 @@ func (p *Primary) checkPrefetchedRanges(t *txn.Transaction, found *rejection) {
 	}
 	for i := range t.Ranges {
 		if !w.matches(&t.Ranges[i]) { // rule: PrefetchedRange
-			found.add(txn.StaleRead, w.lastWritten(t.Ranges[i].Range), txn.Attempt{})
+			found.add(changed, w.lastWritten(t.Ranges[i].Range), txn.Attempt{})
 			return
 		}
 	}

@@ -193,3 +193,27 @@ func TestValidationPassesEachKeyOnce(t *testing.T) {
 		}
 	}
 }
+
+// The reader has seen the write at a primary that had its CommitTxn, which a handover has then lost.
+func TestUndecidedWriterDoesNotMakeAScanStale(t *testing.T) {
+	for _, commits := range []bool{true, false} {
+		s := newShard(t)
+		writer := s.prepared(s.txn(1, 10, 1, 2).put("c", "new"))
+		s.primary.AddPendingCommit(writer.Attempt)
+		reader := s.txn(2, 20).scan(txn.Range{From: "b", To: "l"})
+		s.primary.RemovePendingCommit(writer.Attempt)
+
+		verdict, _ := s.primary.ValidateReadOnly(reader.Transaction, false)
+		require.Equal(t, txn.ConflictWithPrepared, verdict.Reason)
+		verdict, _ = s.primary.ValidateReadOnly(reader.Transaction, true)
+		require.Equal(t, txn.NeedsNewerTimestamp, verdict.Reason)
+		require.Equal(t, txn.ConflictWithPrepared, s.onePhase(reader.put("z", "")).Reason)
+		if commits {
+			s.commitTxn(writer)
+			require.Equal(t, txn.StatusCommitted, s.onePhase(reader).Status)
+		} else {
+			s.abortTxn(writer)
+			require.Equal(t, txn.StaleRead, s.onePhase(reader).Reason)
+		}
+	}
+}
