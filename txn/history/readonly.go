@@ -11,8 +11,8 @@ import (
 // AdmitPrefetched. It may pause like Admit; see TakePaused.
 //
 // If it returns writers, the result depends on them. The caller should pass them to WaitForNewest, and then validate
-// again in the same term, without prefetched. The verdict is meanwhile ConflictWithPrepared if one of them may abort,
-// and StatusUnknown if they only await replication.
+// again in the same term, with prefetched only if t has conditions. The verdict is meanwhile ConflictWithPrepared if
+// one of them may abort, and StatusUnknown if they only await replication.
 //
 // StatusCommitted is final only after a read barrier in the term's view.
 func (p *Primary) ValidateReadOnly(t *txn.Transaction, prefetched bool) (verdict txn.Verdict, writers []txn.Attempt) {
