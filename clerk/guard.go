@@ -100,7 +100,7 @@ func (t *Txn) guardRead(ctx context.Context) error {
 // bind returns the context for the waits of a call, which also end with that of Update. The function of a remote client
 // is an exception: each of its requests has a timeout of its own.
 func (t *Txn) bind(ctx context.Context) (_ context.Context, release func()) {
-	if t.call == nil || t.run.RemoteDeadline != nil { // rule: WaitsEndWithUpdate (true)
+	if !callopt.IsRetried(t) || t.run.RemoteDeadline != nil { // rule: WaitsEndWithUpdate (true)
 		return ctx, func() {}
 	}
 	return env.Join(ctx, t.clerk.env, t.call.ctx)
