@@ -164,3 +164,15 @@ func TestCommitsInFlightSurviveAMove(t *testing.T) {
 		}
 	})
 }
+
+func TestUnknownOutcomeNamesTheSilentShard(t *testing.T) {
+	onThreeShards(t, "", func(t *testing.T, s *turnStage) {
+		ctx, cancel := context.WithTimeout(t.Context(), 50*ms)
+		defer cancel()
+		hang := do(func() { time.AfterFunc(doubtTime, clustertest.Unreachable(t, s.cluster, 2)) })
+		_, err := commitFromBegin(ctx, s.own, read(s.b), think(4*ms), hang, write(s.a, s.b))
+		require.ErrorIs(t, err, clerk.ErrOutcomeUnknown)
+		require.ErrorContains(t, err, "no response from shard 2)")
+		time.Sleep(doubtTime)
+	})
+}

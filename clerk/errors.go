@@ -174,7 +174,7 @@ type UnknownError struct {
 	Attempt txn.Attempt
 	// Cause is why the clerk stopped waiting: the context's error, ErrClosed, ErrWrongCluster or ErrOutcomeForgotten.
 	Cause error
-	// Last is the error of the last request that got no verdict, or nil. It names the shard.
+	// Last describes the requests that got no verdict, or is nil. It names their shards.
 	Last error
 	// Conflict is the conflict that made Update retry the function. It is nil unless time ran out during that retry.
 	Conflict *AbortedError
