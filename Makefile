@@ -201,7 +201,7 @@ programs: ## compare the goodput of drawn programs in virtual time with stored r
 		$(if $(BASELINE),-baseline "$(abspath $(BASELINE))") \
 		-results $(RESULTS)/programs/$(shell { git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin)
 
-starvation: ## search drawn functions of Update for starvation in virtual time: a quarter of a second for each seed; takes SEED, SEEDS (400) and BACKEND
+starvation: ## search in virtual time for calls that starve, or that wait or fail for no reason of their own: a quarter of a second for each seed; takes SEED, SEEDS (400) and BACKEND
 	GOGC=400 go test -C internal/testing/starvation -vet=off -run '^TestSearch$$' -timeout 0 \
 		-seed $(or $(SEED),1) -seeds $(or $(SEEDS),400) -backend $(or $(BACKEND),vr) $(if $(UNKEPT),-unkept)
 

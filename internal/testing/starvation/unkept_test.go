@@ -11,15 +11,9 @@ var demandsUnkept = flag.Bool("unkept", false, "also demand the promises that th
 // only with -unkept. Delete an entry with its fix. With the last one, delete this file, and what
 // `git grep -i unkept` finds.
 var unkept = []promise{
-	survivesMoves,
-	survivesHandovers,
-	survivesOutages,
-	survivesUndecided,
-	stampsSurviveRead,
 	ignoresOtherCalls,
 	ignoresOtherReads,
 	errorNamesWait,
-	endsWithUpdate,
 }
 
 func isDemanded(p promise) bool { return *demandsUnkept || !slices.Contains(unkept, p) }
