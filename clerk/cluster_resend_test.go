@@ -10,11 +10,13 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/testing/memnet"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -35,18 +37,31 @@ func onThreeShards(t *testing.T, omitted omit.Set, test func(*testing.T, *turnSt
 // doubtTime is how long undecidedWrite keeps a write undecided. It exceeds every wait of a shard.
 const doubtTime = 400 * ms
 
-// undecidedWrite prepares a write of a key of shard 1, and hangs the transaction's other shard for doubtTime.
+// undecidedWrite leaves a write of a key of shard 1 undecided for doubtTime, because the transaction's other shard
+// hangs.
 func (s *turnStage) undecidedWrite(key string, commits bool) action {
+	hang := func() { time.AfterFunc(doubtTime, clustertest.Unreachable(s.t, s.cluster, 2)) }
+	if commits {
+		return do(func() {
+			network := s.cluster.Network().(*memnet.Network)
+			network.Delay("writer", 20*ms) // so that the pause holds back its CommitTxn
+			dial := []grpc.DialOption{network.DialOption("writer")}
+			writer := clustertest.ClerkWith(s.t, s.cluster, clerk.Options{DialOptions: dial})
+			s.commit(s.start(writer, 0, write(key, s.b)))
+			hang()
+			network.Pause("writer")
+			s.running.Go(func() {
+				time.Sleep(doubtTime)
+				network.Resume("writer")
+			})
+		})
+	}
 	return do(func() {
-		hang := do(func() { time.AfterFunc(doubtTime, clustertest.Unreachable(s.t, s.cluster, 2)) })
-		// The read brings a timestamp. If shard 2 had to fetch one, a fence could abort the attempt first.
-		actions := []action{read(s.b), think(4 * ms), hang, write(key, s.b)}
-		if !commits {
-			actions = append(actions, func(r turnRun) error { return r.tx.Expect(s.b, nil) })
-		}
 		s.running.Go(func() {
-			_, err := commitFromBegin(s.t.Context(), s.other, actions...)
-			assert.Equal(s.t, commits, err == nil, "%v", err)
+			// The read brings a timestamp. If shard 2 had to fetch one, a fence could abort the attempt first.
+			_, err := commitFromBegin(s.t.Context(), s.other, read(s.b), think(4*ms), do(hang), write(key, s.b),
+				func(r turnRun) error { return r.tx.Expect(s.b, nil) })
+			assert.ErrorIs(s.t, err, clerk.ErrCondition)
 		})
 		time.Sleep(30 * ms)
 	})
