@@ -108,3 +108,22 @@ func TestSnapshotOutlastsTheContextOfItsUpdate(t *testing.T) {
 		}
 	})
 }
+
+// The context of Update ends the wait of the first goroutine, which then passes the lock to the others.
+func TestErrorOfAReadNamesWhatAnotherReadWaitsFor(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newReaderStage(t, c)
+		defer clustertest.Unreachable(t, c, 0)()
+		for range 20 {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*roundTrip)
+			_ = s.other.Update(ctx, func(tx *clerk.Txn) error { // the errors of its calls matter
+				call := func(within context.Context, name string) func() {
+					return func() { assert.ErrorContains(t, waitingCalls[name](within, tx, "a"), "coordinator", name) }
+				}
+				staggered(call(ctx, "snapshot get"), call(t.Context(), "get"), call(ctx, "scan"))
+				return nil
+			})
+			cancel()
+		}
+	})
+}

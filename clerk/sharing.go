@@ -58,16 +58,25 @@ func (q *queueLock) lock(ctx context.Context, e env.Env) bool {
 	granted := make(chan struct{}, 1)
 	q.waiters = append(q.waiters, granted)
 	q.mu.Unlock()
-	if _, isGranted := env.Receive(ctx, e, granted); isGranted {
+	// If the same context has ended the holder's wait, the error must still say what this one has waited for.
+	if _, isGranted := env.Receive(ctx, e, granted); isGranted && ctx.Err() == nil {
 		return true
 	}
+	if !q.withdraw(granted) {
+		q.unlock()
+	}
+	return false
+}
+
+// withdraw removes a waiter, and reports false if that has already been granted the lock.
+func (q *queueLock) withdraw(waiter chan struct{}) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	i := slices.Index(q.waiters, granted)
+	i := slices.Index(q.waiters, waiter)
 	if i >= 0 {
 		q.waiters = slices.Delete(q.waiters, i, i+1)
 	}
-	return i < 0
+	return i >= 0
 }
 
 func (q *queueLock) unlock() {

@@ -215,7 +215,7 @@ func Join(ctx context.Context, e Env, other context.Context) (_ context.Context,
 	default:
 		stop = context.AfterFunc(other, follow)
 	}
-	return &joined{Context: both, own: ctx, other: other}, func() {
+	return &joined{Context: both, own: ctx, other: other, follow: follow}, func() {
 		stop()
 		cancel(nil)
 	}
@@ -225,6 +225,7 @@ func Join(ctx context.Context, e Env, other context.Context) (_ context.Context,
 type joined struct {
 	context.Context
 	own, other context.Context
+	follow     func() // ends it with the cause of other
 }
 
 // Deadline implements context.Context.
@@ -238,6 +239,9 @@ func (j *joined) Deadline() (time.Time, bool) {
 
 // Err implements context.Context. It is that of the context whose cause it has.
 func (j *joined) Err() error {
+	if j.other.Err() != nil { // the goroutine that waits for that may not have run yet
+		j.follow()
+	}
 	err := j.Context.Err()
 	if err == nil || (j.own.Err() != nil && ctxerr.SameCause(j.Context, j.own)) {
 		return err
