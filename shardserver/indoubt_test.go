@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/parts/service"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -295,5 +296,49 @@ func TestVersionsRetainedByInDoubtTransactionAreBounded(t *testing.T) {
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, put())
 		}
 		require.Less(t, sizesOf(server).Versions, 140)
+	})
+}
+
+// fakeParker counts the waits of a request.
+type fakeParker struct {
+	parks    int
+	exceeded *txn.LimitError
+}
+
+func (p *fakeParker) Park(string) *txn.LimitError {
+	p.parks++
+	return p.exceeded
+}
+
+func TestOnlyARequestThatWaitsIsParked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, 1, func(o *Options) { o.terminateEarlyAfter = -1; o.InDoubtAge = time.Hour })
+		defer c.close()
+		server := c.shards[1].primary()
+		read := func(parker *fakeParker, key int, timeout time.Duration) *pending {
+			p, request := &pending{}, withShares(server, snapshotRequest(c.newTimestamp(), c.key(1, key)))
+			server.HandleFrom(service.Caller{Parker: parker}, request, time.Now().Add(timeout), p.respond)
+			return p
+		}
+		prepared(t, c, &sequence{}, 0)
+		pass(defaultHandBackAfter + 2*defaultScanInterval)
+
+		for timeout, takes := range map[time.Duration]time.Duration{
+			time.Hour: defaultHandBackAfter, 100 * time.Millisecond: 50 * time.Millisecond,
+		} {
+			parker := &fakeParker{}
+			waiting := read(parker, 0, timeout)
+			pass(takes - 5*time.Millisecond)
+			require.False(t, waiting.done())
+			pass(10 * time.Millisecond)
+			require.True(t, waiting.done())
+			require.Contains(t, requireCode(t, pb.Code_CODE_DEADLINE, waiting.await(t)).GetMessage(), c.key(1, 0))
+			require.Equal(t, 1, parker.parks)
+		}
+
+		full := &fakeParker{exceeded: &txn.LimitError{Name: "waits", Limit: 1, Actual: 2}}
+		require.Nil(t, read(full, 1, time.Hour).await(t).GetError())
+		refusal := requireCode(t, pb.Code_CODE_OVERLOADED, read(full, 0, time.Hour).await(t))
+		require.Equal(t, "waits", refusal.GetLimitName())
 	})
 }

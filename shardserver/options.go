@@ -78,9 +78,8 @@ type Options struct {
 	// readWait limits how long a read of an update transaction waits for undecided writers of its keys. For the
 	// replication of a decision, it waits as long as a read of the latest values. Default: 50 ms.
 	readWait time.Duration
-	// HandBackAfter limits how long any other read waits for writers. The read then fails and the clerk retries it, so
-	// that reads blocked by one transaction do not exhaust the capacity for others. Reads of the latest values wait
-	// eight times as long. Default: 250 ms.
+	// HandBackAfter limits how long any other read waits for writers. The read then fails and the clerk retries it.
+	// Reads of the latest values wait eight times as long. Default: 250 ms.
 	HandBackAfter time.Duration
 	// terminateEarlyAfter is how long a prepared transaction may block a request before it is terminated early. Large
 	// and retried transactions get more time. A negative value disables early termination. Default: 10 ms.

@@ -237,6 +237,9 @@ func (c *contender) mayWait(timeout time.Duration) bool {
 // await suspends the request until its blocker changes or the timeout ends, and then calls resume. The caller has
 // called recordBlocked and checked mayWait.
 func (c *contender) await(blocker waitqueue.Blocker, timeout time.Duration, resume func()) {
+	if !c.park(blocker.Key) {
+		return
+	}
 	q, now := c.server.queues, c.server.loop.Now()
 	q.lastID++
 	id, w := q.lastID, &waiter{call: c.call}

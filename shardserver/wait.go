@@ -75,6 +75,23 @@ func (s *Server) tooManyWaitsError(reason waitReason) error {
 	return errorf(pb.Code_CODE_OVERLOADED, "%d requests wait for %v", s.options.waitsMax, reason)
 }
 
+// park precedes a wait for the turn at a key, or for a decision if that is "". If too many of the caller's requests
+// wait, it fails this one instead.
+func (c *call) park(key string) (mayWait bool) {
+	if c.caller.Parker == nil {
+		return true
+	}
+	exceeded := c.caller.Parker.Park(key)
+	if exceeded != nil {
+		c.server.counters.overloaded++
+		c.reply(errorResponse(&pb.Error{
+			Code: pb.Code_CODE_OVERLOADED, LimitName: exceeded.Name, Limit: exceeded.Limit, Actual: exceeded.Actual,
+			Message: "the request would have to wait for another transaction",
+		}))
+	}
+	return exceeded == nil
+}
+
 // awaitDecisions suspends a request until the blockers are decided, and then calls resume. After the timeout it calls
 // timedOut instead.
 func (c *call) awaitDecisions(blockers []txn.Attempt, timeout time.Duration, resume, timedOut func()) {
@@ -92,6 +109,9 @@ func (c *call) awaitNewest(blockers []txn.Attempt, timeout time.Duration, resume
 func (c *call) awaitBlockers(
 	register func(uint64, []txn.Attempt) bool, blockers []txn.Attempt, timeout time.Duration, resume, timedOut func(),
 ) {
+	if !c.park("") {
+		return
+	}
 	s, w := c.server, &waiter{call: c, reason: waitDecision, resume: resume}
 	s.lastBlockedID++
 	id := s.lastBlockedID

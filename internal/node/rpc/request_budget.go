@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// smallRequestBytes is the size up to which a request needs no budget. RequestsMax limits those of a stream to
-	// about one frame.
+	// smallRequestBytes is the size up to which a request needs no budget. A stream limits their number, and
+	// each shard their total size.
 	smallRequestBytes = 4 << 10
 	// Large requests get 1/requestShare of the node's memory. That counts their size on the wire, and a commit exists
 	// in about three copies until it is logged. The results of reads, which are copied only while they are sent, get

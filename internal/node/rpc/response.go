@@ -20,6 +20,7 @@ type call struct {
 	id           uint64
 	bytes        int32 // reserved in the requestBudget
 	watch        bool
+	isParked     bool // guarded by the stream's lock
 	responded    atomic.Bool
 	// These are set if the request is timed; see Options.RequestObserver.
 	observe  func(*pb.Response, time.Duration)
@@ -63,6 +64,7 @@ func (c *call) respond(response *pb.Response) {
 	if c.watch {
 		s.watches--
 	}
+	c.unpark()
 	s.enqueue(response)
 	s.signalIdle()
 }

@@ -36,6 +36,9 @@ const (
 	// streamWatchesMax limits the watch requests in flight on a stream. They wait for seconds, so they do not count against
 	// RequestsMax. Each shard has its own limit too.
 	streamWatchesMax = 1 << 16
+	// streamItemsExtra is the room in the writer's queue for watches, for spare requests with their rejections and
+	// reports, and for a receipt.
+	streamItemsExtra = streamWatchesMax + 4*streamSpareRequests + 1
 )
 
 // sessionServer is the SessionService.
@@ -55,7 +58,9 @@ type clientStream struct {
 	name   string // see traceName; only the reader uses it
 	// isRestore is set if the client is `viewline restore`.
 	isRestore bool
-	openCount *int // the field of node.openCounts that counts this stream; guarded by node.mu
+	// acceptsParked is from the first frame. Only the reader uses it.
+	acceptsParked bool
+	openCount     *int // the field of node.openCounts that counts this stream; guarded by node.mu
 	// ended is canceled by end, or when the node closes. Its cause is the status for the client, or errFinished.
 	ended context.Context
 	end   context.CancelCauseFunc
@@ -70,9 +75,11 @@ type clientStream struct {
 	receiptQueued  atomic.Bool
 
 	mu          sync.Mutex
-	pending     map[uint64]struct{} // ids of the requests in flight; at most RequestsMax, not counting watches
+	pending     map[uint64]struct{} // ids of the requests in flight; at most requestsMax, not counting watches
 	watches     int                 // watches among them; at most streamWatchesMax
-	unsent      int                 // requests whose responses are not sent yet; at most responsesMax+streamWatchesMax
+	parked      int                 // parked requests among them; at most streamParkedMax
+	unreported  []parkedRequest     // those of which the client does not know yet
+	unsent      int                 // requests whose responses are not sent yet, and reports; see lockWithCapacity
 	queuedBytes [classCount]int     // size of the queued responses by class; at most ResponseBytesMax in total
 	drained     chan struct{}       // closed when unsent decreases; nil if nothing waits for that
 	idle        chan struct{}       // closed when pending becomes empty; nil if nothing waits for that
@@ -156,7 +163,7 @@ func (srv *StreamServer) openStream(stream pb.SessionService_SessionServer) (*cl
 	s.writeTimer = srv.options.Env.AfterFunc(srv.options.ResponseTimeout, s.abort)
 	s.writeTimer.Stop()
 	s.writer = frame.NewWriter(frame.Options[*pb.Response]{
-		Env: srv.options.Env, ItemsMax: srv.options.responsesMax() + streamWatchesMax + 1, // and a receipt
+		Env: srv.options.Env, ItemsMax: srv.options.responsesMax() + streamItemsExtra,
 		BytesMax: srv.options.ResponseBytesMax, FlushBytesMax: flushBytesMax, Size: itemBytes,
 	}, s.flush)
 	// Recv returns only when the stream ends, and the stream ends only when its handler returns. Reading therefore has
@@ -275,6 +282,8 @@ func (s *clientStream) newFrame(items []*pb.Response) *pb.SessionResponse {
 func (s *clientStream) handshake(first *pb.SessionRequest, sendsReceipts bool) error {
 	greeting := &pb.SessionResponse{Version: StreamVersion, Cluster: s.node.options.Cluster[:], WatchesMax: streamWatchesMax}
 	greeting.ShardFormat = wire.FormatServed
+	s.acceptsParked = first.GetAcceptsParked()
+	greeting.RequestsMax = uint32(s.requestsMax())
 	if sendsReceipts { // For 1.4.0: its clerks expect receipts only after this one.
 		greeting.FramesReceived = 1
 	}
@@ -346,6 +355,9 @@ func (s *clientStream) handle(requests []*pb.Request) {
 			}
 			c.arrival, c.request = arrival, request
 		}
+		if s.acceptsParked {
+			from.Parker = c
+		}
 		respond := s.wrapRespond(request, c.respond)
 		if host.StreamHandler != nil {
 			host.StreamHandler.HandleFrom(from, request, deadline, respond)
@@ -397,7 +409,7 @@ func (s *clientStream) admit(request *pb.Request, bytes int) *Replica {
 // checkRequest returns the reason to reject a request, or nil. The caller holds the lock.
 func (s *clientStream) checkRequest(request *pb.Request, host *Replica) *pb.Error {
 	_, repeated := s.pending[request.GetId()]
-	limit, pending, most := "requests_in_flight", len(s.pending)-s.watches, s.node.options.RequestsMax
+	limit, pending, most := "requests_in_flight", len(s.pending)-s.watches, s.requestsMax()
 	if request.GetWatch() != nil {
 		limit, pending, most = wire.WatchLimit+" of a stream", s.watches, streamWatchesMax
 	}
@@ -423,7 +435,7 @@ func (s *clientStream) checkRequest(request *pb.Request, host *Replica) *pb.Erro
 // client that sends requests but does not read responses.
 func (s *clientStream) lockWithCapacity() {
 	s.mu.Lock()
-	for s.unsent-s.watches >= s.node.options.responsesMax() && s.ended.Err() == nil {
+	for s.unsent-s.watches >= 2*s.requestsMax() && s.ended.Err() == nil {
 		if s.drained == nil {
 			s.drained = make(chan struct{})
 		}

@@ -21,6 +21,9 @@ const (
 	frameWatchesMax  protowire.Number = 4
 	frameReceived    protowire.Number = 5
 	frameShardFormat protowire.Number = 6
+	frameRequestsMax protowire.Number = 7
+
+	frameAcceptsParked protowire.Number = 4 // of SessionRequest
 )
 
 // The field numbers of Request and of its common bodies.
@@ -135,12 +138,14 @@ func Unmarshal(data []byte, frame any) error {
 	case *pb.SessionRequest:
 		frame.Version, frame.Cluster = version, cluster
 		frame.Requests, err = readItems(&fields, readRequest)
+		frame.AcceptsParked = fields.boolean(frameAcceptsParked)
 	case *pb.SessionResponse:
 		frame.Version, frame.Cluster = version, cluster
 		frame.Responses, err = readItems(&fields, readResponse)
 		frame.WatchesMax = fields.Number32(frameWatchesMax)
 		frame.FramesReceived = fields.Number(frameReceived)
 		frame.ShardFormat = fields.Number32(frameShardFormat)
+		frame.RequestsMax = fields.Number32(frameRequestsMax)
 	}
 	if err != nil || fields.Complete() {
 		return err

@@ -12,7 +12,7 @@ import (
 
 // frameOf returns a client's frame with one request of each relevant type.
 func frameOf(transaction *pb.Transaction) *pb.SessionRequest {
-	return &pb.SessionRequest{Version: 1, Cluster: []byte("cluster"), Requests: []*pb.Request{
+	return &pb.SessionRequest{Version: 1, Cluster: []byte("cluster"), AcceptsParked: true, Requests: []*pb.Request{
 		{Id: 1, Group: 2, RemainingMillis: 300, Body: &pb.Request_Read{Read: &pb.ReadRequest{
 			Mode: 1, Oids: [][]byte{[]byte("a")}, Claim: 7, WriteIntent: true,
 			Snapshot: true, Compared: [][]byte{[]byte("b")},
@@ -49,7 +49,7 @@ func responseFrame() *pb.SessionResponse {
 	read.SpanEnd = 4
 	read.SpanLine = 5
 	read.Compared = []*pb.Value{{Print: new(uint64(3))}}
-	return &pb.SessionResponse{Version: 1, Cluster: []byte("cluster"), Responses: []*pb.Response{
+	return &pb.SessionResponse{Version: 1, Cluster: []byte("cluster"), RequestsMax: 300, Responses: []*pb.Response{
 		{Id: 1, Body: &pb.Response_Read{Read: read}},
 		{Id: 2, Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: []*pb.Value{{}}}}},
 		{Id: 3, Body: &pb.Response_Verdict{Verdict: Verdict(verdict)}},
@@ -64,6 +64,7 @@ func responseFrame() *pb.SessionResponse {
 			More: true, Next: []byte("d"), Format: 1,
 			Packed: []byte("page"), SpanFrom: 2, SpanUntil: 3, SpanEnd: 4, SpanLine: 5,
 		}}},
+		{Body: &pb.Response_Parked{Parked: &pb.ParkedRequests{Ids: []uint64{1, 300}, KeyHashes: []uint32{0, 7}}}},
 	}}
 }
 

@@ -72,6 +72,7 @@ func (w *writer) frame(frame any) {
 	switch frame := frame.(type) {
 	case *pb.SessionRequest:
 		w.unknown(frame)
+		w.number(frameAcceptsParked, protowire.EncodeBool(frame.GetAcceptsParked()))
 		requests := frame.GetRequests()
 		for i := len(requests) - 1; i >= 0; i-- {
 			end := w.size()
@@ -82,6 +83,7 @@ func (w *writer) frame(frame any) {
 		w.number(frameVersion, uint64(frame.GetVersion()))
 	case *pb.SessionResponse:
 		w.unknown(frame)
+		w.number(frameRequestsMax, uint64(frame.GetRequestsMax()))
 		w.number(frameShardFormat, uint64(frame.GetShardFormat()))
 		w.number(frameReceived, frame.GetFramesReceived())
 		w.number(frameWatchesMax, uint64(frame.GetWatchesMax()))

@@ -1,11 +1,18 @@
 package wire
 
 import (
+	"hash/crc32"
 	"math"
 	"time"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
+
+// ParkedLimit is the name of the limit on the requests of a stream that wait for other transactions.
+const ParkedLimit = "waiting requests of a client"
+
+// KeyHash returns an element of pb.ParkedRequests.KeyHashes.
+func KeyHash(key string) uint32 { return crc32.ChecksumIEEE([]byte(key)) }
 
 // QueueMillis returns pb.Request.QueueMillis for a request that may wait this long for its turn.
 func QueueMillis(limit time.Duration) uint32 {

@@ -23,6 +23,7 @@ var onEnv = []string{
 	"clerk/internal/workset",
 	"coordinator",
 	"internal/parts/wire/frame",
+	"internal/node/rpc/parked.go",
 	"internal/node/rpc/response.go",
 	"internal/node/rpc/stream.go",
 	"internal/node/rpc/streamserver.go",

@@ -26,6 +26,7 @@ type SessionRequest struct {
 	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format, in the first frame; 1
 	Cluster       []byte                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`  // 16 bytes, in the first frame; empty: not checked, for clerks that do not know it yet
 	Requests      []*Request             `protobuf:"bytes,3,rep,name=requests,proto3" json:"requests,omitempty"`
+	AcceptsParked bool                   `protobuf:"varint,4,opt,name=accepts_parked,json=acceptsParked,proto3" json:"accepts_parked,omitempty"` // in the first frame: the client understands Response.parked and requests_max
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -81,6 +82,13 @@ func (x *SessionRequest) GetRequests() []*Request {
 	return nil
 }
 
+func (x *SessionRequest) GetAcceptsParked() bool {
+	if x != nil {
+		return x.AcceptsParked
+	}
+	return false
+}
+
 type SessionResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Version   uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // in the first frame
@@ -94,7 +102,10 @@ type SessionResponse struct {
 	FramesReceived uint64 `protobuf:"varint,5,opt,name=frames_received,json=framesReceived,proto3" json:"frames_received,omitempty"`
 	// In the first frame: the only log format in which the node serves shards. Releases up to 1.4.0 send none, and may
 	// serve older formats.
-	ShardFormat   uint32 `protobuf:"varint,6,opt,name=shard_format,json=shardFormat,proto3" json:"shard_format,omitempty"`
+	ShardFormat uint32 `protobuf:"varint,6,opt,name=shard_format,json=shardFormat,proto3" json:"shard_format,omitempty"`
+	// In the first frame: how many requests may be in flight, apart from watches. Releases up to 1.4.0 send none, and
+	// allow 256.
+	RequestsMax   uint32 `protobuf:"varint,7,opt,name=requests_max,json=requestsMax,proto3" json:"requests_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +178,13 @@ func (x *SessionResponse) GetFramesReceived() uint64 {
 func (x *SessionResponse) GetShardFormat() uint32 {
 	if x != nil {
 		return x.ShardFormat
+	}
+	return 0
+}
+
+func (x *SessionResponse) GetRequestsMax() uint32 {
+	if x != nil {
+		return x.RequestsMax
 	}
 	return 0
 }
@@ -875,6 +893,7 @@ type Response struct {
 	//	*Response_Watch
 	//	*Response_Reserve
 	//	*Response_Terms
+	//	*Response_Parked
 	//	*Response_Timestamps
 	//	*Response_WhoServes
 	//	*Response_ReportPrimary
@@ -1067,6 +1086,15 @@ func (x *Response) GetTerms() *TermsResponse {
 	return nil
 }
 
+func (x *Response) GetParked() *ParkedRequests {
+	if x != nil {
+		if x, ok := x.Body.(*Response_Parked); ok {
+			return x.Parked
+		}
+	}
+	return nil
+}
+
 func (x *Response) GetTimestamps() *TimestampsResponse {
 	if x != nil {
 		if x, ok := x.Body.(*Response_Timestamps); ok {
@@ -1224,6 +1252,10 @@ type Response_Terms struct {
 	Terms *TermsResponse `protobuf:"bytes,23,opt,name=terms,proto3,oneof"`
 }
 
+type Response_Parked struct {
+	Parked *ParkedRequests `protobuf:"bytes,24,opt,name=parked,proto3,oneof"` // it has no id, and responds to no request
+}
+
 type Response_Timestamps struct {
 	Timestamps *TimestampsResponse `protobuf:"bytes,30,opt,name=timestamps,proto3,oneof"`
 }
@@ -1294,6 +1326,8 @@ func (*Response_Reserve) isResponse_Body() {}
 
 func (*Response_Terms) isResponse_Body() {}
 
+func (*Response_Parked) isResponse_Body() {}
+
 func (*Response_Timestamps) isResponse_Body() {}
 
 func (*Response_WhoServes) isResponse_Body() {}
@@ -1320,15 +1354,70 @@ func (*Response_Sample) isResponse_Body() {}
 
 func (*Response_JoinTokens) isResponse_Body() {}
 
+// ParkedRequests names requests in flight that wait for other transactions, and so are no load for their shards.
+type ParkedRequests struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ids   []uint64               `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	// For each id, the CRC-32 (IEEE) of the key at which it waits for its turn, or of "" if it waits for a decision.
+	KeyHashes     []uint32 `protobuf:"varint,2,rep,packed,name=key_hashes,json=keyHashes,proto3" json:"key_hashes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ParkedRequests) Reset() {
+	*x = ParkedRequests{}
+	mi := &file_viewline_v1_session_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ParkedRequests) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ParkedRequests) ProtoMessage() {}
+
+func (x *ParkedRequests) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_session_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ParkedRequests.ProtoReflect.Descriptor instead.
+func (*ParkedRequests) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_session_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ParkedRequests) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *ParkedRequests) GetKeyHashes() []uint32 {
+	if x != nil {
+		return x.KeyHashes
+	}
+	return nil
+}
+
 var File_viewline_v1_session_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x19viewline/v1/session.proto\x12\vviewline.v1\x1a\x1dviewline/v1/coordinator.proto\x1a\x17viewline/v1/nodes.proto\x1a\x17viewline/v1/shard.proto\x1a\x17viewline/v1/types.proto\x1a\x18viewline/v1/tokens.proto\"v\n" +
+	"\x19viewline/v1/session.proto\x12\vviewline.v1\x1a\x1dviewline/v1/coordinator.proto\x1a\x17viewline/v1/nodes.proto\x1a\x17viewline/v1/shard.proto\x1a\x17viewline/v1/types.proto\x1a\x18viewline/v1/tokens.proto\"\x9d\x01\n" +
 	"\x0eSessionRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x120\n" +
-	"\brequests\x18\x03 \x03(\v2\x14.viewline.v1.RequestR\brequests\"\xe7\x01\n" +
+	"\brequests\x18\x03 \x03(\v2\x14.viewline.v1.RequestR\brequests\x12%\n" +
+	"\x0eaccepts_parked\x18\x04 \x01(\bR\racceptsParked\"\x8a\x02\n" +
 	"\x0fSessionResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
@@ -1336,7 +1425,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
 	"watchesMax\x12'\n" +
 	"\x0fframes_received\x18\x05 \x01(\x04R\x0eframesReceived\x12!\n" +
-	"\fshard_format\x18\x06 \x01(\rR\vshardFormat\"\x93\x12\n" +
+	"\fshard_format\x18\x06 \x01(\rR\vshardFormat\x12!\n" +
+	"\frequests_max\x18\a \x01(\rR\vrequestsMax\"\x93\x12\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -1393,7 +1483,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\vjoin_tokens\x18+ \x01(\v2\x1e.viewline.v1.JoinTokensRequestH\x00R\n" +
 	"joinTokens\x128\n" +
 	"\bjoin_key\x18, \x01(\v2\x1b.viewline.v1.JoinKeyRequestH\x00R\ajoinKeyB\x06\n" +
-	"\x04body\"\x86\f\n" +
+	"\x04body\"\xbd\f\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12\x1a\n" +
@@ -1412,7 +1502,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x04scan\x18\x12 \x01(\v2\x19.viewline.v1.ScanResponseH\x00R\x04scan\x122\n" +
 	"\x05watch\x18\x13 \x01(\v2\x1a.viewline.v1.WatchResponseH\x00R\x05watch\x128\n" +
 	"\areserve\x18\x16 \x01(\v2\x1c.viewline.v1.ReserveResponseH\x00R\areserve\x122\n" +
-	"\x05terms\x18\x17 \x01(\v2\x1a.viewline.v1.TermsResponseH\x00R\x05terms\x12A\n" +
+	"\x05terms\x18\x17 \x01(\v2\x1a.viewline.v1.TermsResponseH\x00R\x05terms\x125\n" +
+	"\x06parked\x18\x18 \x01(\v2\x1b.viewline.v1.ParkedRequestsH\x00R\x06parked\x12A\n" +
 	"\n" +
 	"timestamps\x18\x1e \x01(\v2\x1f.viewline.v1.TimestampsResponseH\x00R\n" +
 	"timestamps\x12?\n" +
@@ -1431,7 +1522,11 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x06sample\x18@ \x01(\v2\x1b.viewline.v1.SampleResponseH\x00R\x06sample\x12B\n" +
 	"\vjoin_tokens\x18+ \x01(\v2\x1f.viewline.v1.JoinTokensResponseH\x00R\n" +
 	"joinTokensB\x06\n" +
-	"\x04body2Z\n" +
+	"\x04body\"A\n" +
+	"\x0eParkedRequests\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\x04R\x03ids\x12\x1d\n" +
+	"\n" +
+	"key_hashes\x18\x02 \x03(\rR\tkeyHashes2Z\n" +
 	"\x0eSessionService\x12H\n" +
 	"\aSession\x12\x1b.viewline.v1.SessionRequest\x1a\x1c.viewline.v1.SessionResponse(\x010\x01B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
 
@@ -1447,134 +1542,136 @@ func file_viewline_v1_session_proto_rawDescGZIP() []byte {
 	return file_viewline_v1_session_proto_rawDescData
 }
 
-var file_viewline_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_viewline_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_viewline_v1_session_proto_goTypes = []any{
 	(*SessionRequest)(nil),         // 0: viewline.v1.SessionRequest
 	(*SessionResponse)(nil),        // 1: viewline.v1.SessionResponse
 	(*Request)(nil),                // 2: viewline.v1.Request
 	(*Response)(nil),               // 3: viewline.v1.Response
-	(*ReadRequest)(nil),            // 4: viewline.v1.ReadRequest
-	(*SnapshotRequest)(nil),        // 5: viewline.v1.SnapshotRequest
-	(*PrepareTxnRequest)(nil),      // 6: viewline.v1.PrepareTxnRequest
-	(*CommitOnePhaseRequest)(nil),  // 7: viewline.v1.CommitOnePhaseRequest
-	(*CommitTxnRequest)(nil),       // 8: viewline.v1.CommitTxnRequest
-	(*AbortTxnRequest)(nil),        // 9: viewline.v1.AbortTxnRequest
-	(*FenceRequest)(nil),           // 10: viewline.v1.FenceRequest
-	(*EndTxnRequest)(nil),          // 11: viewline.v1.EndTxnRequest
-	(*ScanRequest)(nil),            // 12: viewline.v1.ScanRequest
-	(*WatchRequest)(nil),           // 13: viewline.v1.WatchRequest
-	(*ReserveRequest)(nil),         // 14: viewline.v1.ReserveRequest
-	(*TermsRequest)(nil),           // 15: viewline.v1.TermsRequest
-	(*TimestampsRequest)(nil),      // 16: viewline.v1.TimestampsRequest
-	(*WhoServesRequest)(nil),       // 17: viewline.v1.WhoServesRequest
-	(*ReportPrimaryRequest)(nil),   // 18: viewline.v1.ReportPrimaryRequest
-	(*BoundRequest)(nil),           // 19: viewline.v1.BoundRequest
-	(*UsersRequest)(nil),           // 20: viewline.v1.UsersRequest
-	(*ChangeUserRequest)(nil),      // 21: viewline.v1.ChangeUserRequest
-	(*CommonTimestampRequest)(nil), // 22: viewline.v1.CommonTimestampRequest
-	(*SettingsRequest)(nil),        // 23: viewline.v1.SettingsRequest
-	(*GroupSettings)(nil),          // 24: viewline.v1.GroupSettings
-	(*HeartbeatRequest)(nil),       // 25: viewline.v1.HeartbeatRequest
-	(*NodesRequest)(nil),           // 26: viewline.v1.NodesRequest
-	(*ManageNodesRequest)(nil),     // 27: viewline.v1.ManageNodesRequest
-	(*MoveRequest)(nil),            // 28: viewline.v1.MoveRequest
-	(*MovesRequest)(nil),           // 29: viewline.v1.MovesRequest
-	(*ChangeSlotsRequest)(nil),     // 30: viewline.v1.ChangeSlotsRequest
-	(*LockRequest)(nil),            // 31: viewline.v1.LockRequest
-	(*SampleRequest)(nil),          // 32: viewline.v1.SampleRequest
-	(*JoinTokensRequest)(nil),      // 33: viewline.v1.JoinTokensRequest
-	(*JoinKeyRequest)(nil),         // 34: viewline.v1.JoinKeyRequest
-	(*ReadResponse)(nil),           // 35: viewline.v1.ReadResponse
-	(*TimestampLag)(nil),           // 36: viewline.v1.TimestampLag
-	(*Error)(nil),                  // 37: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 38: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 39: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 40: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 41: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 42: viewline.v1.WatchResponse
-	(*ReserveResponse)(nil),        // 43: viewline.v1.ReserveResponse
-	(*TermsResponse)(nil),          // 44: viewline.v1.TermsResponse
-	(*TimestampsResponse)(nil),     // 45: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 46: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 47: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 48: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 49: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 50: viewline.v1.ChangeUserResponse
-	(*SettingsResponse)(nil),       // 51: viewline.v1.SettingsResponse
-	(*HeartbeatResponse)(nil),      // 52: viewline.v1.HeartbeatResponse
-	(*NodesResponse)(nil),          // 53: viewline.v1.NodesResponse
-	(*MoveResponse)(nil),           // 54: viewline.v1.MoveResponse
-	(*MovesResponse)(nil),          // 55: viewline.v1.MovesResponse
-	(*SampleResponse)(nil),         // 56: viewline.v1.SampleResponse
-	(*JoinTokensResponse)(nil),     // 57: viewline.v1.JoinTokensResponse
+	(*ParkedRequests)(nil),         // 4: viewline.v1.ParkedRequests
+	(*ReadRequest)(nil),            // 5: viewline.v1.ReadRequest
+	(*SnapshotRequest)(nil),        // 6: viewline.v1.SnapshotRequest
+	(*PrepareTxnRequest)(nil),      // 7: viewline.v1.PrepareTxnRequest
+	(*CommitOnePhaseRequest)(nil),  // 8: viewline.v1.CommitOnePhaseRequest
+	(*CommitTxnRequest)(nil),       // 9: viewline.v1.CommitTxnRequest
+	(*AbortTxnRequest)(nil),        // 10: viewline.v1.AbortTxnRequest
+	(*FenceRequest)(nil),           // 11: viewline.v1.FenceRequest
+	(*EndTxnRequest)(nil),          // 12: viewline.v1.EndTxnRequest
+	(*ScanRequest)(nil),            // 13: viewline.v1.ScanRequest
+	(*WatchRequest)(nil),           // 14: viewline.v1.WatchRequest
+	(*ReserveRequest)(nil),         // 15: viewline.v1.ReserveRequest
+	(*TermsRequest)(nil),           // 16: viewline.v1.TermsRequest
+	(*TimestampsRequest)(nil),      // 17: viewline.v1.TimestampsRequest
+	(*WhoServesRequest)(nil),       // 18: viewline.v1.WhoServesRequest
+	(*ReportPrimaryRequest)(nil),   // 19: viewline.v1.ReportPrimaryRequest
+	(*BoundRequest)(nil),           // 20: viewline.v1.BoundRequest
+	(*UsersRequest)(nil),           // 21: viewline.v1.UsersRequest
+	(*ChangeUserRequest)(nil),      // 22: viewline.v1.ChangeUserRequest
+	(*CommonTimestampRequest)(nil), // 23: viewline.v1.CommonTimestampRequest
+	(*SettingsRequest)(nil),        // 24: viewline.v1.SettingsRequest
+	(*GroupSettings)(nil),          // 25: viewline.v1.GroupSettings
+	(*HeartbeatRequest)(nil),       // 26: viewline.v1.HeartbeatRequest
+	(*NodesRequest)(nil),           // 27: viewline.v1.NodesRequest
+	(*ManageNodesRequest)(nil),     // 28: viewline.v1.ManageNodesRequest
+	(*MoveRequest)(nil),            // 29: viewline.v1.MoveRequest
+	(*MovesRequest)(nil),           // 30: viewline.v1.MovesRequest
+	(*ChangeSlotsRequest)(nil),     // 31: viewline.v1.ChangeSlotsRequest
+	(*LockRequest)(nil),            // 32: viewline.v1.LockRequest
+	(*SampleRequest)(nil),          // 33: viewline.v1.SampleRequest
+	(*JoinTokensRequest)(nil),      // 34: viewline.v1.JoinTokensRequest
+	(*JoinKeyRequest)(nil),         // 35: viewline.v1.JoinKeyRequest
+	(*ReadResponse)(nil),           // 36: viewline.v1.ReadResponse
+	(*TimestampLag)(nil),           // 37: viewline.v1.TimestampLag
+	(*Error)(nil),                  // 38: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 39: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 40: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 41: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 42: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 43: viewline.v1.WatchResponse
+	(*ReserveResponse)(nil),        // 44: viewline.v1.ReserveResponse
+	(*TermsResponse)(nil),          // 45: viewline.v1.TermsResponse
+	(*TimestampsResponse)(nil),     // 46: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 47: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 48: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 49: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 50: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 51: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 52: viewline.v1.SettingsResponse
+	(*HeartbeatResponse)(nil),      // 53: viewline.v1.HeartbeatResponse
+	(*NodesResponse)(nil),          // 54: viewline.v1.NodesResponse
+	(*MoveResponse)(nil),           // 55: viewline.v1.MoveResponse
+	(*MovesResponse)(nil),          // 56: viewline.v1.MovesResponse
+	(*SampleResponse)(nil),         // 57: viewline.v1.SampleResponse
+	(*JoinTokensResponse)(nil),     // 58: viewline.v1.JoinTokensResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
 	3,  // 1: viewline.v1.SessionResponse.responses:type_name -> viewline.v1.Response
-	4,  // 2: viewline.v1.Request.read:type_name -> viewline.v1.ReadRequest
-	5,  // 3: viewline.v1.Request.snapshot:type_name -> viewline.v1.SnapshotRequest
-	6,  // 4: viewline.v1.Request.prepare_txn:type_name -> viewline.v1.PrepareTxnRequest
-	7,  // 5: viewline.v1.Request.commit_one_phase:type_name -> viewline.v1.CommitOnePhaseRequest
-	8,  // 6: viewline.v1.Request.commit_txn:type_name -> viewline.v1.CommitTxnRequest
-	9,  // 7: viewline.v1.Request.abort_txn:type_name -> viewline.v1.AbortTxnRequest
-	10, // 8: viewline.v1.Request.fence:type_name -> viewline.v1.FenceRequest
-	11, // 9: viewline.v1.Request.end_txn:type_name -> viewline.v1.EndTxnRequest
-	12, // 10: viewline.v1.Request.scan:type_name -> viewline.v1.ScanRequest
-	13, // 11: viewline.v1.Request.watch:type_name -> viewline.v1.WatchRequest
-	7,  // 12: viewline.v1.Request.commit_now:type_name -> viewline.v1.CommitOnePhaseRequest
-	6,  // 13: viewline.v1.Request.prepare_now:type_name -> viewline.v1.PrepareTxnRequest
-	14, // 14: viewline.v1.Request.reserve:type_name -> viewline.v1.ReserveRequest
-	15, // 15: viewline.v1.Request.terms:type_name -> viewline.v1.TermsRequest
-	16, // 16: viewline.v1.Request.timestamps:type_name -> viewline.v1.TimestampsRequest
-	17, // 17: viewline.v1.Request.who_serves:type_name -> viewline.v1.WhoServesRequest
-	18, // 18: viewline.v1.Request.report_primary:type_name -> viewline.v1.ReportPrimaryRequest
-	19, // 19: viewline.v1.Request.bound:type_name -> viewline.v1.BoundRequest
-	20, // 20: viewline.v1.Request.users:type_name -> viewline.v1.UsersRequest
-	21, // 21: viewline.v1.Request.change_user:type_name -> viewline.v1.ChangeUserRequest
-	22, // 22: viewline.v1.Request.common_timestamp:type_name -> viewline.v1.CommonTimestampRequest
-	23, // 23: viewline.v1.Request.settings:type_name -> viewline.v1.SettingsRequest
-	24, // 24: viewline.v1.Request.record_settings:type_name -> viewline.v1.GroupSettings
-	25, // 25: viewline.v1.Request.heartbeat:type_name -> viewline.v1.HeartbeatRequest
-	26, // 26: viewline.v1.Request.nodes:type_name -> viewline.v1.NodesRequest
-	27, // 27: viewline.v1.Request.manage_nodes:type_name -> viewline.v1.ManageNodesRequest
-	28, // 28: viewline.v1.Request.move:type_name -> viewline.v1.MoveRequest
-	29, // 29: viewline.v1.Request.moves:type_name -> viewline.v1.MovesRequest
-	30, // 30: viewline.v1.Request.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
-	31, // 31: viewline.v1.Request.lock:type_name -> viewline.v1.LockRequest
-	32, // 32: viewline.v1.Request.sample:type_name -> viewline.v1.SampleRequest
-	33, // 33: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
-	34, // 34: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
-	35, // 35: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	36, // 36: viewline.v1.Response.lag:type_name -> viewline.v1.TimestampLag
-	37, // 37: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	35, // 38: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	38, // 39: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	39, // 40: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	40, // 41: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	41, // 42: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	42, // 43: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	43, // 44: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
-	44, // 45: viewline.v1.Response.terms:type_name -> viewline.v1.TermsResponse
-	45, // 46: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	46, // 47: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	47, // 48: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	48, // 49: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	49, // 50: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	50, // 51: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	51, // 52: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
-	52, // 53: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
-	53, // 54: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
-	54, // 55: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
-	55, // 56: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
-	56, // 57: viewline.v1.Response.sample:type_name -> viewline.v1.SampleResponse
-	57, // 58: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
-	0,  // 59: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 60: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	60, // [60:61] is the sub-list for method output_type
-	59, // [59:60] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	5,  // 2: viewline.v1.Request.read:type_name -> viewline.v1.ReadRequest
+	6,  // 3: viewline.v1.Request.snapshot:type_name -> viewline.v1.SnapshotRequest
+	7,  // 4: viewline.v1.Request.prepare_txn:type_name -> viewline.v1.PrepareTxnRequest
+	8,  // 5: viewline.v1.Request.commit_one_phase:type_name -> viewline.v1.CommitOnePhaseRequest
+	9,  // 6: viewline.v1.Request.commit_txn:type_name -> viewline.v1.CommitTxnRequest
+	10, // 7: viewline.v1.Request.abort_txn:type_name -> viewline.v1.AbortTxnRequest
+	11, // 8: viewline.v1.Request.fence:type_name -> viewline.v1.FenceRequest
+	12, // 9: viewline.v1.Request.end_txn:type_name -> viewline.v1.EndTxnRequest
+	13, // 10: viewline.v1.Request.scan:type_name -> viewline.v1.ScanRequest
+	14, // 11: viewline.v1.Request.watch:type_name -> viewline.v1.WatchRequest
+	8,  // 12: viewline.v1.Request.commit_now:type_name -> viewline.v1.CommitOnePhaseRequest
+	7,  // 13: viewline.v1.Request.prepare_now:type_name -> viewline.v1.PrepareTxnRequest
+	15, // 14: viewline.v1.Request.reserve:type_name -> viewline.v1.ReserveRequest
+	16, // 15: viewline.v1.Request.terms:type_name -> viewline.v1.TermsRequest
+	17, // 16: viewline.v1.Request.timestamps:type_name -> viewline.v1.TimestampsRequest
+	18, // 17: viewline.v1.Request.who_serves:type_name -> viewline.v1.WhoServesRequest
+	19, // 18: viewline.v1.Request.report_primary:type_name -> viewline.v1.ReportPrimaryRequest
+	20, // 19: viewline.v1.Request.bound:type_name -> viewline.v1.BoundRequest
+	21, // 20: viewline.v1.Request.users:type_name -> viewline.v1.UsersRequest
+	22, // 21: viewline.v1.Request.change_user:type_name -> viewline.v1.ChangeUserRequest
+	23, // 22: viewline.v1.Request.common_timestamp:type_name -> viewline.v1.CommonTimestampRequest
+	24, // 23: viewline.v1.Request.settings:type_name -> viewline.v1.SettingsRequest
+	25, // 24: viewline.v1.Request.record_settings:type_name -> viewline.v1.GroupSettings
+	26, // 25: viewline.v1.Request.heartbeat:type_name -> viewline.v1.HeartbeatRequest
+	27, // 26: viewline.v1.Request.nodes:type_name -> viewline.v1.NodesRequest
+	28, // 27: viewline.v1.Request.manage_nodes:type_name -> viewline.v1.ManageNodesRequest
+	29, // 28: viewline.v1.Request.move:type_name -> viewline.v1.MoveRequest
+	30, // 29: viewline.v1.Request.moves:type_name -> viewline.v1.MovesRequest
+	31, // 30: viewline.v1.Request.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
+	32, // 31: viewline.v1.Request.lock:type_name -> viewline.v1.LockRequest
+	33, // 32: viewline.v1.Request.sample:type_name -> viewline.v1.SampleRequest
+	34, // 33: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
+	35, // 34: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
+	36, // 35: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
+	37, // 36: viewline.v1.Response.lag:type_name -> viewline.v1.TimestampLag
+	38, // 37: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	36, // 38: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	39, // 39: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	40, // 40: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	41, // 41: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	42, // 42: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	43, // 43: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	44, // 44: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
+	45, // 45: viewline.v1.Response.terms:type_name -> viewline.v1.TermsResponse
+	4,  // 46: viewline.v1.Response.parked:type_name -> viewline.v1.ParkedRequests
+	46, // 47: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	47, // 48: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	48, // 49: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	49, // 50: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	50, // 51: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	51, // 52: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	52, // 53: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	53, // 54: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
+	54, // 55: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
+	55, // 56: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
+	56, // 57: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
+	57, // 58: viewline.v1.Response.sample:type_name -> viewline.v1.SampleResponse
+	58, // 59: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
+	0,  // 60: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 61: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	61, // [61:62] is the sub-list for method output_type
+	60, // [60:61] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
@@ -1632,6 +1729,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Response_Watch)(nil),
 		(*Response_Reserve)(nil),
 		(*Response_Terms)(nil),
+		(*Response_Parked)(nil),
 		(*Response_Timestamps)(nil),
 		(*Response_WhoServes)(nil),
 		(*Response_ReportPrimary)(nil),
@@ -1652,7 +1750,7 @@ func file_viewline_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_session_proto_rawDesc), len(file_viewline_v1_session_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
