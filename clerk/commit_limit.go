@@ -6,26 +6,25 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/commit"
 )
 
-// admissionRetryInterval is how often a waiting commit checks the limiter.
-const admissionRetryInterval = 2 * time.Millisecond
-
 // admissionLimiter bounds, per shard, the transactions that have returned to their callers but still have a decision or
 // fence in flight. The limits are separate, so that an unreachable shard does not block commits on other shards. A
-// commit that involves a shard at its limit waits, or fails if that shard is unreachable.
+// commit that involves a shard at its limit waits.
 type admissionLimiter struct {
 	limit  int
 	router *route.Router
 
 	mu   sync.Mutex
 	used map[txn.ShardID]int
+	// freed is closed when a shard falls below its limit, or the limiter closes. It is nil if no commit waits for that.
+	freed chan struct{}
 	// deferred holds the last attempt whose commit each shard was allowed to defer.
 	deferred map[txn.ShardID]txn.Attempt
 	permits  []*permit     // one for each running machine
@@ -44,18 +43,13 @@ func newAdmissionLimiter(limit int, router *route.Router) *admissionLimiter {
 // an ErrOverloaded that names the full shards and wraps the context's error if that has ended.
 func (l *admissionLimiter) acquire(ctx context.Context, shards []txn.ShardID) (*permit, error) {
 	for {
-		admitted, full, err := l.tryAcquire(shards)
+		admitted, full, freed, err := l.tryAcquire(shards)
 		if admitted != nil || err != nil {
 			return admitted, err
 		}
-		// A reachable shard will soon have capacity again; an unreachable one will not.
-		for _, f := range full {
-			if l.router.Unreachable(uint32(f.shard)) {
-				return nil, fmt.Errorf("%w: %d earlier commits are pending at shard %d, which is unreachable", ErrOverloaded, f.used, f.shard)
-			}
-		}
-		if err := env.Sleep(ctx, l.router.Env(), admissionRetryInterval); err != nil {
-			err = fmt.Errorf("%w: %w", err, ErrOverloaded)
+		env.Receive(ctx, l.router.Env(), freed)
+		if cause := ctxerr.Cause(ctx); cause != nil {
+			err = fmt.Errorf("%w: %w", cause, ErrOverloaded)
 			for _, f := range full {
 				err = fmt.Errorf("%w: %d earlier commits are pending at shard %d", err, f.used, f.shard)
 			}
@@ -70,12 +64,14 @@ type fullShard struct {
 	used  int
 }
 
-// tryAcquire returns a permit, or the shards that are at their limit.
-func (l *admissionLimiter) tryAcquire(shards []txn.ShardID) (admitted *permit, full []fullShard, err error) {
+// tryAcquire returns a permit, or the shards that are at their limit and the signal to try again.
+func (l *admissionLimiter) tryAcquire(
+	shards []txn.ShardID,
+) (admitted *permit, full []fullShard, freed <-chan struct{}, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
-		return nil, nil, ErrClosed
+		return nil, nil, nil, ErrClosed
 	}
 	for _, shard := range shards {
 		if taken := l.used[shard]; taken >= l.limit {
@@ -83,12 +79,23 @@ func (l *admissionLimiter) tryAcquire(shards []txn.ShardID) (admitted *permit, f
 		}
 	}
 	if len(full) > 0 {
-		return nil, full, nil
+		if l.freed == nil {
+			l.freed = make(chan struct{})
+		}
+		return nil, full, l.freed, nil
 	}
 	admitted = &permit{limiter: l, index: len(l.permits), woken: make(chan struct{}, 1)}
 	admitted.shards = admitted.first[:0]
 	l.permits = append(l.permits, admitted)
-	return admitted, nil, nil
+	return admitted, nil, nil, nil
+}
+
+// resumeWaiting lets the waiting commits try again. The caller holds the lock.
+func (l *admissionLimiter) resumeWaiting() {
+	if l.freed != nil {
+		close(l.freed)
+		l.freed = nil
+	}
 }
 
 // allowDeferral reports whether a shard may delay its response to the CommitTxn of an attempt. It may not if Close or
@@ -122,6 +129,7 @@ func (l *admissionLimiter) close() {
 	defer l.mu.Unlock()
 	if !l.closed {
 		l.closed = true
+		l.resumeWaiting()
 		l.signal()
 	}
 }
@@ -168,6 +176,9 @@ func (p *permit) count(change int, shards ...txn.ShardID) {
 	p.limiter.mu.Lock()
 	defer p.limiter.mu.Unlock()
 	for _, shard := range shards {
+		if change < 0 && p.limiter.used[shard] == p.limiter.limit {
+			p.limiter.resumeWaiting()
+		}
 		p.limiter.used[shard] += change
 		if p.limiter.used[shard] == 0 {
 			delete(p.limiter.used, shard)

@@ -12,10 +12,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestCommitDoesNotWaitForAnUnreachableShard: earlier commits exhaust a shard's BackgroundMax. While the shard is
-// responsive, another commit waits for a permit. Once it has been unresponsive for a second, the commit fails
-// immediately with an error that names the shard. Commits succeed as soon as the shard is reachable again.
-func TestCommitDoesNotWaitForAnUnreachableShard(t *testing.T) {
+// Earlier commits exhaust the BackgroundMax of a silent shard. Another commit waits until they are decided.
+func TestCommitWaitsForEarlierCommitsAtItsShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{}
 		c := dialFake(t, f)
@@ -35,13 +33,16 @@ func TestCommitDoesNotWaitForAnUnreachableShard(t *testing.T) {
 		require.ErrorIs(t, err, ErrAborted)
 		require.ErrorIs(t, err, ErrOverloaded)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Equal(t, 100*time.Millisecond, took, "the shard may still respond")
-		time.Sleep(time.Second)
-		took, err = put(time.Minute)
-		require.ErrorIs(t, err, ErrAborted)
-		require.ErrorIs(t, err, ErrOverloaded)
 		require.ErrorContains(t, err, "shard 1")
-		require.Zero(t, took)
+		require.Equal(t, 100*time.Millisecond, took)
+
+		result := make(chan error, 1)
+		go func() {
+			_, err := put(time.Hour)
+			result <- err
+		}()
+		time.Sleep(5 * time.Second)
+		require.Empty(t, result)
 
 		f.mu.Lock()
 		f.shard = func(request *pb.Request) *pb.Response {
@@ -51,9 +52,16 @@ func TestCommitDoesNotWaitForAnUnreachableShard(t *testing.T) {
 			return found(nil)(request)
 		}
 		f.mu.Unlock()
-		time.Sleep(20 * time.Second) // until the earlier commits are decided
-		_, err = put(time.Minute)
-		require.NoError(t, err)
+		require.NoError(t, <-result)
+	})
+}
+
+func TestCloseEndsTheWaitForEarlierCommits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := dialFake(t, &fake{})
+		c.limiter.used = map[txn.ShardID]int{1: c.limiter.limit}
+		time.AfterFunc(time.Second, func() { _ = c.Close() })
+		require.ErrorIs(t, c.Put(t.Context(), "a", nil), ErrClosed)
 	})
 }
 

@@ -43,7 +43,7 @@ func TestLimitOfScans(t *testing.T) {
 	})
 }
 
-// TestCommitDoesNotWaitForAnUnreachableShard tests this limit with a smaller option.
+// TestCommitWaitsForEarlierCommitsAtItsShard tests this limit with a smaller option.
 func TestDefaultLimitOfBackgroundCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		require.Equal(t, 4096, dialFake(t, &fake{}).limiter.limit)

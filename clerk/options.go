@@ -53,8 +53,8 @@ type Options struct {
 	// random, below a limit that doubles from BackoffMin to BackoffMax. The defaults are 1 ms and 100 ms.
 	BackoffMin, BackoffMax time.Duration
 	// BackgroundMax limits, per shard, the commits that have returned but whose decision the shard has not
-	// acknowledged. A Commit that involves a shard at its limit waits; if the shard has been unresponsive for a second,
-	// it fails with an ErrOverloaded that names the shard. The default is 4096.
+	// acknowledged. A Commit that involves a shard at its limit waits. If its context ends first, it fails with an
+	// ErrOverloaded that names the shard. The default is 4096.
 	BackgroundMax int
 	// DrainTimeout is how long Close waits for these decisions to be delivered. The shards resolve the rest. The
 	// default is 2 s.
