@@ -5,7 +5,10 @@ import (
 	"context"
 
 	"github.com/viewline/viewline/clerk/internal/control"
+	"github.com/viewline/viewline/clerk/internal/link"
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/parts/wire"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -22,12 +25,28 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		if conflict == nil || !t.resends(conflict) { // rule: UnchangedCommitIsResent
 			return timestamp, withConflict(ctx, previous, err)
 		}
+		if previous != nil && isSameWriter(previous.Verdict, conflict.Verdict) {
+			t.clerk.awaitDecision(ctx, conflict.Verdict.OIDs[0])
+		}
 		if !t.awaitResend(ctx, conflict) {
 			t.reportAbort(conflict.Verdict)
 			return 0, conflict
 		}
 		previous = conflict
 	}
+}
+
+// isSameWriter reports whether one undecided transaction has caused two rejections.
+func isSameWriter(first, second txn.Verdict) bool {
+	isUndecided := second.Reason == txn.ConflictWithPrepared && second.Other != txn.Attempt{}
+	return isUndecided && first.Other == second.Other && len(second.OIDs) > 0
+}
+
+// awaitDecision waits for the undecided writers of a key. A parked read takes no slot, unlike a commit that is sent
+// again and again. After an error, the next commit waits instead.
+func (c *Clerk) awaitDecision(ctx context.Context, oid string) {
+	latest := func(p *link.Part) *pb.Request { return wire.ReadRequest(pb.ReadMode_READ_MODE_LATEST, p.OIDs) }
+	_ = c.link.ReadAll(ctx, []string{oid}, latest, func(*link.Part) error { return nil })
 }
 
 // resends reports whether an aborted commit is sent again. A function of Update runs again instead if other
