@@ -1,7 +1,11 @@
 package clerk_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"math"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,12 +16,13 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/timeouts"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 const (
-	// openSlots is the number of reads and commits that a clerk can have in flight at a node.
+	// openSlots is the number of reads and commits that a clerk can have in flight at a shard.
 	openSlots = route.DefaultOutstandingMax - route.DefaultReservedForEnd
 	// crowd is a number of calls that could take all of them.
 	crowd = openSlots + 20
@@ -107,7 +112,7 @@ func TestCommitsThatAwaitADecisionLeaveOtherKeysAlone(t *testing.T) {
 	}
 }
 
-// The holder's commit passes the blind writes that wait for it, both at the shard and in its clerk.
+// The holder's commit passes the blind writes that wait for it.
 func TestWritesBehindATurnDelayNeitherOtherKeysNorItsHolder(t *testing.T) {
 	onBothStages(t, func(t *testing.T, s *turnStage) {
 		holder := s.start(s.own, 0, intend(s.a), think(80*ms))
@@ -117,37 +122,6 @@ func TestWritesBehindATurnDelayNeitherOtherKeysNorItsHolder(t *testing.T) {
 		assert.Less(t, s.commit(holder).took, 90*ms)
 		assert.Zero(t, retriedPercent(holder))
 		assert.Zero(t, failedPercent(calls...))
-	})
-}
-
-// A run has passed an older call at c. Its commit is then held behind writes of a, which wait for that call.
-func TestHeldCommitIsNotAwaited(t *testing.T) {
-	onBothStages(t, func(t *testing.T, s *turnStage) {
-		d := onShard(s.own, 1, "d")
-		s.put(s.own, d)
-		s.occupy(d, 30*ms)
-		s.start(s.other, 0, intend(d))
-		time.Sleep(2 * ms)
-		older := s.start(s.other, 0, intend(s.a), read(d, s.c), write(s.c))
-		time.Sleep(6 * ms)
-		s.startMany(openSlots/2+10, s.own, 0, write(s.a))
-		time.Sleep(4 * ms)
-		s.commit(s.start(s.own, 0, rewrite(s.c), write(s.a)))
-		assert.Less(t, s.commit(older).took, 70*ms)
-	})
-}
-
-// A transaction is prepared at shard 2, and held at shard 1 behind commits that wait for a decision.
-func TestHeldPrepareDoesNotBlockItsOtherShard(t *testing.T) {
-	onBothStages(t, func(t *testing.T, s *turnStage) {
-		heal := s.leaveInDoubt()
-		calls := s.startMany(crowd, s.own, 0, read(s.a))
-		time.Sleep(20 * ms)
-		held := s.start(s.own, 0, write(s.a, s.b))
-		time.Sleep(10 * ms)
-		assert.Less(t, s.delayAt(s.b), 50.0)
-		heal()
-		assert.Zero(t, failedPercent(append(calls, held)...))
 	})
 }
 
@@ -170,4 +144,136 @@ func TestAddsToOneKeyUseAllSlots(t *testing.T) {
 		together := duration(func(int) string { return onShard(s.own, 1, "counter") })
 		assert.Less(t, together, apart+apart/4)
 	})
+}
+
+// startCrowd calls a function for each key until stop. The callers arrive at a rate that is no load for the shard.
+func startCrowd(t *testing.T, keys []string, call func(ctx context.Context, key string) error) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var callers sync.WaitGroup
+	for i, key := range keys {
+		callers.Go(func() {
+			if err := call(ctx, key); ctx.Err() == nil {
+				assert.NoError(t, err)
+			}
+		})
+		if i%50 == 49 {
+			time.Sleep(roundTrip)
+		}
+	}
+	return func() {
+		cancel()
+		callers.Wait()
+	}
+}
+
+// crowdKeys returns keys of shard 1, for more callers than a clerk has slots.
+func crowdKeys(c *clerk.Clerk) []string {
+	keys := make([]string, testutil.Size(3*openSlots, 5000))
+	for i := range keys {
+		keys[i] = onShard(c, 1, fmt.Sprint("crowd/", i, "/"))
+	}
+	return keys
+}
+
+// requireFreeKey checks that calls with a short timeout keep their latency at another key of shard 1.
+func requireFreeKey(t *testing.T, c *clerk.Clerk) {
+	key := onShard(c, 1, "free")
+	for range 20 {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*roundTrip)
+		err := c.Update(ctx, func(tx *clerk.Txn) error { return errors.Join(getOf(ctx, tx, key), tx.Add(key, 1)) })
+		cancel()
+		require.NoError(t, err)
+		time.Sleep(23 * ms)
+	}
+}
+
+func putAll(tx *clerk.Txn, keys []string) (err error) {
+	for _, key := range keys {
+		err = errors.Join(err, tx.Put(key, []byte("1")))
+	}
+	return err
+}
+
+func TestCallersOfKeysInDoubtLeaveOtherKeysAlone(t *testing.T) {
+	for name, call := range map[string]func(context.Context, *clerk.Txn, string) error{
+		"get": func(ctx context.Context, tx *clerk.Txn, key string) error {
+			return errors.Join(getOf(ctx, tx, key), tx.Add(key, 1))
+		},
+		"snapshot":  inSnapshot(getOf),
+		"condition": func(_ context.Context, tx *clerk.Txn, key string) error { return tx.Expect(key, nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "get" {
+				testutil.SkipUnlessFull(t)
+			}
+			onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+				service, writer := clustertest.Clerk(t, c), clustertest.Clerk(t, c)
+				keys, remote := crowdKeys(service), onShard(service, 2, "remote")
+				require.NoError(t, writer.Put(t.Context(), remote, nil))
+				defer clustertest.Unreachable(t, c, 2)()
+				brief, cancel := context.WithTimeout(t.Context(), 50*ms)
+				defer cancel()
+				err := writer.Update(brief, func(tx *clerk.Txn) error {
+					return errors.Join(putAll(tx, keys), tx.Put(remote, nil))
+				})
+				require.ErrorIs(t, err, clerk.ErrOutcomeUnknown)
+				stop := startCrowd(t, keys, func(ctx context.Context, key string) error {
+					return service.Update(ctx, func(tx *clerk.Txn) error { return call(ctx, tx, key) })
+				})
+				defer stop()
+				requireFreeKey(t, service)
+				stop()
+				requireFreeKey(t, service) // the shard still has the requests of the cancelled calls
+			})
+		})
+	}
+}
+
+// Shard 1 prepares only some of these commits, and the clerk cannot deliver the aborts of the others.
+func TestWritersOfAHungShardLeaveTheirOtherShardAlone(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		service := clustertest.Clerk(t, c)
+		require.NoError(t, service.Put(t.Context(), onShard(service, 2, "remote"), nil))
+		defer clustertest.Unreachable(t, c, 2)()
+		defer startCrowd(t, crowdKeys(service), func(ctx context.Context, key string) error {
+			return service.Update(ctx, func(tx *clerk.Txn) error {
+				return putAll(tx, []string{key, onShard(service, 2, key)})
+			})
+		})()
+		for range 10 {
+			requireFreeKey(t, service)
+		}
+	})
+}
+
+func TestCallersBehindATurnLeaveOtherKeysAlone(t *testing.T) {
+	for _, distinct := range []int{1, 4, math.MaxInt} {
+		t.Run(fmt.Sprint(distinct, " keys"), func(t *testing.T) {
+			if distinct != 4 {
+				testutil.SkipUnlessFull(t)
+			}
+			onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+				service, other := clustertest.Clerk(t, c), clustertest.Clerk(t, c)
+				keys := crowdKeys(service)
+				for i := range keys {
+					keys[i] = keys[i%distinct]
+				}
+				// A run that took 2 s makes the turn last for the rest of the test.
+				slow := callopt.WithSchedule(t.Context(), callopt.Schedule{FirstRun: 2 * time.Second})
+				require.NoError(t, other.Update(slow, func(holder *clerk.Txn) error {
+					_, err := holder.GetMultiForUpdate(slow, keys...)
+					defer startCrowd(t, keys, func(ctx context.Context, key string) error {
+						return service.Update(ctx, func(tx *clerk.Txn) error {
+							_, err := tx.GetMultiForUpdate(ctx, key)
+							assert.Error(t, err, "it has not waited")
+							return err
+						})
+					})()
+					requireFreeKey(t, service)
+					return err
+				}))
+			})
+		})
+	}
 }

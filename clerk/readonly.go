@@ -133,7 +133,7 @@ func (t *Txn) validateRound(ctx context.Context, all workset.Content) (readOnlyR
 		body := request.GetCommitOnePhase()
 		body.Prefetched = prefetched
 		body.Unlogged = true
-		p.OnHeld = t.control.Annotate(request)
+		t.control.Annotate(request)
 		return request
 	})
 	for i := range responses {
@@ -157,7 +157,7 @@ func (t *Txn) validateRound(ctx context.Context, all workset.Content) (readOnlyR
 func (c *Clerk) sendValidations(ctx context.Context, parts []commit.Part, request link.Requester) []link.Part {
 	requests := &link.Round{Parts: make([]link.Part, len(parts))}
 	for i := range parts {
-		requests.Parts[i] = link.Part{Shard: parts[i].Shard, Validated: &parts[i]}
+		requests.Parts[i] = link.Part{Shard: parts[i].Shard}
 	}
 	if len(parts) > 1 {
 		var stop context.CancelFunc

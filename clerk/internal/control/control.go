@@ -15,7 +15,6 @@ import (
 	"github.com/viewline/viewline/clerk/internal/link"
 	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/internal/parts/callopt"
-	"github.com/viewline/viewline/internal/parts/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -31,8 +30,8 @@ type Control interface {
 	ReadAhead(ctx context.Context, run *Run, oids []string) error
 	// Read adds the newest values of some distinct, sorted keys to run.Set.
 	Read(ctx context.Context, run *Run, oids []string, intent Intent) error
-	// Annotate adds to a request that the clerk sends itself: a scan or a commit. It returns its route.Call.OnHeld.
-	Annotate(request *pb.Request) route.HoldObserver
+	// Annotate adds to a request that the clerk sends itself: a scan or a commit.
+	Annotate(request *pb.Request)
 	// Observe reports what else happens to the run.
 	Observe(event Event)
 	// Conflict returns the error of a run that the control has already aborted, or nil.

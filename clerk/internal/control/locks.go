@@ -73,9 +73,8 @@ func (l *Locks) Read(ctx context.Context, run *Run, reads []string, intent Inten
 }
 
 // Annotate adds the claim to a commit, so that the run's own locks do not block it.
-func (l *Locks) Annotate(request *pb.Request) route.HoldObserver {
+func (l *Locks) Annotate(request *pb.Request) {
 	claimCommit(request, l.claim, false)
-	return nil
 }
 
 // Conflict returns the error of a run that was denied a lock.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/viewline/viewline/clerk/internal/link"
 	"github.com/viewline/viewline/clerk/internal/workset"
-	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -55,7 +54,7 @@ func (Plain) ExpectsConflict([]string, Intent) bool { return false }
 func (Plain) ReadAhead(context.Context, *Run, []string) error { return nil }
 
 // Annotate does nothing.
-func (Plain) Annotate(*pb.Request) route.HoldObserver { return nil }
+func (Plain) Annotate(*pb.Request) {}
 
 // Observe does nothing.
 func (Plain) Observe(Event) {}

@@ -107,7 +107,7 @@ func (t *Turns) moment() turns.Moment {
 }
 
 // Annotate adds the claim, the priority, the reservation timeout and the limit of the wait to a request.
-func (t *Turns) Annotate(request *pb.Request) route.HoldObserver {
+func (t *Turns) Annotate(request *pb.Request) {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_Read:
 		body.Read.Claim = t.claim
@@ -133,10 +133,6 @@ func (t *Turns) Annotate(request *pb.Request) route.HoldObserver {
 	if t.wroteElsewhere {
 		request.RunFlags |= wire.RunWroteElsewhere
 	}
-	if !flags.HasReservations {
-		return nil
-	}
-	return t
 }
 
 // flags returns those of a request. The caller holds the lock, as for the next four methods.

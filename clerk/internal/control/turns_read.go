@@ -63,7 +63,8 @@ func (t *Turns) Read(ctx context.Context, run *Run, oids []string, intent Intent
 // nextRead has the keys of the next requests of a read.
 type nextRead struct {
 	oids      []string
-	isAwaited bool // see turns.Round
+	isAwaited bool        // see turns.Round
+	blockedAt txn.ShardID // a shard at which the call is still in a queue, or 0
 }
 
 func (t *Turns) beginRound(oids []string, intent Intent) nextRead {
@@ -78,7 +79,7 @@ func (t *Turns) beginRound(oids []string, intent Intent) nextRead {
 	}
 	round := t.call.BeginRound(oids, shards, intent == ToWrite, t.moment())
 	t.renew(round.Renew, 0)
-	return nextRead{oids, round.IsAwaited}
+	return nextRead{oids: oids, isAwaited: round.IsAwaited}
 }
 
 func (t *Turns) endRound() {
@@ -123,7 +124,7 @@ func (t *Turns) continueRound(ctx context.Context, oids []string, result readRes
 	}
 	round := t.call.RepeatRound(t.ShardsOf(next, make([]txn.ShardID, 0, 4)))
 	t.renew(round.Renew, 0)
-	return nextRead{next, round.IsAwaited}, nil
+	return nextRead{oids: next, isAwaited: round.IsAwaited, blockedAt: result.queuedAt()}, nil
 }
 
 // readResult describes the responses of readOnce.
@@ -144,6 +145,7 @@ func (t *Turns) readOnce(ctx context.Context, run *Run, next nextRead, intent In
 		t.addHints(ctx, request.GetRead(), part.OIDs, run.Local.Previous.writes)
 		run.Offer.ask(request.GetRead(), part, t.Link)
 		t.Annotate(request)
+		part.Waits = part.Shard == next.blockedAt
 		if next.isAwaited && usesKeys {
 			part.OnHeld = t
 		}
@@ -211,6 +213,14 @@ func (b *blockage) add(p *link.Part) {
 		b.Shard = p.Shard
 		b.HotKey = p.Response.GetHotKey()
 	}
+}
+
+// queuedAt returns a shard whose response was blocked, or 0.
+func (b *blockage) queuedAt() txn.ShardID {
+	if !b.Queued {
+		return 0
+	}
+	return b.Shard
 }
 
 func (b *blockage) refusal(step turns.Step) error {

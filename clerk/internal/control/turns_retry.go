@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/parts/contention/turns"
+	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -133,8 +134,10 @@ func (t *Turns) recordRejection(run *Run, retry Retry) (isDue bool) {
 // because the retry does not depend on the reservations. The responses have neither values nor timestamps: a run must
 // not use a timestamp from before it began.
 func (t *Turns) awaitUnblocked(ctx context.Context) error {
+	var blockedAt txn.ShardID
 	for ctx.Err() == nil {
 		t.mu.Lock()
+		footprint := t.rejected.Footprint
 		shards := t.call.RenewAll(t.now())
 		rangeWrites := t.rejected.rangeWrites
 		isStrict := t.isRetryStrict
@@ -142,13 +145,15 @@ func (t *Turns) awaitUnblocked(ctx context.Context) error {
 		limited, stop := t.whileResponsive(ctx, shards)
 		round := &link.Round{}
 		for _, shard := range shards {
-			round.Parts = append(round.Parts, link.Part{Shard: shard})
+			round.Parts = append(round.Parts, link.Part{Shard: shard, OIDs: footprint.writesAt(t.Router.Map(), shard)})
 		}
 		sent := t.Env.Now()
 		t.SendAll(limited, round, func(part *link.Part) *pb.Request {
 			request := t.request(pb.ReserveAction_RESERVE_ACTION_WAIT)
 			request.GetReserve().RangeWrites = rangeWrites
-			part.OnHeld = t.Annotate(request)
+			t.Annotate(request)
+			part.Waits = part.Shard == blockedAt
+			part.OnHeld = t
 			if isStrict { // the flags of a wait describe the next run
 				request.RunFlags |= wire.RunKeepsTurn
 			}
@@ -168,8 +173,15 @@ func (t *Turns) awaitUnblocked(ctx context.Context) error {
 		if step.Read == turns.NoKeys {
 			break
 		}
+		blockedAt = wait.queuedAt()
 	}
 	return nil
+}
+
+// writesAt returns the sorted keys that a run has written at a shard.
+func (f Footprint) writesAt(current *route.Map, shard txn.ShardID) []string {
+	isElsewhere := func(oid string) bool { return current.Locate(oid) != shard }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.writes)), isElsewhere)
 }
 
 // BeginRun gives a retry what it can use from the rejected run.

@@ -13,7 +13,6 @@ import (
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/commit"
 )
 
 // Round is a set of requests to different shards, for which a caller waits together.
@@ -34,14 +33,14 @@ func NewRound() *Round {
 
 // Part is the request and response of one read at one shard.
 type Part struct {
-	round     *Round
-	Shard     txn.ShardID
-	OIDs      []string
-	Validated *commit.Part       // replaces OIDs in a commit without writes
-	OnHeld    route.HoldObserver // the Requester may set it
-	sent      route.Sent
-	Response  *pb.Response
-	Err       error
+	round    *Round
+	Shard    txn.ShardID
+	OIDs     []string
+	Waits    bool // the Requester may set it and OnHeld; see route.Call
+	OnHeld   route.HoldObserver
+	sent     route.Sent
+	Response *pb.Response
+	Err      error
 }
 
 // Requester returns the request of a part.
@@ -145,7 +144,7 @@ func (l *Link) SendAll(ctx context.Context, round *Round, request Requester) {
 		p.round = round
 		message := request(p)
 		p.sent = l.Router.Start(route.Call{
-			Group: uint32(p.Shard), Request: message, Keys: p.OIDs, Part: p.Validated,
+			Group: uint32(p.Shard), Request: message, Keys: p.OIDs, Waits: p.Waits,
 			Deadline: deadline, Resend: true, Paced: true, OnHeld: p.OnHeld,
 		}, p)
 	}

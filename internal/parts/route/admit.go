@@ -139,7 +139,7 @@ func (r *Router) tick(g *group) {
 }
 
 // isLoad reports whether a request counts at its group's gate.
-func (r *request) isLoad() bool { return !r.watch && !r.endsTxn && !r.anywhere }
+func (r *request) isLoad() bool { return !r.watch && !r.endsTxn && !r.anywhere && r.wait != longWait }
 
 // noteLoad stores the load that a new read or commit meets. Other requests are not measured.
 func (r *request) noteLoad() {

@@ -93,8 +93,12 @@ func (r *Router) handleDue(q *request, now int64) {
 		q.impatient = true
 		if q.held && q.queue != nil { // it is enqueued again below, and the shard ends its wait
 			q.held, q.heldFor = false, q.heldFor+now-q.enqueued
+			q.setWait(notWaiting)
 			r.withdraw(q)
 		}
+	}
+	if q.held && q.queue != nil { // for as long as an attempt may take
+		q.setWait(longWait)
 	}
 	if q.queue != nil {
 		r.leaveUnresponsiveNode(q.group)
@@ -197,6 +201,10 @@ func (r *Router) handleEvent(q *request, e event) {
 		r.finish(q)
 	} else {
 		q.last, q.lastAt = e.err, e.address
+		q.setWait(notWaiting)
+		if e.isHandedBack { // rule: RepeatedWaitTakesNoSlot
+			q.setWait(longWait)
+		}
 		if s.kind == stepRetry {
 			r.enqueue(q)
 		} else {
@@ -325,7 +333,7 @@ func (r *Router) nodeAt(address string) *node {
 	if len(r.nodes) >= nodesMax {
 		r.evictNodes(0)
 	}
-	n := &node{address: address, wake: make(chan struct{}, 1), sent: map[uint64]*request{}}
+	n := &node{address: address, wake: make(chan struct{}, 1), sent: map[uint64]*request{}, taken: map[*group]slots{}}
 	r.nodes[address] = n
 	return n
 }

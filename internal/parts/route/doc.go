@@ -5,7 +5,7 @@
 // and the standard library.
 //
 // A Router has one table of all requests and one lock. A request waits in its group's queue (request.go, group.go)
-// until the node has capacity, and counts as written once it is on the node's stream (node.go). After each event,
+// until it has a slot (slots.go), and counts as written once it is on the node's stream (node.go). After each event,
 // retryState.next (retry.go) decides whether the request is retried at once, retried after a backoff, or completed.
 // Only that function decides whether an outcome is unknown; dispatch.go carries out its decisions.
 //

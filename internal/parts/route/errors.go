@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -21,7 +22,7 @@ var (
 	ErrDeadline = errors.New("route: deadline exceeded")
 	// ErrOverloaded: too many requests are waiting, here or at the server.
 	ErrOverloaded = errors.New("route: overloaded")
-	// ErrFull: the node accepts no more clients. It is also an ErrOverloaded.
+	// ErrFull: the node accepts no more clients, or no more waiting requests of this one. It is also an ErrOverloaded.
 	ErrFull error = fullError{}
 	// ErrUnavailable: no replica serves the group at the moment.
 	ErrUnavailable = errors.New("route: unavailable")
@@ -91,8 +92,11 @@ func (e *Error) Error() string {
 }
 
 // Is reports whether target is the sentinel of the error's code. CODE_INTERNAL matches both ErrInternal and
-// ErrOutcomeUnknown.
+// ErrOutcomeUnknown, and the limit of waiting requests also ErrFull.
 func (e *Error) Is(target error) bool {
+	if target == ErrFull {
+		return e.LimitName == wire.ParkedLimit
+	}
 	return target == e.sentinel() || target == ErrOutcomeUnknown && e.Code == pb.Code_CODE_INTERNAL
 }
 

@@ -137,12 +137,12 @@ func TestHeldReadFollowsThePrimary(t *testing.T) {
 		w, coordinator, r := start(t, "a", nil)
 		a := w.node("a", never)
 		w.node("b", echo)
-		expiring := read("hot")
+		expiring := readInTurn("hot", 10)
 		expiring.Deadline = time.Now().Add(100 * time.Millisecond)
 		for range route.DefaultOutstandingMax {
 			send(r, expiring)
 		}
-		answer := send(r, read("hot"))
+		answer := send(r, readInTurn("hot", 20))
 		time.Sleep(time.Second)
 		require.Less(t, len(a.requests()), route.DefaultOutstandingMax/2)
 		reported := time.Now()

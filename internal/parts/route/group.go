@@ -3,7 +3,6 @@ package route
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -35,9 +34,8 @@ type group struct {
 	ends, watches, others queue
 	// held holds back the further requests of a lane that has too many in flight, oldest transaction first. Invariant:
 	// a request of that lane is in flight or in others, and its completion releases them.
-	held   map[lane]*queue
+	held   map[string]*queue
 	heldAt string // the address of the node that has those requests
-	flows  map[lane]flow
 	// onHeld has the observers of Call.OnHeld that are due.
 	onHeld []HoldObserver
 	// node has been the destination of the queued requests since the time moved. It is nil if the queues are empty.
@@ -63,23 +61,6 @@ type group struct {
 	// denier is the primary whose address has denied that role since deniedSince.
 	denier      Primary
 	deniedSince int64
-}
-
-// lane is the reads or the commits of one key, either with a priority or without. Reads with a priority wait for a
-// turn, which can take long. The others must not wait behind them: they may even belong to the call whose turn it is.
-type lane struct {
-	key                  string
-	prioritized, commits bool
-}
-
-func (r *request) laneOf(key string) lane {
-	return lane{key, r.priority.Start != 0, r.isCommit} // rule: Lanes, CommitsHaveOwnLanes
-}
-
-// groupLane identifies a lane among those of all groups at a node.
-type groupLane struct {
-	group *group
-	lane  lane
 }
 
 // setMembers stores the members of an epoch, unless a later epoch is known. It returns whether they have changed. A
@@ -268,151 +249,6 @@ func (g *group) unreachable(now int64) bool {
 func (g *group) hasQueued() bool { return g.first() != nil }
 
 func (g *group) first() *request { return cmp.Or(g.ends.first, g.others.first, g.watches.first) }
-
-// pick returns the next request to send, or nil. The node has free slots, of which open may be used by requests that do
-// not end a transaction.
-//
-// A read or a commit may wait at the shard for a turn, or for an undecided writer of its key. So that the requests for
-// that key do not starve those for other keys, their number is limited to the number of open slots. One lane then gets
-// half of the slots, two lanes get a third each, and a slot always remains for another.
-func (g *group) pick(n *node, free, open int, now int64) *request {
-	if free > 0 && g.ends.first != nil {
-		return g.ends.first
-	}
-	for free > 0 && open > 0 && g.others.first != nil {
-		q := g.others.first
-		if n.others < open { // no lane can be crowded
-			return q
-		}
-		if q.impatient && !q.isCommit { // a commit would still wait for undecided writers
-			return q
-		}
-		crowded := slices.IndexFunc(q.keys, func(key string) bool { return g.isCrowded(n, q, key, open, now) })
-		if crowded < 0 {
-			return q
-		}
-		g.others.remove(q)
-		g.hold(q, q.laneOf(q.keys[crowded]))
-		g.heldAt = n.address
-	}
-	return nil
-}
-
-// isCrowded reports whether the lane of a key has no slot for q. Requests of younger transactions do not count, because
-// q may be blocking them.
-//
-// A commit without reservations blocks none, so it overtakes only once it has been sorted among the held requests.
-// Commits that share a batch of timestamps arrive youngest first, and would otherwise take all slots but one.
-func (g *group) isCrowded(n *node, q *request, key string, open int, now int64) bool {
-	l := q.laneOf(key)
-	if n.inLane(g, l) < open || g.isFlowing(l, now) {
-		return false
-	}
-	if !q.overtakes {
-		return true
-	}
-	return q.priority.Start == 0 || olderInLane(n.sent, q, l)+1 >= open // rule: LaneWithoutPriorityIsLimited
-}
-
-// olderInLane counts the requests of a lane that precede q in the wait queue of its key.
-func olderInLane(sent map[uint64]*request, q *request, l lane) (count int) {
-	for _, other := range sent {
-		if other.group == q.group && other.laneOf(l.key) == l && other.priority.Compare(q.priority) <= 0 &&
-			slices.Contains(other.keys, l.key) {
-			count++
-		}
-	}
-	return count
-}
-
-// hold holds back a request, in the order of the shard's wait queue. In arrival order, the transaction at the head of
-// that queue would wait here for all the requests that it blocks there.
-func (g *group) hold(q *request, crowded lane) {
-	if g.held == nil {
-		g.held = map[lane]*queue{}
-	}
-	if g.held[crowded] == nil {
-		g.held[crowded] = &queue{}
-	}
-	if q.onHeld != nil {
-		g.onHeld, q.onHeld = append(g.onHeld, q.onHeld), nil
-	}
-	q.held = true
-	q.overtakes = true
-	g.held[crowded].insertByPriority(q)
-}
-
-// inLane returns the number of requests of a group's lane that are in flight at the node. Counting begins with the
-// first call, because most nodes never have enough requests for a lane to be crowded.
-func (n *node) inLane(g *group, l lane) int {
-	if n.lanes == nil {
-		n.lanes = map[groupLane]int{}
-		for _, q := range n.sent {
-			n.countInLanes(q, 1)
-		}
-	}
-	return n.lanes[groupLane{g, l}]
-}
-
-// countInLanes adjusts the numbers of the lanes of a request, by 1 or -1.
-func (n *node) countInLanes(q *request, change int) {
-	for _, key := range q.keys {
-		target := groupLane{q.group, q.laneOf(key)}
-		if change < 0 && n.lanes[target] == -change {
-			delete(n.lanes, target)
-		} else {
-			n.lanes[target] += change
-		}
-	}
-}
-
-// release requeues the requests that were held back for one that has completed.
-func (g *group) release(completed *request) {
-	for _, key := range completed.keys {
-		g.releaseLane(completed.laneOf(key))
-	}
-}
-
-// releaseLane requeues two requests, so that their number can grow again when slots are free.
-func (g *group) releaseLane(l lane) {
-	held := g.held[l]
-	for n := 0; held != nil && held.first != nil && n < 2; n++ {
-		q := held.first
-		held.remove(q)
-		g.others.push(q)
-	}
-	if held != nil && held.first == nil {
-		delete(g.held, l)
-	}
-}
-
-// releaseIfMoved requeues all held requests if the group has left the node of those that they wait for.
-func (g *group) releaseIfMoved() {
-	for len(g.held) > 0 && g.heldAt != g.choose() {
-		for _, l := range slices.SortedFunc(maps.Keys(g.held), lane.compare) { // in an order that a seed can replay
-			g.releaseLane(l)
-		}
-	}
-}
-
-func (l lane) compare(other lane) int {
-	return cmp.Or(
-		cmp.Compare(l.key, other.key),
-		compareBools(l.prioritized, other.prioritized),
-		compareBools(l.commits, other.commits),
-	)
-}
-
-func compareBools(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	default:
-		return -1
-	}
-}
 
 // silent reports whether a node that did not respond to a request in time should be suspected: the request was sent
 // long enough ago, and the node has sent nothing since.

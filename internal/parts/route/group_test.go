@@ -1,14 +1,11 @@
 package route
 
 import (
-	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/base/timeouts"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -229,148 +226,4 @@ func TestGroupWithoutMembersKeepsItsPrimary(t *testing.T) {
 	require.Equal(t, "a", g.choose())
 	require.True(t, g.setMembers(0, []Member{{Replica: 1, Address: "b"}}))
 	require.Equal(t, "b", g.choose())
-}
-
-func readOfHot(priority uint64) *request {
-	read := &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{[]byte("hot")}}}
-	return newRequest(Call{Request: &pb.Request{Priority: priority, Body: read}}, never, nil)
-}
-
-// occupy counts some copies of a request as in flight.
-func occupy(g *group, n *node, q *request, copies int) {
-	q.group = g
-	n.inLane(g, lane{}) // begins the counting
-	n.count(q, copies)
-}
-
-func TestHeldReadsAreReleasedOldestFirst(t *testing.T) {
-	g, n := &group{}, &node{}
-	occupy(g, n, readOfHot(5), 1)
-	for _, priority := range []uint64{50, 30, 70, 10, 60, 20, 55} {
-		g.others.push(readOfHot(priority))
-	}
-	require.Nil(t, g.pick(n, 1, 1, 0))
-	for range 4 {
-		g.release(readOfHot(5))
-	}
-	var order []uint64
-	for q := g.others.first; q != nil; q = q.next {
-		order = append(order, q.body.GetPriority())
-	}
-	require.Equal(t, []uint64{10, 20, 30, 50, 55, 60, 70}, order)
-}
-
-func TestAReadWithoutAPriorityWaitsOnlyForItsOwnKind(t *testing.T) {
-	g, n, first, second := &group{}, &node{}, readOfHot(0), readOfHot(0)
-	occupy(g, n, readOfHot(5), 1)
-	g.others.push(readOfHot(10))
-	g.others.push(first)
-	g.others.push(second)
-	require.Same(t, first, g.pick(n, 1, 1, 0))
-	g.others.remove(first)
-	occupy(g, n, first, 1)
-	require.Nil(t, g.pick(n, 1, 1, 0))
-	g.release(first)
-	require.Same(t, second, g.others.first)
-	require.Equal(t, 1, g.others.length)
-}
-
-// Two reads of a key are in flight, and two slots are open.
-func TestLaneRules(t *testing.T) {
-	holdsReadWithoutPriority := func(inFlight uint64, omitted omit.Set) bool {
-		g, n := &group{}, &node{}
-		omitted.Apply(g)
-		read := func(priority uint64) *request {
-			q := readOfHot(priority)
-			q.group = g
-			return q
-		}
-		occupy(g, n, read(inFlight), 2)
-		g.others.push(read(0))
-		return g.pick(n, 2, 2, 0) == nil
-	}
-	require.False(t, holdsReadWithoutPriority(5, ""))
-	require.True(t, holdsReadWithoutPriority(0, ""))
-	if omit.Enabled {
-		require.True(t, holdsReadWithoutPriority(5, omit.Of("route.RuleLanes")))
-		require.False(t, holdsReadWithoutPriority(0, omit.Of("route.RuleLaneWithoutPriorityIsLimited")))
-	}
-}
-
-func TestWaitsForReservationsLeaveSlotsForOtherRequests(t *testing.T) {
-	reserve := func(action pb.ReserveAction) *request {
-		return newRequest(Call{Request: &pb.Request{Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Action: action}}}}, never, nil)
-	}
-	g, n, renew := &group{}, &node{}, reserve(pb.ReserveAction_RESERVE_ACTION_RENEW)
-	occupy(g, n, reserve(pb.ReserveAction_RESERVE_ACTION_WAIT), 1)
-	g.others.push(reserve(pb.ReserveAction_RESERVE_ACTION_WAIT))
-	g.others.push(renew)
-	require.Same(t, renew, g.pick(n, 1, 1, 0))
-}
-
-func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
-	for _, c := range []struct {
-		priority uint64
-		open     int
-		held     bool
-	}{{10, 3, false}, {25, 3, false}, {35, 3, true}, {0, 3, false}, {10, 1, true}, {50, 4, false}} {
-		g, n := &group{}, &node{sent: map[uint64]*request{}}
-		read := func(priority uint64) *request {
-			q := newRequest(Call{Request: &pb.Request{Priority: priority, Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{{'k'}}}}}}, never, nil)
-			q.group = g
-			return q
-		}
-		for _, priority := range []uint64{20, 30, 40} {
-			q := read(priority)
-			q.id = priority
-			n.addInFlight(q)
-		}
-		g.others.push(read(c.priority))
-		require.Equal(t, c.held, g.pick(n, c.open, c.open, 0) == nil, "%+v", c)
-	}
-}
-
-func TestLanesAreCountedFromAnyMoment(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
-	groups := []*group{{}, {}}
-	keys := []string{"a", "b", "c"}
-	n := &node{sent: map[uint64]*request{}}
-	for range 20_000 {
-		id := random.Uint64N(6)
-		if q := n.sent[id]; q != nil {
-			delete(n.sent, id)
-			n.count(q, -1)
-		} else {
-			n.addInFlight(&request{
-				id: id, group: groups[random.IntN(2)], keys: keys[random.IntN(3):], endsTxn: random.IntN(4) == 0,
-			})
-		}
-		if random.IntN(10) > 0 {
-			continue
-		}
-		g := groups[random.IntN(2)]
-		key := keys[random.IntN(3)]
-		expected := 0
-		for _, q := range n.sent {
-			if q.group == g && slices.Contains(q.keys, key) {
-				expected++
-			}
-		}
-		require.Equal(t, expected, n.inLane(g, lane{key: key}))
-	}
-}
-
-func TestLanesAreCountedOnlyWhileANodeIsBusy(t *testing.T) {
-	g := &group{}
-	n := &node{sent: map[uint64]*request{}}
-	first := readOfHot(5)
-	first.group = g
-	n.addInFlight(first)
-	g.others.push(readOfHot(10))
-	require.NotNil(t, g.pick(n, 2, 2, 0))
-	require.Nil(t, n.lanes)
-	require.Nil(t, g.pick(n, 1, 1, 0))
-	require.Len(t, n.lanes, 1)
-	n.count(first, -1)
-	require.Nil(t, n.lanes)
 }

@@ -83,14 +83,15 @@ type fakeNode struct {
 	changed chan struct{}
 	frames  []*pb.SessionRequest
 	// handshakes are the first frames of the streams. If mute is set, the node sends no handshake.
-	handshakes []*pb.SessionRequest
-	mute       bool
-	denies     error // the handshake for new streams
-	cluster    []byte
-	streams    int
-	live       int
-	watches    int
-	deaf       chan struct{} // streams are not read until it is closed; nil: they are read
+	handshakes  []*pb.SessionRequest
+	mute        bool
+	denies      error // the handshake for new streams
+	cluster     []byte
+	streams     int
+	live        int
+	watches     int
+	requestsMax uint32        // announced to new streams; 0 is as in release 1.4.0
+	deaf        chan struct{} // streams are not read until it is closed; nil: they are read
 }
 
 // node starts a node that serves the coordinator's map, and serves requests with handle.
@@ -183,7 +184,7 @@ func (n *fakeNode) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 	}
 	n.mu.Lock()
 	n.handshakes = append(n.handshakes, greeting)
-	mute, denies := n.mute, n.denies
+	mute, denies, requestsMax := n.mute, n.denies, n.requestsMax
 	n.mu.Unlock()
 	if denies != nil {
 		return denies
@@ -192,7 +193,8 @@ func (n *fakeNode) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 		<-stream.Context().Done()
 		return stream.Context().Err()
 	}
-	if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: n.cluster, WatchesMax: watchesMax}); err != nil {
+	handshake := &pb.SessionResponse{Version: 1, Cluster: n.cluster, WatchesMax: watchesMax, RequestsMax: requestsMax}
+	if err := stream.Send(handshake); err != nil {
 		return err
 	}
 	if deaf != nil {
@@ -216,7 +218,9 @@ func (n *fakeNode) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 			handle(received{Request: request, answer: func(response *pb.Response) {
 				sending.Lock()
 				defer sending.Unlock()
-				response.Id = request.GetId()
+				if response.GetParked() == nil {
+					response.Id = request.GetId()
+				}
 				_ = stream.Send(&pb.SessionResponse{Responses: []*pb.Response{response}})
 			}})
 		}

@@ -72,15 +72,17 @@ type node struct {
 	heard int64
 	// ignoring is set if a request has timed out, and the node has sent nothing since that was written.
 	ignoring bool
-	// sent holds the requests in flight by id. Invariant: watches is the number of long polls among them, and others
-	// the number of the rest that do not end a transaction.
-	sent            map[uint64]*request
-	watches, others int
-	// lanes counts the requests of sent by lane, or is nil; see inLane. Each node has its own, because requests that a
-	// hung node has not answered must not hold back those for its successor.
-	lanes map[groupLane]int
-	// watchesMax is the node's separate limit for watches.
-	watchesMax int
+	// sent holds the requests in flight by id. Invariant: watches is the number of long polls among them, and inFlight
+	// counts the rest. taken counts those of the rest that take a slot.
+	sent     map[uint64]*request
+	watches  int
+	inFlight slots
+	taken    map[*group]slots
+	// lanes may be nil; see isCrowded. Each node has its own, because requests that a hung node has not answered must
+	// not hold back those for its successor.
+	lanes lanes
+	// The node announces these limits for watches, and for the rest.
+	watchesMax, requestsMax int
 
 	// frames counts the frames that were written to the stream, the last one at lastWrite. owesFrame is set if another
 	// is due even without requests.
@@ -89,15 +91,6 @@ type node struct {
 	owesFrame bool
 	// newestAnswered is when the newest request that has a response was written.
 	newestAnswered int64
-}
-
-// pick returns a group's next request for which the node has a slot, or nil.
-func (n *node) pick(g *group, most, reserved int, now int64) *request {
-	free, open := most-len(n.sent)+n.watches, most-reserved-n.others
-	if q := g.pick(n, free, open, now); q != nil || n.watches >= n.watchesMax {
-		return q
-	}
-	return g.watches.first
 }
 
 // isUnresponsive reports whether the node has failed to respond, and has shown no sign of life since.
@@ -185,6 +178,7 @@ func (r *Router) runStream(n *node) (lived bool, err error) {
 	}
 	r.mu.Lock()
 	n.end, n.heard, n.watchesMax = end, r.now(), int(greeting.GetWatchesMax())
+	n.requestsMax = int(greeting.GetRequestsMax())
 	n.lastFailure, n.ignoring = event{}, false
 	n.frames = 1 // the handshake
 	for _, g := range n.groups {
@@ -231,7 +225,7 @@ func (r *Router) handshake(
 	}
 	cluster := r.clusterBytes()
 	// After an error of Send, Recv returns the reason for which the server has ended the stream.
-	_ = stream.Send(&pb.SessionRequest{Version: version, Cluster: cluster})
+	_ = stream.Send(&pb.SessionRequest{Version: version, Cluster: cluster, AcceptsParked: true})
 	greeting, err := stream.Recv()
 	switch {
 	case status.Code(err) == codes.ResourceExhausted:
@@ -281,12 +275,12 @@ func (r *Router) fill(n *node, frame []*pb.Request) ([]*pb.Request, bool) {
 	if n.end == nil {
 		return frame, false
 	}
-	now, size, most := r.now(), 0, r.options.OutstandingMax
+	now, size := r.now(), 0
 	n.rotation++
 	for i := range n.groups {
 		g := n.groups[(n.rotation+i)%len(n.groups)]
 		for {
-			q := n.pick(g, most, r.options.ReservedForEnd, now)
+			q := r.pick(n, g)
 			if q == nil || size > 0 && size+q.size > frameBytesMax {
 				break
 			}
@@ -329,21 +323,6 @@ func (n *node) addInFlight(q *request) {
 	n.count(q, 1)
 }
 
-// count adjusts the numbers of requests in flight, by 1 or -1.
-func (n *node) count(q *request, change int) {
-	switch {
-	case q.watch:
-		n.watches += change
-	case !q.endsTxn:
-		n.others += change
-	}
-	if n.others == 0 {
-		n.lanes = nil
-	} else if n.lanes != nil {
-		n.countInLanes(q, change)
-	}
-}
-
 // free releases a request's slot at its node.
 func (r *Router) free(q *request) {
 	delete(q.node.sent, q.id)
@@ -358,6 +337,7 @@ func (r *Router) abandon(q *request) {
 	rest := &request{group: q.group, endsTxn: q.endsTxn, watch: q.watch, keys: q.keys, priority: q.priority, node: q.node, id: q.id, written: q.written, deadline: never}
 	// Its late response is still a measurement, and in an overload the most telling one.
 	rest.load, rest.isCommit, rest.size = q.load, q.isCommit, q.size
+	rest.wait = q.wait
 	rest.last, rest.enqueued, rest.heldFor = q.last, q.enqueued, q.heldFor
 	rest.node.sent[rest.id], q.node = rest, nil
 	r.add(rest, stalledAt(rest.written, rest.node.heard, int64(r.options.StallTimeout)))
@@ -382,9 +362,9 @@ func (r *Router) receive(n *node, frame *pb.SessionResponse) {
 	for _, response := range frame.GetResponses() {
 		q := n.sent[response.GetId()]
 		if q == nil {
+			r.noteParked(n, response.GetParked())
 			continue
 		}
-		q.group.noteFlow(q, response, n.heard)
 		r.free(q)
 		n.newestAnswered = max(n.newestAnswered, q.written)
 		q.measure(response, n.heard)
@@ -397,6 +377,7 @@ func (r *Router) receive(n *node, frame *pb.SessionResponse) {
 		switch body := response.GetBody().(type) {
 		case *pb.Response_Error:
 			e.kind, e.refusal = eventRejected, serverError(body.Error)
+			e.isHandedBack = response.GetAwaitedDecision() && e.refusal.Code == pb.Code_CODE_DEADLINE
 		case nil:
 			e.kind, e.refusal = eventRejected, &Error{Code: pb.Code_CODE_INTERNAL, Message: "a response without a body"}
 		default:

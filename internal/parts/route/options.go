@@ -59,9 +59,8 @@ type Options struct {
 	// Logger receives messages for operators. By default they are discarded.
 	Logger *slog.Logger
 
-	// OutstandingMax limits the requests in flight on the stream to one node; further requests are queued. Reads of one
-	// key get at most two thirds of it. Watches have a separate limit, which the node announces. It must not exceed the
-	// servers' limit. The default is 256.
+	// OutstandingMax limits the requests in flight for one group at one node; further requests are queued. Those that
+	// wait for another transaction do not count, and neither do watches. The default is 256.
 	OutstandingMax int
 	// ReservedForEnd is the part of OutstandingMax that is reserved for requests that decide or end a transaction
 	// (CommitTxn, AbortTxn, Fence, EndTxn), so that these never wait behind requests that depend on them. 64.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/base/text/groupname"
@@ -21,7 +20,7 @@ const never = math.MaxInt64
 // messageBytesMax leaves space for the frame around a request.
 const messageBytesMax = txn.MessageBytesMax - 4096
 
-// manyKeys is the number of keys above which a request counts as one for a shared, unnamed key.
+// manyKeys is the number of keys above which a request is in no lane.
 const manyKeys = 64
 
 // request is in the Router's table from Send until it completes. It is either in a queue of its group, in flight at a
@@ -40,17 +39,17 @@ type request struct {
 	watch bool
 	// anywhere is set if any replica may serve the request.
 	anywhere bool
-	// keys are the keys for which it may wait at the shard. firstKeys is their initial storage for a commit.
-	keys      []string
-	firstKeys [4]string
-	priority  waitqueue.Priority // its position among held requests; see group.hold
-	retry     retryState
+	wait     waitKind
+	// keys are those at which it may wait for its turn.
+	keys     []string
+	priority waitqueue.Priority // its position among held requests; see group.hold
+	retry    retryState
 	// deadline is when the request fails: at callDeadline, or if it makes no progress for the duration limit after
 	// limitFrom. See updateDeadline.
 	deadline, callDeadline int64
 	limit, limitFrom       int64
 	// queueUntil is when the request stops waiting for its turn at a hot key; see pb.Request.QueueMillis. It is impatient
-	// from then on, and is not held back unless it is a commit.
+	// from then on, and is not held back.
 	queueUntil int64
 	impatient  bool
 	// load is the number of requests at the group's gate when this one was added, or 0; see noteLoad.
@@ -69,8 +68,6 @@ type request struct {
 	held    bool
 	heldFor int64
 	onHeld  HoldObserver // nil once it has been held
-	// overtakes is set if requests of younger transactions do not hold it back.
-	overtakes bool
 	// node is where the request is in flight, or nil; id is its number there, and written the time of the write. It is
 	// retried after timeout, which doubles with each attempt during which the group did not respond at all.
 	node             *node
@@ -94,26 +91,19 @@ func newRequest(call Call, deadline int64, done Receiver) *request {
 		watch: call.Request.GetWatch() != nil, queueUntil: never, onHeld: call.OnHeld,
 		callDeadline: deadline, limit: cmp.Or(int64(call.Timeout), never), isCommit: isCommit(call.Request),
 	}
-	switch {
-	case call.Part != nil:
-		q.keys = appendCommitKeys(q.firstKeys[:0], call.Part)
-	case len(call.Keys) == 0 || len(call.Keys) > manyKeys:
-		q.keys = appendKeys(nil, call.Request)
-	default:
+	if call.Waits {
+		q.wait = longWait
+	}
+	if q.body.GetPriority() != 0 && len(call.Keys) <= manyKeys {
 		q.keys = call.Keys
 	}
-	q.overtakes = !q.isCommit || call.OnHeld != nil
 	q.priority = waitqueue.Priority{Start: txn.Timestamp(q.body.GetPriority()), Claim: claimOf(q.body)}
 	return q
 }
 
-// claimOf returns the claim of a request that can wait in a queue, or 0.
+// claimOf returns the claim of a request that can be in a lane, or 0.
 func claimOf(request *pb.Request) uint64 {
-	return cmp.Or(
-		request.GetRead().GetClaim(), request.GetScan().GetClaim(), request.GetReserve().GetClaim(),
-		request.GetCommitOnePhase().GetClaim(), request.GetCommitNow().GetClaim(),
-		request.GetPrepareTxn().GetClaim(), request.GetPrepareNow().GetClaim(),
-	)
+	return cmp.Or(request.GetRead().GetClaim(), request.GetReserve().GetClaim())
 }
 
 // writeObserver is a Receiver that is told of each write of its request, under the Router's lock. Before the first, it
@@ -158,29 +148,14 @@ func endsTransaction(request *pb.Request) bool {
 	}
 }
 
-// appendKeys appends the keys of a request that may block at the server. One that does not name them gets the unnamed key.
-func appendKeys(objects []string, request *pb.Request) []string {
-	var oids [][]byte
-	switch body := request.GetBody().(type) {
-	case *pb.Request_Read:
-		oids = body.Read.GetOids()
-	case *pb.Request_Snapshot:
-		oids = body.Snapshot.GetOids()
-	case *pb.Request_Scan:
-		return append(objects, "")
-	case *pb.Request_Reserve:
-		if body.Reserve.GetAction() == pb.ReserveAction_RESERVE_ACTION_WAIT {
-			return append(objects, "")
-		}
+// isCommit reports whether a request carries a part of a transaction.
+func isCommit(request *pb.Request) bool {
+	switch request.GetBody().(type) {
+	case *pb.Request_PrepareTxn, *pb.Request_PrepareNow, *pb.Request_CommitOnePhase, *pb.Request_CommitNow:
+		return true
+	default:
+		return false
 	}
-	if len(oids) > manyKeys {
-		return append(objects, "")
-	}
-	objects = slices.Grow(objects, len(oids))
-	for _, oid := range oids {
-		objects = append(objects, string(oid))
-	}
-	return objects
 }
 
 // failure returns the caller's error for a request that fails with err. It names the group, the last node, and the

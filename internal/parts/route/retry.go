@@ -41,6 +41,8 @@ type event struct {
 	// err describes every event except eventResponse. For eventRejected it is the *Error in refusal.
 	err     error
 	refusal *Error
+	// isHandedBack is set if the refusal ends a wait for a transaction that is still undecided.
+	isHandedBack bool
 	// unreachable is set if the primary named in a redirect was recently unreachable.
 	unreachable bool
 	// written is set, for eventDeadline and eventClosed, if the node may have received the request.
@@ -109,7 +111,9 @@ func (r *retryState) next(g *group, e event, pause backoff, random uint64) step 
 			}
 			return again(stepBackoff)
 		case pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_UNKNOWN_GROUP:
-			return again(stepBackoff)
+			if !e.refusal.Is(ErrFull) {
+				return again(stepBackoff)
+			}
 		case pb.Code_CODE_OUTCOME_UNKNOWN, pb.Code_CODE_DEADLINE:
 			if r.resend {
 				return again(stepBackoff)

@@ -17,7 +17,6 @@ import (
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/txn/commit"
 )
 
 // Call is one request to a group.
@@ -37,12 +36,11 @@ type Call struct {
 	// Paced also applies the group's adaptive timeout. With Resend, that timeout applies to each attempt, until the
 	// deadline.
 	Paced bool
-	// Keys are the keys that the request reads, which must never change. Without them, the Router copies its own from
-	// the request.
+	// Keys are the keys at which a request with a priority may wait for its turn. They must never change.
 	Keys []string
-	// Part replaces Keys for a commit. The Router does not retain it.
-	Part *commit.Part
-	// OnHeld may be nil. A commit has one if its transaction has reservations; see group.isCrowded.
+	// Waits is set if the group has just made the caller wait for another transaction, and the request continues that.
+	Waits bool
+	// OnHeld may be nil.
 	OnHeld HoldObserver
 }
 

@@ -133,7 +133,6 @@ func TestFlagsOfASecondRead(t *testing.T) {
 		at := Moment{Now: start}
 		round := c.BeginRound([]string{"b"}, []txn.ShardID{test.shard}, test.isIntent, at)
 		assert.Equal(t, Round{Renew: test.renew, IsAwaited: test.isAwaited}, round, name)
-		test.want.HasReservations = true
 		test.want.Priority = start
 		assert.Equal(t, test.want, c.Request(true, at), name)
 	}

@@ -36,14 +36,11 @@ type Flags struct {
 	WaitMax    int64
 	// Extension lengthens the timeout of the reservation.
 	Extension int64
-	// HasReservations is set if other transactions may be waiting for the call.
-	HasReservations bool
 }
 
 // Request notes that a request is about to be sent, and returns its flags.
 func (c *Call) Request(isRead bool, at Moment) Flags {
 	flags := Flags{Priority: c.priority, ReserveAll: c.isRetry(), KeepsTurn: c.keepsTurn()}
-	flags.HasReservations = len(c.held) > 0
 	flags.Extension = min(c.turnLength(at)+2*c.record.transit, reservationMax) // rule: TimeoutCoversTurn
 	if c.options.IsRenewal && at.Now-c.priority >= c.options.RenewalDelay {    // rule: LateRenewalGoesFirst
 		flags.Place = PlaceFirst
