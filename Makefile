@@ -203,7 +203,7 @@ programs: ## compare the goodput of drawn programs in virtual time with stored r
 
 starvation: ## search in virtual time for calls that starve, or that wait or fail for no reason of their own: a quarter of a second for each seed; takes SEED, SEEDS (400) and BACKEND
 	GOGC=400 go test -C internal/testing/starvation -vet=off -run '^TestSearch$$' -timeout 0 \
-		-seed $(or $(SEED),1) -seeds $(or $(SEEDS),400) -backend $(or $(BACKEND),vr) $(if $(UNKEPT),-unkept)
+		-seed $(or $(SEED),1) -seeds $(or $(SEEDS),400) -backend $(or $(BACKEND),vr)
 
 mixed-versions: ## chaos and the mixed workload with nodes and clerks of the latest release: eight cases of $(MINUTES) minutes; needs flock; takes CASES, PARALLEL, PAUSE, KINDS
 	scripts/mixed-versions.sh $(MINUTES) $(RESULTS)/mixed-versions

@@ -55,9 +55,7 @@ func runScene(t *testing.T, seed uint64, backend string, totals *totals) {
 	}
 	totals.addScene(drawn, transactions, waiting, first)
 	for broken, found := range first {
-		if isDemanded(broken) {
-			t.Errorf("FAILED: %s\n%s", broken, found.describe(faulty.from))
-		}
+		t.Errorf("FAILED: %s\n%s", broken, found.describe(faulty.from))
 	}
 	if t.Failed() || *seedCount == 1 {
 		t.Logf("%vthe fault lasted %v\n%s", drawn, round(faulty.length()), repeatCommand(seed, backend))

@@ -187,8 +187,7 @@ func (t *totals) String() string {
 	}
 	for _, broken := range slices.Sorted(maps.Keys(t.broken)) {
 		seeds := t.broken[broken]
-		fmt.Fprintf(&text, "%7d  broken%s: %s; first in seed %d\n",
-			len(seeds), when(!isDemanded(broken), ", as is known"), broken, slices.Min(seeds))
+		fmt.Fprintf(&text, "%7d  broken: %s; first in seed %d\n", len(seeds), broken, slices.Min(seeds))
 	}
 	return text.String()
 }

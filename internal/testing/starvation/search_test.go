@@ -81,8 +81,7 @@ func runProgram(t *testing.T, seed uint64, backend string, totals *totals) {
 }
 
 func repeatCommand(seed uint64, backend string) string {
-	return fmt.Sprintf("repeat with: make starvation SEED=%d SEEDS=1 BACKEND=%s", seed, backend) +
-		when(*demandsUnkept, " UNKEPT=1")
+	return fmt.Sprintf("repeat with: make starvation SEED=%d SEEDS=1 BACKEND=%s", seed, backend)
 }
 
 // play runs the call with all that surrounds it, and returns when everything has stopped.
