@@ -208,6 +208,7 @@
 //	queued incoming messages      MessagesMax and MessagesBytesMax, 1,024 and 64 MiB by default; more are dropped
 //	log retained for a follower   RetainedBytesMax, 1 GiB by default, in addition to the two snapshot intervals that
 //	that restores a snapshot      are always kept
+//	a follower's apply queue      BacklogBytesMax; by default 128 batches
 //	members                       1 to 63
 //	entries in memory             EntryCacheBytesMax, 16 MiB by default; with DurabilityMemory the whole log, about
 //	                              two snapshot intervals

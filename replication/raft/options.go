@@ -128,6 +128,9 @@ type Options struct {
 	// MessagesMax and MessagesBytesMax bound the queue of incoming messages; more are dropped.
 	// The defaults are 1,024 and 64 MiB.
 	MessagesMax, MessagesBytesMax int
+	// BacklogBytesMax is the size of the committed entries that may wait for a follower's state machine. Above it, the
+	// follower delays new entries. By default, up to 128 batches wait.
+	BacklogBytesMax int
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message, except that a single entry may be larger.
 	// InFlightMax, at least 2, bounds the AppendEntries requests in flight to one follower. BatchEntriesMax is at most
 	// 1,024. A leader writes up to BatchEntriesMax + 1 operations to its log at once; only QueueBytesMax bounds their

@@ -124,7 +124,7 @@ func (r *Replica) build() error {
 	r.reads.notify = r.signalReadAck
 	r.rpc = newRPC(o, r.reads, &r.lostLog, telemetry.NewNotices(o.Logger), &r.counters)
 	r.rpc.election, r.rpc.onAsk, r.rpc.onAskResponse = r, r.handleMembershipRequest, r.handleMembershipResponse
-	r.rpc.readIndex, r.rpc.serveRepair = r.readIndex, r.serveRepair
+	r.rpc.readIndex, r.rpc.serveRepair, r.rpc.backlog = r.readIndex, r.serveRepair, r.newBacklog()
 	storedTerm := r.counters.lastTerm.Load()
 	r.rpc.leases.start(o, storedTerm)
 	var library atomic.Pointer[hraft.Raft]

@@ -32,6 +32,7 @@ type rpc struct {
 	lostLog  *lostLog
 	writer   *logWriter
 	space    *diskSpace
+	backlog  backlog
 	notices  *telemetry.Notices
 	counters *counters
 

@@ -140,6 +140,10 @@ func (rpcs *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 		if err := rpcs.space.admitEntries(in); err != nil {
 			return call, nil, err
 		}
+		if request, ok := call.Command.(*hraft.AppendEntriesRequest); ok && len(request.Entries) > 0 {
+			entries := request.Entries
+			rpcs.backlog.admit(rpcs.ctx, entries[0].Index, entries[len(entries)-1].Index, in.bytes)
+		}
 		store.trimAppend(call.Command)
 	case pb.RaftKind_RAFT_KIND_REQUEST_VOTE, pb.RaftKind_RAFT_KIND_PRE_VOTE, pb.RaftKind_RAFT_KIND_TIMEOUT_NOW:
 		if rpcs.lostLog.recovering() {

@@ -1,6 +1,7 @@
 package vr
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -247,6 +248,7 @@ func (l *eventLoop) dropOverflow(messages []core.Message) []core.Message {
 	if archives {
 		bytesMax = archivedExecutorBytesMax
 	}
+	bytesMax = min(bytesMax, cmp.Or(l.options.BacklogBytesMax, bytesMax))
 	full := len(messages) > 0 && l.executor.isFull(bytesMax)
 	return slices.DeleteFunc(messages, func(m core.Message) bool {
 		drop := archives && l.archive.declined.observe(&m) || full && l.addsApplyWork(&m) || l.lacksSpaceFor(&m)

@@ -139,6 +139,9 @@ type Options struct {
 	// MessagesMax and MessagesBytesMax bound the received messages that are not handled yet; more are dropped.
 	// The defaults are 16,384 and 64 MiB.
 	MessagesMax, MessagesBytesMax int
+	// BacklogBytesMax lowers the bound on the committed operations that wait for a backup's state machine. At the bound,
+	// the backup accepts no entries. The default is 32 MiB if the storage archives its log, and otherwise 1 GiB.
+	BacklogBytesMax int
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message, InFlightMax the PREPAREs that a backup has
 	// not acknowledged. 0: the core's defaults.
 	BatchEntriesMax, BatchBytesMax, InFlightMax int

@@ -290,3 +290,29 @@ func TestStaleReadsOfASlowMachineAreBounded(t *testing.T) {
 		require.Zero(g, g.Replica(1).Measure().Values["queue_stale_reads"])
 	})
 }
+
+// Both backups are slow, so each commit needs one of them.
+func TestBackupsAcceptEntriesAsFastAsTheyApplyThem(t *testing.T) {
+	for bytesMax, bounded := range map[int]bool{0: false, 100_000: true} {
+		machines := map[replication.ReplicaID]*slowMachine{}
+		limit := func(o *vr.Options) {
+			machines[o.Self] = &slowMachine{apply: 10 * time.Millisecond}
+			if o.Self == 2 { // the primary of the first view
+				machines[o.Self].apply = 0
+			}
+			o.StateMachine, o.BacklogBytesMax = machines[o.Self], bytesMax
+		}
+		inVirtualTime(t, vrtest.Link{Delay: time.Millisecond}, quick, limit, func(g slowGroup) {
+			var largest uint64
+			for range 100 {
+				require.NoError(g, g.Group.Propose(g.Context(), make([]byte, 10_000)).Err)
+				largest = max(largest, machines[2].done.Load()-max(machines[1].done.Load(), machines[3].done.Load()))
+			}
+			require.Equal(g, bounded, largest < 20, "%d operations have waited", largest)
+			time.Sleep(5 * time.Second)
+			for _, machine := range machines {
+				require.EqualValues(g, 101, machine.done.Load())
+			}
+		})
+	}
+}

@@ -49,10 +49,10 @@ type archive struct {
 	closed   bool
 }
 
-// Archives reports whether the log keeps truncated segments, which it does if its limit allows for a whole one.
+// Archives reports whether the log keeps truncated segments. By default, its limit must allow for a whole one.
 func (l *Log) Archives() bool {
 	limits := l.options.Archive
-	return limits != nil && limits.CheckpointBytes()/archiveDivisor >= l.options.Bytes
+	return limits != nil && (l.options.AlwaysArchive || limits.CheckpointBytes()/archiveDivisor >= l.options.Bytes)
 }
 
 // HoldArchive marks the entries from op on as needed, in place of those of the last call. 0 marks none.

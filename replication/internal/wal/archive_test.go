@@ -137,3 +137,19 @@ func TestArchiveWithoutItsLink(t *testing.T) {
 	l.installCheckpoint()
 	require.True(t, l.has(6), "the abandoned branch is served")
 }
+
+func TestAlwaysArchiveKeepsHeldEntriesOfASmallCheckpoint(t *testing.T) {
+	for _, always := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newArchivingLog(t)
+			l.segments.Store(0)
+			l.options.AlwaysArchive = always
+			l.HoldArchive(6)
+			l.change(Change{Entries: []Entry{{Op: 7, Hash: 7}}, TruncateBelow: 7})
+			time.Sleep(10 * trimInterval)
+			synctest.Wait()
+			require.False(t, l.has(5))
+			require.Equal(t, always, l.has(6))
+		})
+	}
+}

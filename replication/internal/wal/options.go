@@ -69,6 +69,8 @@ type Options struct {
 	Journal *Journal
 	// Archive, if set, makes the log keep truncated segments.
 	Archive ArchiveLimits
+	// AlwaysArchive makes it do so even if Archive allows for no segment. Only the needed ones then stay.
+	AlwaysArchive bool
 	Tuning
 }
 

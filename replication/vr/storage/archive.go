@@ -9,7 +9,7 @@ import (
 )
 
 // Archives reports whether truncated entries stay on disk for lagging replicas, up to a quarter of the checkpoint's
-// size. That takes LogWAL and a checkpoint of at least 32 MiB.
+// size. That takes LogWAL and either a checkpoint of at least 32 MiB or Options.AlwaysArchive.
 func (d *Disk) Archives() bool {
 	segments, ok := d.log.(*segmentLog)
 	return ok && segments.log.Archives()

@@ -37,6 +37,9 @@ type Options struct {
 	Journal *Journal
 	// DiskSpace, if set, measures the free space in place of the file system.
 	DiskSpace replication.DiskMeter
+	// AlwaysArchive keeps an archive however small the checkpoint is. The log that another replica is about to need
+	// then waits on disk instead of in memory. It takes LogWAL; see Disk.Archives.
+	AlwaysArchive bool
 
 	pin      *dirpin.Dir  // set by openPinned
 	segments wal.Tuning   // tests may change the defaults

@@ -42,7 +42,7 @@ func newSegmentLog(disk *Disk, options Options) *segmentLog {
 		o.Journal = (*wal.Journal)(options.Journal)
 	}
 	l := &segmentLog{disk: disk, options: o}
-	l.options.Archive = l
+	l.options.Archive, l.options.AlwaysArchive = l, options.AlwaysArchive
 	return l
 }
 
