@@ -1,6 +1,10 @@
 package shardserver
 
-import "time"
+import (
+	"time"
+
+	"github.com/viewline/viewline/internal/base/env"
+)
 
 // Both backends keep their log in memory back to the second newest checkpoint, and the state keeps its journal as long.
 // They choose checkpoint intervals without knowing the machine, so a replica with little memory requests more.
@@ -40,6 +44,21 @@ func (m *logMeter) checkpointed(position int64, now time.Time) {
 // that fail, because deletes may be what those need.
 func (d *diskDriver) isLogFull() bool {
 	return d.writing != nil && d.log.bytesMax > 0 && d.log.end-d.log.previous >= d.log.bytesMax
+}
+
+// awaitLog holds a backup's Apply back while its log exceeds the limit by half. The margin lets the primary, which
+// slows the writers at the limit, act first. Like awaitFold, it waits only for a checkpoint that has begun.
+func (d *diskDriver) awaitLog() {
+	s := d.server
+	var writing chan struct{}
+	s.loop.Step(func() {
+		if s.term == nil && d.isLogFull() && d.log.end-d.log.previous >= d.log.bytesMax+d.log.bytesMax/2 {
+			writing = d.writing
+		}
+	})
+	if writing != nil { // rule: ApplyAwaitsLog
+		env.Receive(s.warmer.ctx, s.options.Env, writing)
+	}
 }
 
 // isCheckpointDue reports whether an interval has ended, or the newest checkpoint is older than the history. A restart

@@ -4,10 +4,15 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/rows/memrows"
 	"github.com/viewline/viewline/internal/parts/rows/rowfiles"
 	"github.com/viewline/viewline/replication"
@@ -16,9 +21,13 @@ import (
 )
 
 // replicaWithDisk returns a backup that can spill.
-func replicaWithDisk(t *testing.T, memory int64, disk rowfiles.Disk) *Server {
+func replicaWithDisk(t *testing.T, memory int64, disk rowfiles.Disk, changes ...func(*Options)) *Server {
 	disk.Engine = memrows.Engine{}
-	server, err := New(Options{Shard: 1, Replica: 2, Router: &cluster{}, MemoryMax: memory, Disk: &disk})
+	options := Options{Shard: 1, Replica: 2, Router: &cluster{}, MemoryMax: memory, Disk: &disk}
+	for _, change := range changes {
+		change(&options)
+	}
+	server, err := New(options)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, server.Close()) })
 	applyOperations(server, history.AssignSlots{Shard: 1, Slots: []uint16{1}},
@@ -82,4 +91,34 @@ func TestAReplicaSpillsWhileItLoads(t *testing.T) {
 		require.Equal(t, test.spills, bytes < spillMemory, name)
 		require.Equal(t, statusOf(large).GetStateHash(), statusOf(test.server).GetStateHash(), name)
 	}
+}
+
+func applyDuringASlowCheckpoint(t *testing.T, c *cluster) string {
+	disk := rowfiles.Disk{LogBytesMax: func() int64 { return 10_000 }, BackupWaits: true}
+	server := replicaWithDisk(t, 0, disk, func(o *Options) { omit.From(&c.shards[1].primary().options).Apply(o) })
+	server.loop.Step(server.disk.poll)
+	snapshot, err := server.Machine().Snapshot()
+	require.NoError(t, err)
+	defer snapshot.Release()
+	var running sync.WaitGroup
+	defer running.Wait()
+	resume := make(chan struct{})
+	defer close(resume)
+	running.Go(func() {
+		files := &fileCheckpoint{files: map[replication.FileID][]byte{}}
+		assert.NoError(t, snapshot.(replication.FileSnapshot).WriteFiles(observedWriter(func() { <-resume }), files))
+	})
+	synctest.Wait()
+	var applied atomic.Int64
+	running.Go(func() {
+		for op := range replication.OpNumber(10) {
+			server.Machine().Apply(3+op, [][]byte{make([]byte, 4000)})
+			applied.Add(1)
+		}
+	})
+	synctest.Wait()
+	if applied.Load() != 4 {
+		return fmt.Sprintf("a backup has applied %d operations during its checkpoint", applied.Load())
+	}
+	return ""
 }

@@ -147,6 +147,9 @@ type Options struct {
 	// Above it, the primary shortens the history. It refuses a transaction only if live data alone would grow beyond
 	// the limit, and it cannot spill. Decision records do not count. Default: no limit.
 	MemoryMax int64
+	// DecisionBytesMax limits the memory for decision records. Above it, the primary raises the record horizon early.
+	// ReadStampBytesMax limits that for the primary's read timestamps. By default, only their numbers are limited.
+	DecisionBytesMax, ReadStampBytesMax int64
 	// Disk, if set, lets the replica keep its data on disk when they outgrow MemoryMax. Nodes set it.
 	Disk *rowfiles.Disk
 	// hashVersionsMax is the number of versions above which Describe omits the hash of the state. Default: 1,048,576.

@@ -38,6 +38,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"a shard with records is not removed", "shardserver.RuleRemoveOnlyForgotten", removeBeforeTheEnd},
 		{"a replica stops after a failed read", "shardserver.RuleStopAfterReadError", readADamagedRow},
 		{"Apply waits for a slow fold", "shardserver.RuleApplyAwaitsFold", applyDuringASlowFold},
+		{"Apply waits while the log is too long", "shardserver.RuleApplyAwaitsLog", applyDuringASlowCheckpoint},
 		{"slots move only once moves are enabled", "shardserver.RuleMovesEnabled", releaseWithoutEnablingMoves},
 		{"no request is blocked just before its wait ends", "shardserver.RuleNoLateBlocked", idleBehindAnOverdueWaiter},
 		{"a late block of timestamps is ignored", "shardserver.RuleHigherBlockStays", takeFromALateBlock},

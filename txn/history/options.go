@@ -92,6 +92,8 @@ type PrimaryOptions struct {
 	InFlightMax int
 	// snapStampsMax limits the keys with their own read timestamp on the primary; 0 means snapStampsMaxDefault.
 	snapStampsMax int
+	// ReadStampBytesMax, if set, lowers that limit to the keys that fit into this much memory.
+	ReadStampBytesMax int64
 	// rangeStampsMax limits the spans of keys with distinct range read timestamps. It must be at least 3; 0 means
 	// rangeStampsMaxDefault.
 	rangeStampsMax int
@@ -126,6 +128,9 @@ func (o PrimaryOptions) Validate() error {
 func (o PrimaryOptions) withDefaults() PrimaryOptions {
 	o.InFlightMax = cmp.Or(o.InFlightMax, inFlightMaxDefault)
 	o.snapStampsMax = cmp.Or(o.snapStampsMax, snapStampsMaxDefault)
+	if o.ReadStampBytesMax > 0 {
+		o.snapStampsMax = int(min(int64(o.snapStampsMax), 1+o.ReadStampBytesMax/objectBytes))
+	}
 	o.rangeStampsMax = cmp.Or(o.rangeStampsMax, rangeStampsMaxDefault)
 	o.WaitsMax = cmp.Or(o.WaitsMax, waitsMaxDefault)
 	o.PreparedBytesMax = cmp.Or(o.PreparedBytesMax, preparedBytesMaxDefault)

@@ -107,10 +107,15 @@ func newRecordTable(runRowsMax int) recordTable {
 
 func (t *recordTable) len() int { return t.numbers.Len() + t.sealed.live }
 
+// openRecordBytes is the approximate memory of an entry of the open table.
+const openRecordBytes = 200
+
 // bytes returns the approximate memory of the table.
-func (t *recordTable) bytes() int64 {
-	const openRecordBytes = 200
-	return openRecordBytes*int64(t.numbers.Len()+len(t.free)) + t.sealed.bytes()
+func (t *recordTable) bytes() int64 { return t.usedBytes() + openRecordBytes*int64(len(t.free)) }
+
+// usedBytes is bytes without the free entries, which a higher horizon does not reduce.
+func (t *recordTable) usedBytes() int64 {
+	return openRecordBytes*int64(t.numbers.Len()) + t.sealed.bytes()
 }
 
 // oldest returns the smallest timestamp of a decision above the horizon.

@@ -62,4 +62,6 @@ type Disk struct {
 	LoadShare func(dataBytes int64) int64
 	// LogBytesMax, if set, returns the memory for the log, from which the checkpoint interval is derived. 0 is no limit.
 	LogBytesMax func() int64
+	// BackupWaits holds a backup to that limit too, although it then falls behind if its checkpoints are slow.
+	BackupWaits bool
 }
