@@ -40,8 +40,8 @@ type OpenOptions struct {
 	// ConsistentReads sets clerk.Options.ConsistentReads for the store's clerk.
 	ConsistentReads bool
 	// Memory limits the keys and versions that each shard keeps in memory; the others are read from disk. It is at least
-	// 32 MiB, or MemoryAuto, the default of a new store. A low limit makes a large store open faster. The process also
-	// needs memory for the log, caches and garbage.
+	// 32 MiB, or MemoryAuto, the default of a new store. A low limit makes a large store open faster. With a size, the
+	// store needs up to 128 MiB plus twice that for each shard, if the program limits its garbage, as with GOMEMLIMIT.
 	//
 	// Memory and History are stored in the directory. Zero keeps the stored setting, and an invalid value is an
 	// ErrConfig.

@@ -118,6 +118,8 @@ type StorageOptions struct {
 	Journal *Journal
 	// DiskSpace replaces the file system's own figures, or is nil.
 	DiskSpace replication.DiskMeter
+	// Memory also applies to the replica that is opened on the storage.
+	Memory Memory
 }
 
 // ReplicaOptions are the arguments for opening a replica. Zero durations and counts select the backend's defaults.

@@ -92,7 +92,9 @@ func (raftBackend) OpenStorage(o StorageOptions) (Storage, error) {
 		return nil, err
 	}
 	journal := (*raft.Journal)(o.Journal)
-	return &raftStorage{disk: disk, journal: journal, durability: durability, diskSpace: o.DiskSpace}, nil
+	return &raftStorage{
+		disk: disk, journal: journal, durability: durability, diskSpace: o.DiskSpace, memory: o.Memory,
+	}, nil
 }
 
 // damagedStorage reports a repair.Error when VR does: once the replica has the transport that a repair needs.
@@ -106,6 +108,7 @@ type raftStorage struct {
 	durability     raft.Durability
 	diskSpace      replication.DiskMeter
 	journal        *raft.Journal
+	memory         Memory
 	ownedByReplica bool // a replica was opened, and closes disk
 }
 
@@ -121,14 +124,16 @@ func (s *raftStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	replica, err := raft.Open(raft.Options{
+	options := raft.Options{
 		Cluster: o.Cluster, Group: o.Group, Self: o.Self, Incarnation: o.Incarnation,
 		Members: replication.Membership{Members: o.Members}.IDs(),
 		Joining: o.Joining, FirstPrimary: firstPrimary(o), Journal: s.journal,
 		Transport: streams.Of(o.Transport), Storage: s.disk, Durability: s.durability, StateMachine: o.StateMachine, Logger: o.Logger,
 		ViewChangeTimeout: timeout, CommitInterval: o.HeartbeatInterval, CheckpointEvery: o.CheckpointEvery,
 		CheckpointEveryMax: o.checkpointEveryMax(), Trace: raftHook(o.Trace), DiskSpace: s.diskSpace, Leases: o.Leases,
-	})
+	}
+	s.memory.limitRaft(&options)
+	replica, err := raft.Open(options)
 	if err != nil {
 		return nil, err
 	}

@@ -72,16 +72,18 @@ func (vrBackend) OpenStorage(o StorageOptions) (Storage, error) {
 	}
 	disk, err := storage.Open(o.Directory, storage.Options{
 		Durability: durability, Log: log, Journal: o.Journal, DiskSpace: o.DiskSpace,
+		AlwaysArchive: o.Memory.LogBytes > 0,
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &vrStorage{disk, durability}, nil
+	return &vrStorage{disk, durability, o.Memory}, nil
 }
 
 type vrStorage struct {
 	vr.Storage
 	durability vr.Durability
+	memory     Memory
 }
 
 func (s *vrStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
@@ -98,6 +100,7 @@ func (s *vrStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 		options.LeaseDuration = cmp.Or(o.ViewChangeTimeoutMin, vr.ViewChangeTimeoutMinDefault) * 2 / 3
 	}
 	options.CheckpointEveryMax = o.checkpointEveryMax()
+	s.memory.limitVR(&options)
 	replica, err := vr.Open(options)
 	if !o.RefuseDamage && errors.Is(err, repair.ErrDisabled) && repair.Of(err) == nil {
 		options.RefuseDamage = false

@@ -35,8 +35,8 @@ type MemoryOptions struct {
 	Budget int64
 	// SetGoLimit, if set, receives Go's soft memory limit whenever that should change.
 	SetGoLimit func(int64) int64
-	// LimitsNewShards is set if the node may get shards later, and they would have a memory limit.
-	LimitsNewShards bool
+	// NewShards is the setting of the shards that the node may get later, or 0.
+	NewShards config.Size
 }
 
 // Memory is the memory of a node.
@@ -54,7 +54,7 @@ type MemoryAccount struct {
 	memory  *Memory
 	setting config.Size
 	// isShard is false for the coordinator and for a witness.
-	isShard bool
+	isShard, isCoordinator bool
 	// dataBytes is the live data in memory, as last seen by Divide or LoadShare.
 	dataBytes atomic.Int64
 }
@@ -64,8 +64,8 @@ func NewMemory(options MemoryOptions) *Memory { return &Memory{options: options}
 
 // Open adds a replica.
 func (m *Memory) Open(cfg *config.NodeConfig) *MemoryAccount {
-	a := &MemoryAccount{memory: m, setting: cfg.Memory}
-	a.isShard = cfg.Group != config.CoordinatorGroup && !config.IsWitness(cfg)
+	a := &MemoryAccount{memory: m, setting: cfg.Memory, isCoordinator: cfg.Group == config.CoordinatorGroup}
+	a.isShard = !a.isCoordinator && !config.IsWitness(cfg)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.accounts = append(slices.Clone(m.accounts), a)
@@ -108,10 +108,32 @@ func (m *Memory) total() int64 { return cmp.Or(2*m.options.Budget, m.process.Loa
 // they may need more, and would only be slowed down. A node without a shard counts the one that it would get.
 func (m *Memory) Limit() int64 {
 	hasLimit := func(a *MemoryAccount) bool { return a.setting != 0 }
-	if slices.ContainsFunc(m.all(), hasLimit) || (m.options.LimitsNewShards && m.Shards() == 0) {
-		return m.total()
+	if slices.ContainsFunc(m.all(), hasLimit) || (m.options.NewShards != 0 && m.Shards() == 0) {
+		return minLimit(m.total(), m.bounds().Process)
 	}
 	return 0
+}
+
+// bounds returns the Bounds of all replicas of shards. A node without any has them if its next one would.
+func (m *Memory) bounds() Bounds {
+	var settings []config.Size
+	for _, a := range m.all() {
+		if !a.isCoordinator {
+			settings = append(settings, a.setting)
+		}
+	}
+	if len(settings) == 0 && m.options.NewShards <= 0 {
+		return Bounds{}
+	}
+	return BoundsOf(settings...)
+}
+
+// Bounds returns the Bounds of the replica alone.
+func (a *MemoryAccount) Bounds() Bounds {
+	if a.isCoordinator {
+		return Bounds{}
+	}
+	return BoundsOf(a.setting)
 }
 
 // Budget returns what the shards with config.MemoryAuto share, or 0 if the memory is unknown.
@@ -136,12 +158,13 @@ func (m *Memory) Shards() (shards int64) {
 // EqualShare returns an equal part of the budget for each shard.
 func (m *Memory) EqualShare() int64 { return m.Budget() / max(m.Shards(), 1) }
 
-// LogBytesMax returns the memory for the log of each shard, or 0 if the budget is unknown.
-func (m *Memory) LogBytesMax() int64 {
-	if share := m.EqualShare(); share > 0 {
-		return max(share/logShare, logBytesMin)
+// LogBytesMax returns the memory for the log of the replica, or 0 if that is unknown.
+func (a *MemoryAccount) LogBytesMax() int64 {
+	limit := a.Bounds().Log
+	if share := a.memory.EqualShare(); share > 0 {
+		return minLimit(limit, max(share/logShare, logBytesMin))
 	}
-	return 0
+	return limit
 }
 
 // OfShards returns the sum of the shards' memory limits, from which the caches of spilled shards are sized.

@@ -57,8 +57,8 @@ func TestGoMemoryLimitFollowsTheMemory(t *testing.T) {
 }
 
 func TestANodeWithoutShardsKeepsToTheLimitOfItsNextOne(t *testing.T) {
-	require.EqualValues(t, 200, withShards(0, MemoryOptions{Budget: 100, LimitsNewShards: true}).Limit())
-	require.Zero(t, withShards(1, MemoryOptions{Budget: 100, LimitsNewShards: true}).Limit())
+	require.EqualValues(t, 200, withShards(0, MemoryOptions{Budget: 100, NewShards: config.MemoryAuto}).Limit())
+	require.Zero(t, withShards(1, MemoryOptions{Budget: 100, NewShards: config.MemoryAuto}).Limit())
 	require.Zero(t, withShards(0, MemoryOptions{Budget: 100}).Limit())
 }
 

@@ -2,10 +2,12 @@ package server
 
 import (
 	"context"
+	"math"
 	"os"
 	"runtime/debug"
 
 	"github.com/viewline/viewline/internal/base/env"
+	"github.com/viewline/viewline/internal/node/backend"
 	"github.com/viewline/viewline/internal/node/budget"
 	"github.com/viewline/viewline/internal/node/config"
 	"github.com/viewline/viewline/internal/node/datadir"
@@ -40,6 +42,12 @@ func (r *localReplica) memoryMax(share int64) int64 {
 	return limit
 }
 
+// backendMemory returns the backend's part of the replica's bounds.
+func (r *localReplica) backendMemory() backend.Memory {
+	bounds := r.memory.Bounds()
+	return backend.Memory{LogBytes: int(min(bounds.Log, math.MaxInt)), QueueBytes: int(min(bounds.Queue, math.MaxInt))}
+}
+
 // shareMemory measures the memory, and sets every limit that depends on it.
 func (n *RunningNode) shareMemory() {
 	n.memory.Measure()
@@ -69,8 +77,8 @@ func (n *RunningNode) keepMemoryShared(ctx context.Context) {
 	}
 }
 
-// WithGoMemoryLimit makes a node keep Go's soft memory limit at 80 % of the process's memory, instead of letting the
-// heap double. It is for a process that runs only that node, and has no effect if GOMEMLIMIT is set.
+// WithGoMemoryLimit makes a node keep Go's soft memory limit at 80 % of its own limit, instead of letting the heap
+// double. It is for a process that runs only that node, and has no effect if GOMEMLIMIT is set.
 func WithGoMemoryLimit(options NodeOptions) NodeOptions {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		options.setGoMemoryLimit = debug.SetMemoryLimit

@@ -126,10 +126,11 @@ func newNode(configs []*config.NodeConfig, options NodeOptions, owner owner, hom
 		done: make(chan struct{}), ended: make(chan error, 1), elected: make(chan struct{}, 1),
 	}
 	n.opening, n.stopOpening = context.WithCancel(context.Background())
-	n.memory = budget.NewMemory(budget.MemoryOptions{
-		Budget: options.test.memoryBudget, SetGoLimit: options.setGoMemoryLimit,
-		LimitsNewShards: home != nil && home.limitsNewShards,
-	})
+	memory := budget.MemoryOptions{Budget: options.test.memoryBudget, SetGoLimit: options.setGoMemoryLimit}
+	if home != nil {
+		memory.NewShards = home.newShardMemory
+	}
+	n.memory = budget.NewMemory(memory)
 	n.caches = &pebblerows.Caches{Memory: n.memory.OfShards, MemoryMax: n.memory.Budget}
 	n.journal.Logger = options.Logger
 	n.backups.reported = make(chan struct{}, 1)

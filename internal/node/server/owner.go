@@ -45,8 +45,8 @@ type home struct {
 	seeds []string
 	// forming is set if the cluster was waiting for nodes at the start.
 	forming bool
-	// limitsNewShards is set if further shards will have a memory limit.
-	limitsNewShards bool
+	// newShardMemory is the memory setting that further shards will have.
+	newShardMemory config.Size
 }
 
 // manualOwner is the owner of a node whose replicas an operator has placed, as with viewline node.

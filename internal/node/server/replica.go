@@ -150,7 +150,7 @@ func (r *localReplica) openStorage() (err error) {
 	}
 	r.storage, err = impl.OpenStorage(backend.StorageOptions{
 		Directory: pin.Lend(), Durability: r.config.Durability, Log: r.config.Log, Journal: r.journal(),
-		DiskSpace: r.disk,
+		DiskSpace: r.disk, Memory: r.backendMemory(),
 	})
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
@@ -340,13 +340,14 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 	if err != nil {
 		return nil, nil, err
 	}
-	tuning := &r.options.Tuning
+	tuning, bounds := &r.options.Tuning, r.memory.Bounds()
 	serving, err := shardserver.New(shardserver.Options{
 		Shard: txn.ShardID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), AddressOf: r.addresses.lookup, Router: r.node.router, Logger: r.options.Logger,
 		MemoryMax: r.memoryMax(r.node.memory.Budget()), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 		Disk: disk, MovesEnabled: r.directory.MovesEnabled(), ObserveQueueWait: r.node.latencies.ObserveQueueWait,
 		PageBytesMax: r.options.test.pageBytes, Backlog: &r.backlog, MayRest: r.mayRest,
+		DecisionBytesMax: bounds.Decisions, ReadStampBytesMax: bounds.ReadStamps,
 		ExtraHistoryBytesMax: r.extraHistoryBytesMax,
 		ExtraHistory:         r.keepsExtraHistory(),
 		LocalCoordinator:     r.localCoordinator,

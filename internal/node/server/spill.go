@@ -83,7 +83,8 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 		disk.LoadShare = r.memory.LoadShare
 	}
 	if r.config.Memory != 0 && r.options.Tuning.CheckpointEvery == 0 {
-		disk.LogBytesMax = r.node.memory.LogBytesMax
+		disk.LogBytesMax = r.memory.LogBytesMax
+		disk.BackupWaits = r.memory.Bounds().Log > 0
 	}
 	return disk, nil
 }

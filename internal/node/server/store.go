@@ -225,7 +225,7 @@ func (s *Store) startNode(ctx context.Context, configs []*config.NodeConfig) (er
 	_ = config.ApplySettings(newShard, s.options.Settings) // they have been validated
 	s.node, err = newNode(configs, s.options.Node, s, &home{
 		cluster: s.Cluster, directory: &s.directory, seeds: append(slices.Clone(s.options.Join), s.Address),
-		forming: s.Forming, limitsNewShards: newShard.Memory != 0,
+		forming: s.Forming, newShardMemory: newShard.Memory,
 	})
 	if err != nil {
 		return err
