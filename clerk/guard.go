@@ -103,7 +103,7 @@ func (t *Txn) bind(ctx context.Context) (_ context.Context, release func()) {
 	if !callopt.IsRetried(t) || t.run.RemoteDeadline != nil { // rule: WaitsEndWithUpdate (true)
 		return ctx, func() {}
 	}
-	return env.Join(ctx, t.clerk.env, t.call.ctx)
+	return env.Join(ctx, t.call.ctx, t.clerk.env)
 }
 
 // checkAlive is guardRead without a new check of the reads.

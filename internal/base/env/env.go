@@ -196,7 +196,7 @@ func (l *limited) Err() error {
 
 // Join returns a context with the values of ctx, which also ends when other does. The caller must call release. It
 // costs nothing if other cannot end first.
-func Join(ctx context.Context, e Env, other context.Context) (_ context.Context, release func()) {
+func Join(ctx, other context.Context, e Env) (_ context.Context, release func()) {
 	if ended := other.Done(); ended == nil || ended == ctx.Done() {
 		return ctx, func() {}
 	}

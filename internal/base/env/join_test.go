@@ -28,7 +28,7 @@ func TestJoinEndsWithEitherContext(t *testing.T) {
 				defer cancelOther()
 				want := time.Now().Add(min(timeouts[0], timeouts[1]))
 
-				both, release := Join(own, Machine(), other)
+				both, release := Join(own, other, Machine())
 				defer release()
 				deadline, _ := both.Deadline()
 				require.Equal(t, want, deadline)
@@ -46,7 +46,7 @@ func TestJoinOfOneContextIsFree(t *testing.T) {
 	withValue := context.WithValue(t.Context(), joinKey{}, 1)
 	for _, other := range []context.Context{t.Context(), context.Background()} {
 		require.Zero(t, testing.AllocsPerRun(10, func() {
-			_, release := Join(withValue, Machine(), other)
+			_, release := Join(withValue, other, Machine())
 			release()
 		}))
 	}
