@@ -17,8 +17,8 @@ import (
 var (
 	// ErrNotFound means that the key has no value in the snapshot or version that was read.
 	ErrNotFound = errors.New("clerk: key not found")
-	// ErrUnavailable means that no primary of a shard or of the coordinator responded before the context ended. The
-	// call had no effect.
+	// ErrUnavailable means that no primary of a shard or of the coordinator responded before the context ended, or
+	// that a read was blocked by an undecided transaction until then. The call had no effect.
 	ErrUnavailable = link.ErrUnavailable
 	// ErrNoCoordinator means that every coordinator address belongs to another kind of server, which the error
 	// describes. It is always wrapped in ErrUnavailable.

@@ -40,7 +40,7 @@ type Snapshot struct {
 
 // View runs a read-only function on a snapshot that contains every commit acknowledged before the call. View never
 // conflicts with other transactions. The function runs once, and its error is returned unchanged. If it wraps the
-// cause of ctx, it matches only ctx.Err().
+// cause of ctx, it matches only ctx.Err(). Unlike in Update, a read ends only with its own context, and not with ctx.
 func (c *Clerk) View(ctx context.Context, read func(*Snapshot) error) error {
 	began, watch := c.beginView()
 	defer c.reportTiming(watch)

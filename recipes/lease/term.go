@@ -58,6 +58,8 @@ func (t *Term) Token() txn.Timestamp { return t.token }
 // Guard makes a transaction commit only if the lease still belongs to this term. Otherwise Update or Commit returns a
 // *clerk.ConditionError for the lease's key. The guard does not conflict with the holder's other transactions. It adds
 // no round trip, except for a transaction that reads during a renewal, or when the lease has less than a second left.
+//
+// A call that uses Context usually fails with context.Canceled instead, because that context ends first.
 func (t *Term) Guard(tx *clerk.Txn) error { return tx.Expect(t.lease.name, t.value) }
 
 // Release ends the term, and returns once others can acquire the lease. It returns an ErrLost if the term was already
