@@ -129,9 +129,8 @@ func Open(ctx context.Context, directory string, options OpenOptions) (*Store, e
 func (s *Store) Clerk() *clerk.Clerk { return s.clerk }
 
 // Addr returns the address for other clients, such as `viewline backup --coordinators ADDRESS`. Without
-// OpenOptions.Listen, the first call opens a free port of 127.0.0.1, to which every user of the machine can connect. As
-// in a failover, a transaction from Clerk.Begin that is open at that moment may abort. If Addr cannot listen, it logs
-// why and returns "".
+// OpenOptions.Listen, the first call opens a free port of 127.0.0.1, to which every user of the machine can connect. If
+// Addr cannot listen, it logs why and returns "".
 func (s *Store) Addr() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
