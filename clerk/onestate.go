@@ -76,7 +76,7 @@ func (t *Txn) readOneState(ctx context.Context, oids []string, intent control.In
 	oids = slices.DeleteFunc(oids, func(oid string) bool {
 		read := t.run.Local.Known[oid]
 		if read.Span.And(t.view.span).IsState() {
-			t.set.AddRead(read)
+			t.addRead(read)
 		}
 		return t.set.Reads.Has(oid)
 	})
@@ -105,7 +105,7 @@ func (t *Txn) prepareSnapshot(ctx context.Context, newest *Txn) error {
 	}
 	t.view.fix(t.view.at) // rule: SnapshotNarrowsState
 	if t.view.at == before && newest.set.Reads.Len() > wanted {
-		t.readAheadInView(ctx, newest.set.Reads.Keys())
+		return t.readAheadInView(ctx, newest.set.Reads.Keys())
 	}
 	return nil
 }
@@ -120,16 +120,19 @@ func (t *Txn) catchUp(ctx context.Context, newest *Txn) error {
 	}
 	// The function has seen writes that were not replicated yet, and a change of term may have taken them back.
 	move := viewMove{txn: t, to: t.view.span.From}
-	changed, err := move.check(ctx, newest.set.Reads.Keys())
+	ahead := t.startReadAhead(ctx, move.to, newest.set.Reads.Keys())
+	defer ahead.stop()
+	changed, err := move.check(ctx)
 	if changed != "" || errors.Is(err, ErrSnapshotTooOld) { // rule: LostWriteEndsRun
 		t.staleKey = changed
 		t.view.expiry = err
 		return t.poison(t.staleError())
 	}
-	if err == nil {
-		move.finish()
+	if err != nil {
+		return err
 	}
-	return err
+	move.finish()
+	return ahead.await(ctx)
 }
 
 // leaveNewest continues a scan on a snapshot, because its last page does not fit the run's state.

@@ -300,14 +300,20 @@ func (t *Txn) waitAside(ctx context.Context, side *sideRun, wait func() error) e
 	return err
 }
 
-// addReads adds the values that a get has found. It omits those for which other calls have left no room.
+// addReads adds the values that a get has found.
 func (t *Txn) addReads(found *workset.Set) {
-	for oid, read := range found.Reads.All {
-		if t.set.Reads.Has(oid) { // rule: FirstValueStays
-			continue
-		}
-		if _, limit := t.set.CheckReads(oid); limit == nil {
-			t.set.AddRead(read)
-		}
+	for _, read := range found.Reads.All {
+		t.addRead(read)
+	}
+}
+
+// addRead omits a value if other calls have read its key meanwhile, or have left no room for it.
+func (t *Txn) addRead(read workset.Read) {
+	oid := read.Entry.OID
+	if t.set.Reads.Has(oid) { // rule: FirstValueStays
+		return
+	}
+	if _, limit := t.set.CheckReads(oid); limit == nil {
+		t.set.AddRead(read)
 	}
 }

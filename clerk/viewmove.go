@@ -5,22 +5,16 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/clerk/internal/link"
-	"github.com/viewline/viewline/clerk/internal/workset"
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/txn"
 )
 
-const (
-	// comparedKeysMax limits the earlier reads that a turn asks its shard to compare. It keeps the work of a run linear
-	// in its keys.
-	comparedKeysMax = 32
-	// readAheadTimeout limits a snapshot read of keys that the function may not need.
-	readAheadTimeout = time.Second
-)
+// comparedKeysMax limits the earlier reads that a turn asks its shard to compare. It keeps the work of a run linear in
+// its keys.
+const comparedKeysMax = 32
 
 // viewMove advances the snapshot of a consistent run. The run usually holds a turn meanwhile, so each round of requests
 // delays a whole queue:
@@ -32,8 +26,7 @@ const (
 type viewMove struct {
 	txn    *Txn
 	to     txn.Timestamp
-	ahead  map[string]workset.Read // values of the new snapshot
-	prints []uint64                // of the compared keys of an offer, as the function has seen them
+	prints []uint64 // of the compared keys of an offer, as the function has seen them
 }
 
 // requestOffer returns the offer for the read of a turn to fill, or nil if the run could not use one.
@@ -80,8 +73,8 @@ func (m *viewMove) useOffer(turn *control.Run, isStale bool) bool {
 		return false
 	}
 	m.to = offer.At
-	m.ahead = offer.Reads
 	m.finish()
+	t.keepAhead(offer.Reads)
 	t.run.TakeTimestamps(turn)
 	return true
 }
@@ -92,17 +85,12 @@ func (m *viewMove) isOutdated() bool {
 	return now.requestOffer() == nil || len(now.prints) != len(m.prints)
 }
 
-// check returns a read of the run that differs in the new snapshot, or "". It reads some more keys in the same round.
-func (m *viewMove) check(ctx context.Context, ahead []string) (changed string, err error) {
+// check returns a read of the run that differs in the new snapshot, or "".
+func (m *viewMove) check(ctx context.Context) (changed string, err error) {
 	t := m.txn
 	defer t.lock.reclaim(t.lock.lend())
 	defer t.run.Watch.Start(link.StageReads).End()
 	t.control.Observe(control.Event{Kind: control.Reading})
-	checks := m.checks()
-	if len(checks) == 0 {
-		m.ahead = t.snapshotAt(m.to).readAhead(ctx, ahead)
-		return "", nil
-	}
 	limited, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var first struct {
@@ -111,7 +99,7 @@ func (m *viewMove) check(ctx context.Context, ahead []string) (changed string, e
 		err     error
 	}
 	var requests env.Group
-	for _, find := range checks {
+	for _, find := range m.checks() {
 		requests.Go(t.clerk.env, func() {
 			if changed, err := find(limited); (changed != "" || err != nil) && first.CompareAndSwap(false, true) {
 				first.changed = changed
@@ -120,7 +108,6 @@ func (m *viewMove) check(ctx context.Context, ahead []string) (changed string, e
 			}
 		})
 	}
-	m.ahead = t.snapshotAt(m.to).readAhead(limited, ahead)
 	requests.Wait(t.clerk.env)
 	return first.changed, first.err
 }
@@ -158,33 +145,4 @@ func (m *viewMove) finish() {
 	t := m.txn
 	t.view.fix(m.to)
 	clear(t.run.Local.Known) // rule: AdvanceDropsReadAhead
-	m.keepAhead(m.ahead)
-}
-
-// keepAhead stores values of the run's snapshot until the function asks for them.
-func (m *viewMove) keepAhead(reads map[string]workset.Read) {
-	t := m.txn
-	if len(reads) > 0 { // rule: SnapshotIsReadAhead
-		t.run.Local.Known = reads
-		t.run.Local.KnownAt = t.clerk.env.Now()
-	}
-}
-
-// readAheadInView reads keys from the run's snapshot before the function asks for them.
-func (t *Txn) readAheadInView(ctx context.Context, oids []string) {
-	defer t.lock.reclaim(t.lock.lend())
-	move := viewMove{txn: t}
-	move.keepAhead(t.snapshotAt(t.view.at).readAhead(ctx, oids))
-}
-
-// readAhead reads keys in one round. It ignores an error, because the function's own reads may still succeed.
-func (s *Snapshot) readAhead(ctx context.Context, oids []string) map[string]workset.Read {
-	if len(oids) == 0 {
-		return nil
-	}
-	ctx, cancel := env.WithTimeout(ctx, s.clerk.env, readAheadTimeout)
-	defer cancel()
-	reads := make(map[string]workset.Read, len(oids))
-	_ = s.readForRun(ctx, oids, func(read workset.Read) { reads[read.Entry.OID] = read })
-	return reads
 }
