@@ -5,9 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/base/omit"
 )
 
@@ -52,5 +54,26 @@ func TestConditionRefersToTheTimeOfTheCommit(t *testing.T) {
 		}
 		err := commit(held, taken, outOfBounds).err
 		require.Equal(t, !omit.Enabled, errors.Is(err, clerk.ErrCondition), "%v", err)
+	})
+}
+
+// Shard 1 sends a timestamp with the turn at a. The guard's key expires while the same read waits for shard 2.
+func TestConditionSeesAnExpiryDuringASlowRead(t *testing.T) {
+	turnAt := func(keys ...string) action {
+		return func(r turnRun) error {
+			_, err := r.tx.GetMultiForUpdate(r.ctx, keys...)
+			return err
+		}
+	}
+	onStages(t, omit.Of("clerk.RulePiggybackIsRecent"), func(t *testing.T, s *turnStage) {
+		for _, rest := range []action{inOrder(), write(s.a)} {
+			s.teach(turnAt(s.a, s.b)) // a first call would not wait for its turn
+			require.NoError(t, s.other.PutFor(t.Context(), s.c, []byte("holder"), 1200*ms))
+			s.start(s.other, 0, turnAt(s.a), think(20*ms))
+			time.Sleep(4 * ms)
+			time.AfterFunc(1400*ms, clustertest.Unreachable(t, s.cluster, 2))
+			err := s.start(s.own, 0, turnAt(s.a, s.b), expecting(s.c, "holder"), rest).wait().err
+			assert.Equal(t, !omit.Enabled, errors.Is(err, clerk.ErrCondition), "%v", err)
+		}
 	})
 }
