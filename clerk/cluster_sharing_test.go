@@ -375,3 +375,29 @@ func TestCancelledReadDoesNotSkipValidation(t *testing.T) {
 		require.Equal(t, 1, runs)
 	})
 }
+
+func TestGoroutinesOfATransactionAddWithinBounds(t *testing.T) {
+	const stock = 2000
+	onStages(t, "", func(t *testing.T, s *turnStage) {
+		require.NoError(t, s.other.Put(t.Context(), s.a, fmt.Append(nil, stock)))
+		var sums sync.Map
+		require.NoError(t, s.own.Update(t.Context(), func(tx *clerk.Txn) error {
+			together(8, func(int) {
+				for {
+					sum, err := tx.AddWithin(t.Context(), s.a, -1, 0, stock)
+					if err != nil {
+						assert.ErrorIs(t, err, clerk.ErrBounds)
+						return
+					}
+					if _, isRepeated := sums.LoadOrStore(sum, true); !assert.False(t, isRepeated, "sum %d", sum) {
+						return
+					}
+				}
+			})
+			return nil
+		}))
+		left, err := s.other.Get(t.Context(), s.a)
+		require.NoError(t, err)
+		require.Equal(t, "0", string(left))
+	})
+}
