@@ -191,3 +191,42 @@ func TestUnknownOutcomeNamesTheSilentShard(t *testing.T) {
 		time.Sleep(doubtTime)
 	})
 }
+
+// Each resend has a new id, so the clerk's sequence number counts them.
+func TestConditionOnAKeyInDoubtWaitsWithoutPolling(t *testing.T) {
+	onThreeShards(t, "", func(t *testing.T, s *turnStage) {
+		for _, c := range []struct {
+			name     string
+			isManual bool
+			reads    []string
+		}{
+			{name: "Begin", isManual: true},
+			{name: "Begin with a read", isManual: true, reads: []string{s.c}},
+			{name: "Update"},
+			{name: "Update with a read", reads: []string{s.c}},
+		} {
+			var commits []txn.Attempt
+			hooks := clerk.Hooks{
+				Committed: func(c clerk.Committed) { commits = append(commits, c.Attempt) },
+				Aborted:   func(v txn.Verdict) { assert.Fail(t, "a resend was reported", "%s: %v", c.name, v) },
+			}
+			k := clustertest.ClerkWith(t, s.cluster, clerk.Options{Hooks: hooks})
+			counter := onShard(k, 2, c.name)
+			add := func(r turnRun) error { return r.tx.Add(counter, 1) }
+			guarded := inOrder(read(c.reads...), expecting(s.a, "1"), add)
+			time.AfterFunc(3*time.Second, s.leaveInDoubt())
+			if c.isManual {
+				_, err := commitFromBegin(t.Context(), k, guarded)
+				require.NoError(t, err, c.name)
+			} else {
+				require.Equal(t, 1, s.commit(s.start(k, 0, guarded)).runs, c.name)
+			}
+			require.Len(t, commits, 1, c.name)
+			require.Greater(t, commits[0].ID.Sequence, uint64(1), c.name)
+			require.Less(t, commits[0].ID.Sequence, uint64(5), c.name)
+			count, err := s.other.Get(t.Context(), counter)
+			require.NoError(t, err)
+			require.Equal(t, "1", string(count), c.name)
+		}
+	})
+}

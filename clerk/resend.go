@@ -38,8 +38,12 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 
 // isSameWriter reports whether one undecided transaction has caused two rejections.
 func isSameWriter(first, second txn.Verdict) bool {
-	isUndecided := second.Reason == txn.ConflictWithPrepared && second.Other != txn.Attempt{}
-	return isUndecided && first.Other == second.Other && len(second.OIDs) > 0
+	return namesUndecidedWriter(second) && first.Other == second.Other
+}
+
+// namesUndecidedWriter reports whether a rejection is for an undecided writer of its first key.
+func namesUndecidedWriter(rejection txn.Verdict) bool {
+	return rejection.Reason == txn.ConflictWithPrepared && rejection.Other != txn.Attempt{} && len(rejection.OIDs) > 0
 }
 
 // awaitDecision waits for the undecided writers of a key. A parked read takes no slot, unlike a commit that is sent
@@ -57,9 +61,21 @@ func (t *Txn) resends(aborted *AbortedError) bool {
 		return false
 	case t.isManual(), reason == txn.WrongShard:
 		return true
+	case t.run.IsBaseline, isFailedCheck(reason):
+		return false
 	default:
-		return !t.set.HasRead() && !t.run.IsBaseline && !isFailedCheck(reason)
+		return !t.set.HasRead() || t.hasUndecidedCondition(aborted.Verdict)
 	}
+}
+
+// hasUndecidedCondition reports whether a rejection is for an undecided writer of the key of a condition. No read of a
+// retry would wait for that writer.
+func (t *Txn) hasUndecidedCondition(rejection txn.Verdict) bool {
+	if !namesUndecidedWriter(rejection) {
+		return false
+	}
+	_, isExpected := t.set.Conditions[rejection.OIDs[0]]
+	return isExpected
 }
 
 // isManual reports whether the transaction is from Begin, and so cannot run again.
