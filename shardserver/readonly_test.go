@@ -100,21 +100,24 @@ func TestReadOnlyCommitAwaitsReplication(t *testing.T) {
 	}
 }
 
-func TestPrefetchedConditionSeesTheExpiryOfAnUndecidedWrite(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		runs := newRuns(t, c, 2)
-		writer := runs[0].s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "holder", runs[0].oid)
-		writer.Writes[0].Lasts = 500
-		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, c.shards[1].primary(), prepareRequest(writer)))
-		guarded := runs[1].transaction("", 1)
-		guarded.Reads, guarded.Writes = nil, nil
-		guarded.Conditions = []txn.Condition{{OID: runs[1].oid, Present: true, Value: []byte("holder")}}
-		request := onePhaseRequest(guarded)
-		request.GetCommitOnePhase().Unlogged = true
-		request.GetCommitOnePhase().Prefetched = true
-		validation := runs[1].send(request)
-		require.False(t, validation.done())
-		ask(t, c.shards[1].primary(), commitRequest(writer.Attempt))
-		requireStatus(t, txn.StatusRefused, txn.NeedsNewerTimestamp, validation.await(t))
-	})
+func expectAnUndecidedLease(t *testing.T, c *cluster) string {
+	runs := newRuns(t, c, 2)
+	writer := runs[0].s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "holder", runs[0].oid)
+	writer.Writes[0].Lasts = 500
+	requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, c.shards[1].primary(), prepareRequest(writer)))
+	guarded := runs[1].transaction("", 1)
+	guarded.Reads, guarded.Writes = nil, nil
+	guarded.Conditions = []txn.Condition{{OID: runs[1].oid, Present: true, Value: []byte("holder")}}
+	request := onePhaseRequest(guarded)
+	request.GetCommitOnePhase().Unlogged = true
+	request.GetCommitOnePhase().Prefetched = true
+	validation := runs[1].send(request)
+	require.False(t, validation.done())
+	ask(t, c.shards[1].primary(), commitRequest(writer.Attempt))
+	response := validation.await(t)
+	if response.GetVerdict().GetStatus() == pb.Status_STATUS_COMMITTED {
+		return "a condition has passed at an old timestamp, although its key may have expired since"
+	}
+	requireStatus(t, txn.StatusRefused, txn.NeedsNewerTimestamp, response)
+	return ""
 }

@@ -47,6 +47,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"a lock waits for prepared writers", "shardserver.RuleLockAwaitsDecision", unlockBeforeTheDecision},
 		{"a forced shard first raises its horizon", "shardserver.RuleResetBeforeServing", failOverToAnOlderRelease},
 		{"a commit without writes has a barrier", "shardserver.RuleReadOnlyBarrier", validateAtAReplacedPrimary},
+		{"a condition is checked after a wait", "shardserver.RuleConditionAfterWait", expectAnUndecidedLease},
 		{"a round of the watches has a barrier", "shardserver.RuleRoundBarrier", watchAtAReplacedPrimary},
 		{"a write below the index wakes its watches", "shardserver.RuleWriteBelowIndex", writeBelowTheWatchIndex},
 		{"a provisional timestamp has a barrier", "shardserver.RuleProvisionalBarrier", readEarlyAtAReplacedPrimary},
