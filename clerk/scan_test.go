@@ -344,7 +344,7 @@ func TestALimitedScanCommitsWhereItHasRead(t *testing.T) {
 					return p.answer(request)
 				}
 				asked[request.GetGroup()] = true
-				return refuse(pb.Code_CODE_INVALID_ARGUMENT)(request)
+				return found(nil)(request) // a refusal could cancel the request to the other shard
 			}}
 			f.maps <- byRange
 			c := dialFake(t, f)
@@ -354,9 +354,8 @@ func TestALimitedScanCommitsWhereItHasRead(t *testing.T) {
 				require.NoError(t, err)
 			}
 			_, err := tx.Commit(t.Context())
-			require.Error(t, err)
-			time.Sleep(time.Second) // the first refusal may precede the request to the other shard
-			f.mu.Lock()             // the clerk may still send requests
+			require.NoError(t, err)
+			f.mu.Lock()
 			defer f.mu.Unlock()
 			require.Equal(t, test.want, slices.Sorted(maps.Keys(asked)), "%+v", test.options)
 		})
