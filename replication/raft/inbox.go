@@ -29,11 +29,12 @@ func newInbox(maximum, bytesMax int) *inbox {
 	return &inbox{max: maximum, bytesMax: bytesMax, wake: make(chan struct{}, 1)}
 }
 
-// put adds a request. It returns false if the inbox is full.
+// put adds a request. It returns false if the inbox is full. The size of the request does not matter for that, or small
+// requests could keep a large one out.
 func (i *inbox) put(in incoming) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if len(i.waiting) >= i.max || i.bytes > 0 && i.bytes+in.bytes > i.bytesMax {
+	if len(i.waiting) >= i.max || i.bytes >= i.bytesMax {
 		return false
 	}
 	i.waiting = append(i.waiting, in)

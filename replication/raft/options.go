@@ -126,7 +126,7 @@ type Options struct {
 	// ReadsMax bounds the waiting read barriers. The default is 65,536.
 	ReadsMax int
 	// MessagesMax and MessagesBytesMax bound the queue of incoming messages; more are dropped.
-	// The defaults are 1,024 and 64 MiB.
+	// The last one may exceed MessagesBytesMax. The defaults are 1,024 and 64 MiB.
 	MessagesMax, MessagesBytesMax int
 	// BacklogBytesMax is the size of the committed entries that may wait for a follower's state machine. Above it, the
 	// follower delays new entries. By default, up to 128 batches wait.

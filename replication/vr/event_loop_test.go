@@ -96,10 +96,11 @@ func TestAnotherPrimarysEntryCompletesNoProposal(t *testing.T) {
 
 func TestMailboxDropsMessagesAboveItsBounds(t *testing.T) {
 	m := newMailbox(Options{MessagesMax: 3, MessagesBytesMax: 100}.withDefaults())
-	require.True(t, m.putMessage(core.Message{}, 1000), "one always fits")
+	require.True(t, m.putMessage(core.Message{}, 1))
+	require.True(t, m.putMessage(core.Message{}, 1000), "a small one does not keep it out")
 	require.False(t, m.putMessage(core.Message{}, 1))
 	<-m.wake
-	require.Len(t, m.take(work{}).messages, 1)
+	require.Len(t, m.take(work{}).messages, 2)
 	for range 3 {
 		require.True(t, m.putMessage(core.Message{}, 10))
 	}

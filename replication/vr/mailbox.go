@@ -131,10 +131,11 @@ func (m *mailbox) putRead(r read) error {
 	return nil
 }
 
-// putMessage adds a message of the given size, and reports whether it fit.
+// putMessage adds a message of the given size, and reports whether there was room. The size does not matter for that,
+// or small messages could keep a large one out.
 func (m *mailbox) putMessage(message core.Message, size int) bool {
 	return m.put(func() error {
-		if len(m.work.messages) >= m.limits.MessagesMax || m.messageBytes > 0 && m.messageBytes+size > m.limits.MessagesBytesMax {
+		if len(m.work.messages) >= m.limits.MessagesMax || m.messageBytes >= m.limits.MessagesBytesMax {
 			return replication.ErrOverloaded
 		}
 		m.messageBytes += size
