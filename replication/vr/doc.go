@@ -456,6 +456,7 @@
 //	callers of Checkpoint        1,024
 //	a primary's deferred writes  64 batches and 8 MiB; at the limit, the primary waits for its disk
 //	queued incoming messages     MessagesMax and MessagesBytesMax, 16,384 and 64 MiB by default; more are dropped
+//	entries sent to one backup   InFlightMax messages and MessagesBytesMax, until it acknowledges them
 //	a backup's unapplied entries BacklogBytesMax; by default 32 MiB with an archive, and otherwise 1 GiB
 //	memory for the log           about twice CheckpointBytes, plus the uncommitted entries
 package vr

@@ -137,7 +137,8 @@ type Options struct {
 	// ReadsMax bounds the waiting read barriers, and also the waiting stale reads. The default is 65,536.
 	ReadsMax int
 	// MessagesMax and MessagesBytesMax bound the received messages that are not handled yet; more are dropped.
-	// The defaults are 16,384 and 64 MiB.
+	// The last one may exceed MessagesBytesMax. A primary also stops sending to a backup that has not acknowledged
+	// that many bytes. The defaults are 16,384 and 64 MiB.
 	MessagesMax, MessagesBytesMax int
 	// BacklogBytesMax lowers the bound on the committed operations that wait for a backup's state machine. At the bound,
 	// the backup accepts no entries. The default is 32 MiB if the storage archives its log, and otherwise 1 GiB.
@@ -244,6 +245,7 @@ func (o Options) core() core.Config {
 		ViewChangeTicksMax: ticks(o.ViewChangeTimeoutMax),
 		ResendTicks:        ticks(o.ResendInterval),
 		InFlightMax:        o.InFlightMax,
+		InFlightBytesMax:   o.MessagesBytesMax,
 		BatchEntriesMax:    o.BatchEntriesMax,
 		BatchBytesMax:      o.BatchBytesMax,
 		ProposalsBytesMax:  o.QueueBytesMax,

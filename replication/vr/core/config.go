@@ -57,8 +57,9 @@ type Config struct {
 	ViewChangeTicksMin, ViewChangeTicksMax int
 	// ResendTicks is how long to wait for a response before resending a message. Default 10.
 	ResendTicks int
-	// InFlightMax bounds the PREPAREs that a backup has not acknowledged. Default 64.
-	InFlightMax int
+	// InFlightMax bounds the PREPAREs that a backup has not acknowledged, and InFlightBytesMax their payloads, which the
+	// last one may exceed. Defaults 64 and 64 MiB.
+	InFlightMax, InFlightBytesMax int
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message; a larger entry is sent alone. Defaults 1024
 	// and 1 MiB.
 	BatchEntriesMax, BatchBytesMax int
@@ -112,6 +113,7 @@ func (c Config) withDefaults() Config {
 		{&c.ViewChangeTicksMax, 60},
 		{&c.ResendTicks, 10},
 		{&c.InFlightMax, 64},
+		{&c.InFlightBytesMax, 64 << 20},
 		{&c.BatchEntriesMax, 1024},
 		{&c.BatchBytesMax, 1 << 20},
 		{&c.BufferBytesMax, 8 << 20},
@@ -162,8 +164,9 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: heartbeat of %d ticks, view-change timeout of %d to %d ticks: need 0 < heartbeat < minimum <= maximum", ErrConfig,
 			c.HeartbeatTicks, c.ViewChangeTicksMin, c.ViewChangeTicksMax)
 	}
-	if c.ResendTicks < 1 || c.InFlightMax < 1 || c.BatchEntriesMax < 1 || c.BatchBytesMax < 1 ||
-		c.ProposalsBytesMax < 1 || c.ReadsMax < 1 || c.retainedBytesMax < 1 || c.BufferBytesMax < 1 {
+	if c.ResendTicks < 1 || c.InFlightMax < 1 || c.InFlightBytesMax < 1 || c.BatchEntriesMax < 1 ||
+		c.BatchBytesMax < 1 || c.ProposalsBytesMax < 1 || c.ReadsMax < 1 || c.retainedBytesMax < 1 ||
+		c.BufferBytesMax < 1 {
 		return fmt.Errorf("%w: ResendTicks and all limits must be at least 1", ErrConfig)
 	}
 	if c.LeaseDuration > c.LeaseLongest || c.LeaseDuration > 0 && c.LeaseMargin >= c.LeaseDuration || c.LeaseLongest > leaseMax {

@@ -394,7 +394,7 @@ func (r *Replica) flushPrimary() {
 		for r.canSendPrepare(b) {
 			entries := r.log.batch(b.sent+1, r.config.BatchEntriesMax, r.config.BatchBytesMax)
 			previous, _ := r.log.hashAt(b.sent)
-			b.recordPrepare(len(entries))
+			b.recordPrepare(len(entries), bytesOf(entries))
 			r.send(b.id, Message{
 				Kind: KindPrepare, First: entries[0].Op, PreviousHash: previous, Entries: entries, Op: b.sent, Commit: r.commit,
 			})
@@ -416,5 +416,5 @@ func (r *Replica) flushPrimary() {
 // canSendPrepare reports whether a backup can be sent a PREPARE now. A backup that lacks entries which are no longer
 // retained needs a state transfer instead.
 func (r *Replica) canSendPrepare(b *progress) bool {
-	return b.canSend(&r.log, r.config.InFlightMax)
+	return b.canSend(&r.log, r.config.InFlightMax) && b.inFlightBytes() < r.config.InFlightBytesMax
 }

@@ -26,6 +26,18 @@ func TestCommitWithQuorum(t *testing.T) {
 	require.Len(t, b.committed, 2, "an acknowledgement is cumulative")
 }
 
+func TestUnacknowledgedPayloadsAreBounded(t *testing.T) {
+	b := primary2(t)
+	b.Replica.config.InFlightBytesMax = 100
+	for _, step := range []struct{ bytes, prepares int }{{99, 1}, {1000, 1}, {1, 0}} {
+		_, err := b.Propose(1, [][]byte{make([]byte, step.bytes)})
+		require.NoError(t, err)
+		require.Len(t, ofKind(b.drain(), KindPrepare), step.prepares, "%d bytes", step.bytes)
+	}
+	require.Empty(t, ofKind(b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 1}), KindPrepare))
+	require.Len(t, ofKind(b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2}), KindPrepare), 1)
+}
+
 // The primary's own log counts only when it is durable.
 func TestOwnLogCountsWhenDurable(t *testing.T) {
 	b := primary2(t)

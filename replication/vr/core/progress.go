@@ -9,8 +9,8 @@ type progress struct {
 	joined bool
 	// match is the last op-number acknowledged, and sent the last one sent. Invariant: match <= sent.
 	match, sent OpNumber
-	// inFlight has the last op-number of each unacknowledged PREPARE.
-	inFlight []OpNumber
+	// inFlight has the unacknowledged PREPAREs.
+	inFlight []sentPrepare
 	check    lossCheck
 	// idleTicks counts the ticks since the last acknowledgement.
 	idleTicks int
@@ -25,6 +25,12 @@ type progress struct {
 	checkpoint OpNumber
 	diskFull   bool
 	echo       echoState
+}
+
+// sentPrepare describes a PREPARE by its last op-number and the size of its payloads.
+type sentPrepare struct {
+	last  OpNumber
+	bytes int
 }
 
 // lossCheck finds out whether unacknowledged PREPAREs were lost. A timeout alone does not resend them: with a saturated
@@ -44,10 +50,18 @@ func (p *progress) canSend(l *log, inFlightMax int) bool {
 	return p.joined && p.sent < l.last() && len(p.inFlight) < inFlightMax && p.sent >= l.base.Op
 }
 
+// inFlightBytes returns the size of the unacknowledged payloads.
+func (p *progress) inFlightBytes() (bytes int) {
+	for _, prepare := range p.inFlight {
+		bytes += prepare.bytes
+	}
+	return bytes
+}
+
 // recordPrepare records that a PREPARE with the next entries was sent.
-func (p *progress) recordPrepare(entries int) {
+func (p *progress) recordPrepare(entries, bytes int) {
 	p.sent += OpNumber(entries)
-	p.inFlight = append(p.inFlight, p.sent)
+	p.inFlight = append(p.inFlight, sentPrepare{last: p.sent, bytes: bytes})
 }
 
 // ack records that the backup's log is durable up to op.
@@ -64,7 +78,7 @@ func (p *progress) ack(op OpNumber, resendTicks int) {
 		p.match, p.check.timer = op, retryTimer{}
 	}
 	p.sent = max(p.sent, p.match)
-	for len(p.inFlight) > 0 && p.inFlight[0] <= p.match {
+	for len(p.inFlight) > 0 && p.inFlight[0].last <= p.match {
 		p.inFlight = p.inFlight[1:]
 	}
 }

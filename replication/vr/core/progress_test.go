@@ -33,8 +33,8 @@ func TestProgressResendsOnlyAfterALossCheck(t *testing.T) {
 	l, b := &log{entries: entries("a", 1, 1, 1, 1)}, &progress{}
 	require.False(t, b.canSend(l, 2), "the backup has not joined")
 	b.ack(0, 2)
-	b.recordPrepare(1)
-	b.recordPrepare(2)
+	b.recordPrepare(1, 1)
+	b.recordPrepare(2, 2)
 	require.False(t, b.canSend(l, 2), "the window is full")
 	b.ack(1, 2)
 	require.True(t, b.canSend(l, 2))
