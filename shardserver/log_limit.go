@@ -36,8 +36,14 @@ func (m *logMeter) add(operations [][]byte) {
 // unwritten returns the size of the operations that no checkpoint has yet.
 func (m *logMeter) unwritten() int64 { return m.end - m.newest }
 
+// checkpointed records a checkpoint. With Raft, one can end after a restore that has replaced its state.
 func (m *logMeter) checkpointed(position int64, now time.Time) {
-	m.previous, m.newest, m.checkpointedAt = m.newest, position, now
+	m.previous, m.newest, m.checkpointedAt = m.newest, max(m.newest, position), now
+}
+
+// restored empties the log.
+func (m *logMeter) restored(stateBytes int64, now time.Time) {
+	m.previous, m.newest, m.checkpointedAt, m.stateBytes = m.end, m.end, now, stateBytes
 }
 
 // isLogFull reports whether writers must wait for the checkpoint in progress. They do not wait between checkpoints

@@ -3,6 +3,7 @@ package shardserver
 import (
 	"fmt"
 	"io"
+	"maps"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -121,4 +122,18 @@ func applyDuringASlowCheckpoint(t *testing.T, c *cluster) string {
 		return fmt.Sprintf("a backup has applied %d operations during its checkpoint", applied.Load())
 	}
 	return ""
+}
+
+func TestACheckpointThatOutlastsARestoreHidesNoLog(t *testing.T) {
+	server := replicaWithDisk(t, 0, rowfiles.Disk{})
+	checkpoint := (&fileCheckpoint{}).next(t, server)
+	server.Machine().Apply(3, [][]byte{make([]byte, 4000)})
+	snapshot, err := server.Machine().Snapshot()
+	require.NoError(t, err)
+	defer snapshot.Release()
+	server.Machine().Apply(4, [][]byte{make([]byte, 4000)})
+	require.NoError(t, checkpoint.restore(server))
+	files := &fileCheckpoint{files: maps.Clone(checkpoint.files)}
+	require.NoError(t, snapshot.(replication.FileSnapshot).WriteFiles(io.Discard, files))
+	require.Zero(t, inStep(server, server.disk.log.unwritten))
 }
