@@ -1,12 +1,15 @@
 package shardserver
 
 import (
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -41,6 +44,31 @@ func TestReadTimestampsFitTheirMemory(t *testing.T) {
 			require.Equal(t, want, inStep(server, server.primary.ReadTimestampCount))
 			verdict := ask(t, server, onePhaseRequest(late)).GetVerdict()
 			require.EqualValues(t, txn.StatusRefused, verdict.GetStatus(), "the first read still counts")
+		})
+	}
+}
+
+func TestARestoreCanDropTheStateFirst(t *testing.T) {
+	for _, drops := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1, 3, func(o *Options) { o.DropsBeforeRestore, o.PeriodicMarks = drops, true })
+			defer c.close()
+			read := snapshotRequest((&sequence{}).put(t, c, 1, c.key(1, 0), "value"), c.key(1, 0))
+			read.GetSnapshot().Anywhere = true
+			pass(5 * time.Second)
+			backup := c.shards[1].servers[1]
+			want := ask(t, backup, read)
+			require.Nil(t, want.GetError())
+
+			checkpoint := checkpointOf(t, backup)
+			loading := io.TeeReader(checkpoint, observedWriter(func() {
+				require.Equal(t, drops, sizesOf(backup).Versions == 0)
+				if drops {
+					requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, backup, read))
+				}
+			}))
+			require.NoError(t, backup.Machine().Restore(loading))
+			require.True(t, proto.Equal(want, ask(t, backup, read)))
 		})
 	}
 }

@@ -150,6 +150,9 @@ type Options struct {
 	// DecisionBytesMax limits the memory for decision records. Above it, the primary raises the record horizon early.
 	// ReadStampBytesMax limits that for the primary's read timestamps. By default, only their numbers are limited.
 	DecisionBytesMax, ReadStampBytesMax int64
+	// DropsBeforeRestore makes a replica drop its state before it loads a checkpoint, so that it never has two in
+	// memory. It then serves no stale reads until the restore has ended.
+	DropsBeforeRestore bool
 	// Disk, if set, lets the replica keep its data on disk when they outgrow MemoryMax. Nodes set it.
 	Disk *rowfiles.Disk
 	// hashVersionsMax is the number of versions above which Describe omits the hash of the state. Default: 1,048,576.

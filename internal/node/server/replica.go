@@ -347,7 +347,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 		Disk: disk, MovesEnabled: r.directory.MovesEnabled(), ObserveQueueWait: r.node.latencies.ObserveQueueWait,
 		PageBytesMax: r.options.test.pageBytes, Backlog: &r.backlog, MayRest: r.mayRest,
-		DecisionBytesMax: bounds.Decisions, ReadStampBytesMax: bounds.ReadStamps,
+		DecisionBytesMax: bounds.Decisions, ReadStampBytesMax: bounds.ReadStamps, DropsBeforeRestore: bounds.Process > 0,
 		ExtraHistoryBytesMax: r.extraHistoryBytesMax,
 		ExtraHistory:         r.keepsExtraHistory(),
 		LocalCoordinator:     r.localCoordinator,
