@@ -27,6 +27,7 @@ type txnLock struct {
 	clerk       *Clerk
 	set         *workset.Set
 	reads, data queueLock
+	changes     queueLock // see Exclusively; it precedes the other locks
 	// isReader is set while one call holds both locks.
 	isReader bool
 	// shared is locked together with reads, once Txn.Snapshot has created it.
@@ -45,6 +46,14 @@ type queueLock struct {
 	mu      sync.Mutex
 	isHeld  bool
 	waiters []chan struct{}
+}
+
+func (q *queueLock) tryLock() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	wasHeld := q.isHeld
+	q.isHeld = true
+	return !wasHeld
 }
 
 // lock reports false if ctx ends first.
@@ -266,6 +275,25 @@ func (l *txnLock) Replacement(key string) (txn.WriteEntry, bool) {
 	defer l.leave()
 	write, found := l.set.Writes.Get(key)
 	return write, found && write.Kind <= txn.Delete
+}
+
+// Exclusively implements callopt.Writes. The transaction cannot commit a part of the change.
+func (l *txnLock) Exclusively(ctx context.Context, change func() error, prefetch func()) error {
+	if err := l.begin(); err != nil {
+		return err
+	}
+	defer l.end()
+	if !l.changes.tryLock() {
+		if prefetch != nil {
+			prefetch()
+		}
+		if !l.changes.lock(ctx, l.clerk.env) {
+			cause := fmt.Errorf("%w: another goroutine of the transaction writes a table or a tree", ctxerr.Cause(ctx))
+			return l.clerk.link.Unavailable(ctx, cause)
+		}
+	}
+	defer l.changes.unlock()
+	return change()
 }
 
 // sideRun is what one get uses instead of the transaction while it waits.

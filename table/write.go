@@ -108,8 +108,7 @@ func (t *Table[R]) encode(kind writeKind, row R) (rowWrite, error) {
 	return rowWrite{kind: kind, key: key, row: value, encoded: encoded}, nil
 }
 
-// write changes rows with distinct keys. It finishes all reads and checks before it changes the transaction. The only
-// errors after that are those that prevent the commit.
+// write changes rows with distinct keys. The writes of several goroutines overlap only their reads.
 func (t *rowStore) write(ctx context.Context, tx *clerk.Txn, writes []rowWrite) error {
 	if len(writes) == 0 {
 		return nil
@@ -117,6 +116,14 @@ func (t *rowStore) write(ctx context.Context, tx *clerk.Txn, writes []rowWrite) 
 	if !t.raised.Load() && callopt.IsRetried(tx) {
 		t.raiseBeforeRead(ctx, writes)
 	}
+	change := func() error { return t.checkAndWrite(ctx, tx, writes) }
+	prefetch := func() { _, _ = t.planWrites(ctx, tx, writes) } // the change meets any error again
+	return callopt.WritesOf(tx).Exclusively(ctx, change, prefetch)
+}
+
+// checkAndWrite finishes all reads and checks before it changes the transaction. The only errors after that are those
+// that prevent the commit.
+func (t *rowStore) checkAndWrite(ctx context.Context, tx *clerk.Txn, writes []rowWrite) error {
 	plan, err := t.planWrites(ctx, tx, writes)
 	if err != nil {
 		return err

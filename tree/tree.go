@@ -25,7 +25,7 @@ func New(c *clerk.Clerk, name string) (*Tree, error) {
 }
 
 // In returns a Writer whose calls are part of a transaction, and see its earlier writes. A call that returns a
-// *PathError writes nothing, so the transaction may continue.
+// *PathError writes nothing, so the transaction may continue. The writes of several goroutines take turns.
 func (t *Tree) In(tx *clerk.Txn) *Writer {
 	w := t.Writer
 	w.bound, w.tx = tx, tx

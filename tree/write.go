@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/parts/wire"
 )
 
@@ -19,7 +20,7 @@ type Writer struct {
 
 func (w *Writer) update(ctx context.Context, change func(*clerk.Txn) error) error {
 	if w.tx != nil {
-		return change(w.tx)
+		return callopt.WritesOf(w.tx).Exclusively(ctx, func() error { return change(w.tx) }, nil)
 	}
 	return w.clerk.Update(ctx, change)
 }

@@ -1,6 +1,10 @@
 package callopt
 
-import "github.com/viewline/viewline/txn"
+import (
+	"context"
+
+	"github.com/viewline/viewline/txn"
+)
 
 // Run describes a transaction to the layers above the clerk. Embedding it adds no exported name.
 type Run struct {
@@ -14,6 +18,9 @@ type Writes interface {
 	// Replacement returns the put or delete of a key, if the transaction has one. It makes no request, and records no
 	// read.
 	Replacement(key string) (_ txn.WriteEntry, found bool)
+	// Exclusively runs a change whose writes depend on its reads, while no other goroutine of the transaction runs one.
+	// If it has to wait, it first calls prefetch, unless that is nil.
+	Exclusively(ctx context.Context, change func() error, prefetch func()) error
 }
 
 // NewRun returns the Run of a transaction from Begin, which keeps the timestamp of its consistent reads in snapshot.
