@@ -223,6 +223,8 @@ func TestCallersOfKeysInDoubtLeaveOtherKeysAlone(t *testing.T) {
 				defer stop()
 				requireFreeKey(t, service)
 				stop()
+				// Each cancelled call releases its reservation. With thousands, that burst is load like any other.
+				time.Sleep(time.Duration(testutil.Size(0, len(keys)/openSlots)) * roundTrip)
 				requireFreeKey(t, service) // the shard still has the requests of the cancelled calls
 			})
 		})
@@ -241,7 +243,7 @@ func TestWritersOfAHungShardLeaveTheirOtherShardAlone(t *testing.T) {
 				return putAll(tx, []string{key, onShard(service, 2, key)})
 			})
 		})()
-		for range 10 {
+		for range 15 { // beyond the time after which shard 1 limits its prepares
 			requireFreeKey(t, service)
 		}
 	})

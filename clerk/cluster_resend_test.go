@@ -230,3 +230,25 @@ func TestConditionOnAKeyInDoubtWaitsWithoutPolling(t *testing.T) {
 		}
 	})
 }
+
+func TestCommitMakesNoAttemptsWhileOneOfItsShardsHangs(t *testing.T) {
+	onThreeShards(t, omit.Of("clerk.RuleAttemptAwaitsShards"), func(t *testing.T, s *turnStage) {
+		s.put(s.own, s.b)
+		heal := clustertest.Unreachable(t, s.cluster, 2)
+		s.startMany(openSlots, s.own, 0, s.writeNew(2)) // they take the slots, so that later prepares are never sent
+		time.Sleep(10 * ms)
+		plain := s.start(s.own, 0, write(s.a), s.writeNew(2))
+		stamped := s.start(s.own, 0, stampAt(s.c, ""), s.writeNew(2))
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		_, err := commitFromBegin(ctx, s.own, s.writeNew(1), s.writeNew(2))
+		aborted, _ := errors.AsType[*clerk.AbortedError](err)
+		require.NotNil(t, aborted, "%v", err)
+		assert.Equal(t, !omit.Enabled, aborted.Attempt.Number == 1, "%v", aborted.Attempt)
+		assert.ErrorIs(t, err, context.DeadlineExceeded)
+		assert.ErrorContains(t, err, "shard 2")
+		heal()
+		s.commit(plain)
+		s.commit(stamped)
+	})
+}

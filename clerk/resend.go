@@ -3,6 +3,7 @@ package clerk
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/clerk/internal/link"
@@ -51,6 +52,49 @@ func namesUndecidedWriter(rejection txn.Verdict) bool {
 func (c *Clerk) awaitDecision(ctx context.Context, oid string) {
 	latest := func(p *link.Part) *pb.Request { return wire.ReadRequest(pb.ReadMode_READ_MODE_LATEST, p.OIDs) }
 	_ = c.link.ReadAll(ctx, []string{oid}, latest, func(*link.Part) error { return nil })
+}
+
+// takeSilentShards returns nothing unless a prepare has failed without a verdict. It then returns the shards of such
+// prepares, and of those that still wait.
+func (call *commitCall) takeSilentShards() []txn.ShardID {
+	call.mu.Lock()
+	defer call.mu.Unlock()
+	shards := call.silent
+	if len(shards) == 0 {
+		return nil
+	}
+	call.silent = nil
+	for _, p := range call.prepares {
+		shards = append(shards, p.send.Shard)
+	}
+	slices.Sort(shards)
+	return slices.Compact(shards)
+}
+
+// awaitShards precedes another attempt, and waits until the silent shards respond. While one of them hangs, attempts
+// would only load the commit's other shards. It returns false if ctx has ended during the wait.
+func (call *commitCall) awaitShards(ctx context.Context) bool {
+	shards := call.takeSilentShards()
+	if len(shards) == 0 { // rule: AttemptAwaitsShards (true)
+		return true
+	}
+	round := link.NewRound()
+	for _, shard := range shards {
+		round.Parts = append(round.Parts, link.Part{Shard: shard})
+	}
+	unused := call.clerk.controls.NewClaim() // so the renewal has no effect
+	call.clerk.link.SendAll(ctx, round, func(*link.Part) *pb.Request {
+		renewal := &pb.ReserveRequest{Claim: unused, Action: pb.ReserveAction_RESERVE_ACTION_RENEW}
+		return &pb.Request{Body: &pb.Request_Reserve{Reserve: renewal}}
+	})
+	call.mu.Lock()
+	defer call.mu.Unlock()
+	for i := range round.Parts {
+		if err := round.Parts[i].Err; err != nil {
+			call.lastErr = wrapCommitError(err)
+		}
+	}
+	return ctx.Err() == nil
 }
 
 // resends reports whether an aborted commit is sent again. A function of Update runs again instead if other

@@ -47,6 +47,8 @@ func (l *txnLock) omits(rule omit.Rule) bool { return l.clerk.omitted.Has(rule) 
 
 func (t *runTimestamps) omits(rule omit.Rule) bool { return t.clerk.omitted.Has(rule) }
 
+func (call *commitCall) omits(rule omit.Rule) bool { return call.clerk.omitted.Has(rule) }
+
 func (m *viewMove) omits(rule omit.Rule) bool { return m.txn.omits(rule) }
 
 // mutated returns the mutant's value if a rule is omitted.

@@ -63,7 +63,8 @@ type Options struct {
 	// wait for another transaction do not count, and neither do watches. The default is 256.
 	OutstandingMax int
 	// ReservedForEnd is the part of OutstandingMax that is reserved for requests that decide or end a transaction
-	// (CommitTxn, AbortTxn, Fence, EndTxn), so that these never wait behind requests that depend on them. 64.
+	// (CommitTxn, AbortTxn, Fence, EndTxn), so that these never wait behind requests that depend on them. As many are
+	// reserved for the other requests. 64.
 	ReservedForEnd int
 	// CallsMax and CallBytesMax limit the number and encoded size of the Router's pending requests. Further requests
 	// fail with ErrOverloaded, but each group always has an equal share. The defaults are 65,536 and 256 MiB.

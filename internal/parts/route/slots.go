@@ -53,7 +53,7 @@ func (r *Router) pick(n *node, g *group) *request {
 	nodeMost := max(n.requestsMax, most)
 	taken := n.taken[g]
 	if taken.all < most && n.inFlight.all < nodeMost {
-		if g.ends.first != nil {
+		if g.ends.first != nil && taken.all-taken.others < most-reserved {
 			return g.ends.first
 		}
 		if room := nodeMost - reserved - n.inFlight.others; room > 0 && taken.others < most-reserved {
