@@ -55,15 +55,17 @@ func (c *Clerk) awaitDecision(ctx context.Context, oid string) {
 }
 
 // takeSilentShards returns nothing unless a prepare has failed without a verdict. It then returns the shards of such
-// prepares, and of those that still wait.
+// prepares, and of those that still wait. It also returns nothing if another shard has yet to validate the reads,
+// because a retry of the function may not need the silent ones.
 func (call *commitCall) takeSilentShards() []txn.ShardID {
 	call.mu.Lock()
 	defer call.mu.Unlock()
-	shards := call.silent
-	if len(shards) == 0 {
+	shards, mayBeStale := call.silent, call.mayBeStale
+	call.silent = nil
+	call.mayBeStale = false
+	if len(shards) == 0 || mayBeStale {
 		return nil
 	}
-	call.silent = nil
 	for _, p := range call.prepares {
 		shards = append(shards, p.send.Shard)
 	}
