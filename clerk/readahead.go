@@ -42,8 +42,8 @@ func (a *readAhead) stop() {
 	a.running.Wait(a.txn.clerk.env)
 }
 
-// await keeps the values if they belong to the run's snapshot. It ignores a failed request unless ctx has ended, because
-// the function's own reads may still succeed.
+// await keeps the values if they belong to the run's snapshot. It ignores a failed request unless ctx has ended,
+// because the function's own reads may still succeed.
 func (a *readAhead) await(ctx context.Context) error {
 	if a.snapshot == nil {
 		return nil
