@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/shardserver"
+	"github.com/viewline/viewline/txn"
 )
 
 // sessions is a node's service, without its bounds.
@@ -31,12 +32,20 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 		return status.Error(codes.ResourceExhausted, "reached its limit of")
 	}
 	out, ended := make(chan *pb.Response, 1<<12), make(chan struct{})
+	send := func(response *pb.Response) {
+		select {
+		case out <- response:
+		case <-ended:
+		}
+	}
 	handle := s.serving.Handle
 	if shard, ok := s.serving.(*shardserver.Server); ok {
 		caller := service.Caller{Session: s.count.Add(1)}
 		defer shard.EndSession(caller.Session)
 		handle = func(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
-			shard.HandleFrom(caller, request, deadline, respond)
+			from := caller
+			from.Parker = parker{request.GetId(), send}
+			shard.HandleFrom(from, request, deadline, respond)
 		}
 	}
 	var writing sync.WaitGroup
@@ -51,7 +60,7 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 			return nil // the client has gone
 		}
 		if frames.Add(1) == 1 {
-			if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: clusterID[:], WatchesMax: 1 << 16, ShardFormat: wire.FormatServed}); err != nil {
+			if err := stream.Send(greeting()); err != nil {
 				close(ended)
 				return err
 			}
@@ -65,10 +74,7 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 			}
 			respond := func(response *pb.Response) {
 				response.Id = id
-				select {
-				case out <- response:
-				case <-ended:
-				}
+				send(response)
 			}
 			if request.GetGroup() != s.group {
 				respond(&pb.Response{Body: &pb.Response_Error{Error: &pb.Error{Code: pb.Code_CODE_UNKNOWN_GROUP}}})
@@ -77,6 +83,24 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 			handle(request, deadline, respond)
 		}
 	}
+}
+
+func greeting() *pb.SessionResponse {
+	return &pb.SessionResponse{
+		Version: 1, Cluster: clusterID[:], WatchesMax: 1 << 16, RequestsMax: 1 << 15, ShardFormat: wire.FormatServed,
+	}
+}
+
+// parker reports that a request is parked, so that the client can reuse its slot.
+type parker struct {
+	id   uint64
+	send func(*pb.Response)
+}
+
+func (p parker) Park(key string) *txn.LimitError {
+	report := &pb.ParkedRequests{Ids: []uint64{p.id}, KeyHashes: []uint32{wire.KeyHash(key)}}
+	p.send(&pb.Response{Body: &pb.Response_Parked{Parked: report}})
+	return nil
 }
 
 // writeFrames sends responses and receipts until the session ends.
