@@ -1,6 +1,6 @@
 # Every target is one command that can be typed by hand; `make help` lists the common ones.
-GOLANGCI_VERSION := v2.15.0
-BUF_VERSION := 1.75.0
+GOLANGCI_VERSION := v2.16.0
+BUF_VERSION := 1.76.0
 PROTOC_GEN_GO_VERSION := v1.36.12
 PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
 TOOLS := $(CURDIR)/bin

@@ -1,7 +1,5 @@
 #!/usr/bin/env bash
-# Runs every fuzz target of the module for a number of executions (default 20000x). A duration such as 30s works too, but up
-# to Go 1.26 its end may be reported as a failure, "context deadline exceeded", although nothing was found
-# (go.dev/issue/75804).
+# Runs every fuzz target of the module for a number of executions (default 20000x), or for a duration such as 30s.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 budget=${1:-20000x}

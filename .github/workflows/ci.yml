@@ -20,7 +20,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
         with:
-          go-version: 1.26.8
+          go-version: 1.27.5
           cache-dependency-path: "**/go.sum"
       # Root can install the missing tools and create network namespaces.
       - run: sudo env "PATH=$PATH" "BASE=$BASE" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run all

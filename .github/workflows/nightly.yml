@@ -15,7 +15,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
         with:
-          go-version: 1.26.8
+          go-version: 1.27.5
       - run: make --keep-going fuzz race PACKAGES=rest
       - name: Print the inputs that failed
         if: failure()
@@ -32,7 +32,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
         with:
-          go-version: 1.26.8
+          go-version: 1.27.5
       - name: Install what the targets need
         run: |
           sudo apt-get update -q

@@ -1,4 +1,4 @@
-// Books a seat if fewer than three are taken, and sees the booking in a watch. Needs Node.js 18 or later.
+// Books a seat if fewer than three are taken, and sees the booking in a watch. Needs Node.js 26.
 //
 // Usage: node watch.mjs URL    (set VIEWLINE_TOKEN for a cluster with TLS)
 
