@@ -28,7 +28,7 @@ func TestHelpShowsEveryFlagOnce(t *testing.T) {
 
 		if slices.Contains([]string{"bench", "sweep", "client", "replication"}, command.Name()) {
 			require.Contains(t, help, "\n\nWorkload Flags:\n")
-			require.Regexp(t, `\nOther Flags:\n  -h, --help .*\n(\n|$)`, help, "list the flag in flagGroups")
+			require.Regexp(t, `\nOther Flags:\n  -h, --help\b.*\n(\n|$)`, help, "list the flag in flagGroups")
 		} else {
 			require.Contains(t, help, "\n\nFlags:\n")
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/big"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -88,33 +89,25 @@ func setFromEnvironment(flags *pflag.FlagSet, lookup func(string) (string, bool)
 	return failure
 }
 
-// ExplainFlagError replaces the strconv error in a flag error, which names a Go function, with the kind of value that
-// the flag requires. It names the flag's alias too, because the parser does not say which name was given.
+// ExplainFlagError says if an integer is only out of range, which the parser reports as no integer. It names the flag's
+// alias too, because the parser does not say which name was given.
 func ExplainFlagError(err error) error {
-	var invalid *pflag.InvalidValueError
-	if !errors.As(err, &invalid) {
+	invalid, ok := errors.AsType[*pflag.InvalidValueError](err)
+	if !ok {
 		return err
 	}
-	if flag := invalid.GetFlag(); len(flag.Annotations[aliasOf]) > 0 {
+	flag, cause := invalid.GetFlag(), invalid.Unwrap()
+	if len(flag.Annotations[aliasOf]) > 0 {
 		err = fmt.Errorf(`invalid argument %q for "--%s" or "--%s" flag: %w`,
-			invalid.GetValue(), flag.Name, flag.Annotations[aliasOf][0], invalid.Unwrap())
+			invalid.GetValue(), flag.Name, flag.Annotations[aliasOf][0], cause)
 	}
-	var number *strconv.NumError
-	if !errors.As(err, &number) {
-		return err
+	kind := flag.Value.Type()
+	number, isInteger := new(big.Int).SetString(invalid.GetValue(), 0)
+	isOfKind := isInteger && (strings.HasPrefix(kind, "int") || (strings.HasPrefix(kind, "uint") && number.Sign() >= 0))
+	if isOfKind {
+		return fmt.Errorf("%sthe number is out of range", strings.TrimSuffix(err.Error(), cause.Error()))
 	}
-	need := "must be an integer"
-	switch kind := invalid.GetFlag().Value.Type(); {
-	case errors.Is(err, strconv.ErrRange):
-		need = "the number is out of range"
-	case kind == "bool":
-		need = "must be true or false"
-	case strings.HasPrefix(kind, "uint"):
-		need = "must be a non-negative integer"
-	case strings.HasPrefix(kind, "float"):
-		need = "must be a number"
-	}
-	return fmt.Errorf("%s%s", strings.TrimSuffix(err.Error(), number.Error()), need)
+	return err
 }
 
 // ParseGroup parses a group argument: a shard number, or "coordinator".

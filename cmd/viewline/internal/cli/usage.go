@@ -126,7 +126,7 @@ func takesValue(cmd *cobra.Command, word string) bool {
 func (a *App) FlagError(cmd *cobra.Command, err error) error {
 	var invalid *pflag.InvalidValueError
 	if errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration" {
-		return Usagef("%w; a duration needs a unit, such as 5s or 2m; the largest is h", ExplainFlagError(err))
+		return Usagef("%w; a duration needs a unit, and the largest is h", ExplainFlagError(err))
 	}
 	err = ExplainFlagError(err)
 	var unknown *pflag.NotExistError

@@ -16,7 +16,8 @@ import (
 func (r response) details() string {
 	var e struct{ Code, Key, Value, Truncated json.RawMessage }
 	json.Unmarshal([]byte(r.body), &e)
-	return strings.TrimSpace(fmt.Sprintf("%s %s %s %s", e.Code, e.Key, e.Value, e.Truncated))
+	parts := []string{string(e.Code), string(e.Key), string(e.Value), string(e.Truncated)}
+	return strings.TrimSpace(strings.Join(parts, " "))
 }
 
 func TestAFailureNamesItsKeyAndValue(t *testing.T) {
