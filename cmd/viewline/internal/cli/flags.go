@@ -89,8 +89,8 @@ func setFromEnvironment(flags *pflag.FlagSet, lookup func(string) (string, bool)
 	return failure
 }
 
-// ExplainFlagError says if an integer is only out of range, which the parser reports as no integer. It names the flag's
-// alias too, because the parser does not say which name was given.
+// ExplainFlagError says in plain words why a number is invalid. It names the flag's alias too, because the parser does
+// not say which name was given.
 func ExplainFlagError(err error) error {
 	invalid, ok := errors.AsType[*pflag.InvalidValueError](err)
 	if !ok {
@@ -101,13 +101,30 @@ func ExplainFlagError(err error) error {
 		err = fmt.Errorf(`invalid argument %q for "--%s" or "--%s" flag: %w`,
 			invalid.GetValue(), flag.Name, flag.Annotations[aliasOf][0], cause)
 	}
-	kind := flag.Value.Type()
-	number, isInteger := new(big.Int).SetString(invalid.GetValue(), 0)
-	isOfKind := isInteger && (strings.HasPrefix(kind, "int") || (strings.HasPrefix(kind, "uint") && number.Sign() >= 0))
-	if isOfKind {
-		return fmt.Errorf("%sthe number is out of range", strings.TrimSuffix(err.Error(), cause.Error()))
+	if fault := numberFault(flag.Value.Type(), invalid.GetValue(), cause); fault != "" {
+		return errors.New(strings.TrimSuffix(err.Error(), cause.Error()) + fault)
 	}
 	return err
+}
+
+// numberFault returns what is wrong with the value of a numeric flag, or "" if the parser has said that. For a list,
+// the parser names a Go function, and it calls an integer that is out of range no integer.
+func numberFault(kind, value string, cause error) string {
+	number, isInteger := new(big.Int).SetString(value, 0)
+	isUnsigned := strings.HasPrefix(kind, "uint")
+	isOfKind := isInteger && (strings.HasPrefix(kind, "int") || (isUnsigned && number.Sign() >= 0))
+	switch {
+	case isOfKind || errors.Is(cause, strconv.ErrRange):
+		return "the number is out of range"
+	case !errors.Is(cause, strconv.ErrSyntax):
+		return ""
+	case isUnsigned:
+		return "must be a non-negative integer"
+	case strings.HasPrefix(kind, "int"):
+		return "must be an integer"
+	default:
+		return "must be a number"
+	}
 }
 
 // ParseGroup parses a group argument: a shard number, or "coordinator".
