@@ -105,7 +105,7 @@ func isComposite(t reflect.Type) bool {
 // decodesItself reports whether encoding/json leaves a value to its own method, which then chooses the types of its
 // numbers.
 func decodesItself(v reflect.Value) bool {
-	if v.CanAddr() && v.Type().Name() != "" {
+	if v.CanAddr() {
 		v = v.Addr()
 	}
 	if v.Kind() != reflect.Pointer || !v.CanInterface() {

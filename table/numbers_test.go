@@ -130,10 +130,10 @@ func TestTypesThatDecodeThemselvesKeepTheirNumbers(t *testing.T) {
 		Pointers map[string]*selfDecoding
 		Text     []textDecoding
 		Number   json.Number
-		Unnamed  struct{ textDecoding } // package json ignores the methods of such a field
-	}](`{"Field":1,"Pointers":{"a":2,"b":null},"Text":["3"],"Number":4,"Unnamed":{"Value":5}}`)
+		Unnamed  struct{ textDecoding }
+	}](`{"Field":1,"Pointers":{"a":2,"b":null},"Text":["3"],"Number":4,"Unnamed":"5"}`)
 	require.NoError(t, err)
-	require.Equal(t, []any{json.Number("1"), json.Number("2"), json.Number("3"), json.Number("4"), 5.0},
+	require.Equal(t, []any{json.Number("1"), json.Number("2"), json.Number("3"), json.Number("4"), json.Number("5")},
 		[]any{got.Field.Value, got.Pointers["a"].Value, got.Text[0].Value, got.Number, got.Unnamed.Value})
 }
 
