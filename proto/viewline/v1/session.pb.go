@@ -206,15 +206,14 @@ type Request struct {
 	QueueMillis  uint32 `protobuf:"varint,7,opt,name=queue_millis,json=queueMillis,proto3" json:"queue_millis,omitempty"`
 	RefusedCalls uint32 `protobuf:"varint,8,opt,name=refused_calls,json=refusedCalls,proto3" json:"refused_calls,omitempty"` // the calls that the client has refused for this group's overload, and not reported yet
 	// The sum of the flags of the transaction's current run. A shard ignores unknown ones.
-	//
-	//	1: writers need not wait for the keys that the run only reads. In a commit, this describes the next run.
-	//	2: the run does not expect to wait at another shard, so it may pass waiting transactions, which then wait for it.
-	//	   If that changes, the client renews the reservation without this flag.
-	//	4: in a release, the run has ended without writes.
-	//	8: the run keeps its reservation after the shard has accepted a prepare, or a commit without writes. The client
-	//	   releases it.
-	//	16: in a commit, the run has not written in a range that it has scanned, although the previous run did.
-	//	32: in a commit, even without a claim: the transaction cannot run again, so it waits for undecided writers.
+	//   1: writers need not wait for the keys that the run only reads. In a commit, this describes the next run.
+	//   2: the run does not expect to wait at another shard, so it may pass waiting transactions, which then wait for it.
+	//      If that changes, the client renews the reservation without this flag.
+	//   4: in a release, the run has ended without writes.
+	//   8: the run keeps its reservation after the shard has accepted a prepare, or a commit without writes. The client
+	//      releases it.
+	//   16: in a commit, the run has not written in a range that it has scanned, although the previous run did.
+	//   32: in a commit, even without a claim: the transaction cannot run again, so it waits for undecided writers.
 	RunFlags uint32 `protobuf:"varint,9,opt,name=run_flags,json=runFlags,proto3" json:"run_flags,omitempty"`
 	// If it is not 0, the newest values in the response come with a span, which should reach this timestamp. That applies
 	// to a read for update, a scan without a timestamp, and the rejection of a commit.
