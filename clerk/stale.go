@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/base/pace"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/txn"
 )
@@ -42,6 +43,9 @@ func (c *Clerk) ViewAgo(ctx context.Context, age time.Duration, read func(*Snaps
 	timestamp, estimated, err := c.staleTimestamp(ctx, age)
 	if err != nil {
 		return err
+	}
+	if least := callopt.SnapshotMin(ctx); timestamp < least {
+		timestamp, estimated = least, false
 	}
 	snapshot := &Snapshot{clerk: c, watch: watch, timestamp: timestamp, anywhere: true, estimated: estimated}
 	return c.viewAt(ctx, began.Add(-age), snapshot, read)

@@ -211,9 +211,10 @@ func testInterruptedImport(t *testing.T) {
 }
 
 func testInterruptedExport(t *testing.T) {
+	const beforeResolved = 10 * time.Millisecond // an export waits at least 20 ms for its snapshot
 	file := filepath.Join(t.TempDir(), "old.csv")
 	require.NoError(t, os.WriteFile(file, []byte("old"), 0o600))
-	interruptAfter(t, 500*time.Millisecond, nil, "export", file)
+	interruptAfter(t, beforeResolved, nil, "export", file)
 	entries, err := os.ReadDir(filepath.Dir(file))
 	require.NoError(t, err)
 	require.Len(t, entries, 1)
@@ -221,7 +222,7 @@ func testInterruptedExport(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "old", string(content))
 	for _, format := range []string{"csv", "jsonl"} {
-		partial := interruptAfter(t, 500*time.Millisecond, nil, "export", "-", "--format", format).out
+		partial := interruptAfter(t, beforeResolved, nil, "export", "-", "--format", format).out
 		require.Equal(t, cli.ExitUsage, execute(t, partial, "import", "-", "--dry-run").code)
 	}
 }

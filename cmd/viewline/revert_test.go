@@ -178,6 +178,7 @@ func TestRevertOfAPrefixAsInTheManual(t *testing.T) {
 		at := deletePrefix(f.T, "user/")
 		f.run("put user/1 bad", "put user/3 old", "put user/4 old --for 1h", "put user/5 old", "put user/new bad",
 			"put user/brief bad", "put order/1 later")
+		time.Sleep(time.Second) // until the old user/brief has expired
 		bad := f.run("export -").out
 
 		f.Setenv("VIEWLINE_APPLY", "true")

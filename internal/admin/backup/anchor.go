@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -19,7 +20,7 @@ import (
 const (
 	// termsTimeout limits one request for terms, so that the next one uses a newer map.
 	termsTimeout = 5 * time.Second
-	// The pause between these requests doubles from termsPauseMin to termsPauseMax.
+	// The pause between these requests is a quarter of the time waited so far, within these bounds.
 	termsPauseMin = 10 * time.Millisecond
 	termsPauseMax = 200 * time.Millisecond
 )
@@ -48,6 +49,14 @@ func firstAnchor(ctx context.Context, c *clerk.Clerk, at txn.Timestamp) (anchor,
 		err = nil
 	}
 	return anchor{at: at, terms: terms}, err
+}
+
+// limit returns the highest timestamp that needs no later anchor.
+func (a anchor) limit() txn.Timestamp {
+	if len(a.terms) == 0 {
+		return math.MaxUint64
+	}
+	return a.at
 }
 
 // verify returns an ErrRolledBack unless the cluster still has the anchor's history.
@@ -81,9 +90,25 @@ func (a anchor) advance(ctx context.Context, c *clerk.Clerk, to txn.Timestamp) (
 // awaitTerms returns the terms of a timestamp, once all shards have resolved it. issued is a timestamp that the
 // coordinator is known to have issued.
 func awaitTerms(ctx context.Context, c *clerk.Clerk, at, issued txn.Timestamp) ([]string, error) {
-	began := time.Now()
-	for pause := termsPauseMin; ; pause = min(2*pause, termsPauseMax) {
-		terms, failure := askTerms(ctx, route.Of(c), at)
+	return awaitTermsOf(ctx, c, (*route.Map).Serving, at, issued)
+}
+
+// awaitResolved waits until the shards of a range have resolved a timestamp, so that a read there aborts no
+// transaction. An undecided writer of other keys can prevent that, so it waits only until the timestamp is as old as
+// any other snapshot. It leaves all errors to the read.
+func awaitResolved(ctx context.Context, c *clerk.Clerk, within clerk.Range, at txn.Timestamp) {
+	ctx, cancel := context.WithTimeout(ctx, age)
+	defer cancel()
+	holding := func(m *route.Map) []txn.ShardID { return m.Holding(within.From, within.To) }
+	_, _ = awaitTermsOf(ctx, c, holding, at, 0)
+}
+
+// awaitTermsOf is awaitTerms for the shards that a function selects from the current map.
+func awaitTermsOf(
+	ctx context.Context, c *clerk.Clerk, shardsOf func(*route.Map) []txn.ShardID, at, issued txn.Timestamp,
+) ([]string, error) {
+	for began := time.Now(); ; {
+		terms, failure := askTerms(ctx, route.Of(c), shardsOf, at)
 		if failure == nil {
 			return terms, nil
 		}
@@ -96,6 +121,7 @@ func awaitTerms(ctx context.Context, c *clerk.Clerk, at, issued txn.Timestamp) (
 		if time.Since(began) > stallTimeout {
 			return nil, fmt.Errorf("%w: %s", errStalled, failure.Error())
 		}
+		pause := min(max(time.Since(began)/4, termsPauseMin), termsPauseMax)
 		if err := env.Sleep(ctx, env.Machine(), pause); err != nil {
 			return nil, err
 		}
@@ -112,10 +138,12 @@ func timestampAbove(ctx context.Context, c *clerk.Clerk, issued txn.Timestamp) (
 	return now, err
 }
 
-// askTerms asks all serving shards of one map, whose shares ensure that they answer for every key.
-func askTerms(ctx context.Context, router *route.Router, at txn.Timestamp) ([]string, error) {
+// askTerms asks the selected shards of one map, whose shares ensure that they answer for all of their keys.
+func askTerms(
+	ctx context.Context, router *route.Router, shardsOf func(*route.Map) []txn.ShardID, at txn.Timestamp,
+) ([]string, error) {
 	current := router.Map()
-	shards := current.Serving()
+	shards := shardsOf(current)
 	terms, failures := make([][]string, len(shards)), make([]error, len(shards))
 	var asking sync.WaitGroup
 	for i, shard := range shards {

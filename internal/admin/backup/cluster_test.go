@@ -470,7 +470,7 @@ func TestRate(t *testing.T) {
 			began := time.Now()
 			_, err := Run(within(t), c, NewDirectory(tempdir.New(t)), Options{Rate: rate})
 			require.NoError(t, err)
-			require.InDelta(t, (want + age).Seconds(), time.Since(began).Seconds(), 0.6, "there is no pause after the last record")
+			require.InDelta(t, want.Seconds(), time.Since(began).Seconds(), 0.6, "there is no pause after the last record")
 		}
 	})
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	// age is the staleness of the snapshots. A current snapshot would abort transactions in flight, and any replica can
-	// serve an older one.
+	// serve an older one. The first snapshot must contain the backup's start, so it only waits until that is resolved.
 	age = time.Second
 	// scanPeriodFirst is how long the scan runs before the backup first catches up with the changes, and so learns
 	// whether it can. The period then doubles, so that keys that change all the time are saved only a few times.
@@ -105,7 +105,8 @@ func (r *copier) copyAll(ctx context.Context) (txn.Timestamp, error) {
 		}
 		err := r.choosePhase(ctx)
 		if err == nil {
-			err = r.clerk.ViewAgo(ctx, age, func(s *clerk.Snapshot) error { return r.round(ctx, s) })
+			recent := callopt.WithSnapshotMin(ctx, query(r.tracker, (*order.Copy).Snapshot))
+			err = r.clerk.ViewAgo(recent, age, func(s *clerk.Snapshot) error { return r.round(ctx, s) })
 		}
 		if errors.Is(err, clerk.ErrSnapshotTooOld) {
 			err = r.continueAfter(ctx, err)
@@ -168,7 +169,7 @@ func (r *copier) round(ctx context.Context, s *clerk.Snapshot) (err error) {
 	var begun bool
 	r.tracker.update(func(state *order.Copy) { begun = state.Begin(s.Timestamp()) })
 	if !begun {
-		return awaitNewerSnapshot(ctx)
+		return fmt.Errorf("backup: snapshot %d is older than the previous one", s.Timestamp())
 	}
 	if r.anchor, err = r.anchor.advance(ctx, r.clerk, s.Timestamp()); err != nil {
 		return err
@@ -187,8 +188,6 @@ func (r *copier) round(ctx context.Context, s *clerk.Snapshot) (err error) {
 	}
 	return nil
 }
-
-func awaitNewerSnapshot(ctx context.Context) error { return env.Sleep(ctx, env.Machine(), age/10) }
 
 // continueAfter prepares the next round after the shards have dropped a snapshot, or changes that the watch had not
 // returned. It returns an error if the backup is not getting anywhere.
@@ -321,6 +320,11 @@ func (r *copier) covered(ctx context.Context, p *part, to string) error {
 // catchUp reads all scanned keys that have changed up to the snapshot. The rate limit does not apply, because they must
 // be read faster than they change.
 func (r *copier) catchUp(ctx context.Context, s *clerk.Snapshot) error {
+	if !query(r.tracker, (*order.Copy).HasSeenAll) { // an idle watch advances only every few seconds
+		if _, err := r.clerk.RequestMark(ctx, r.within); err != nil {
+			return err
+		}
+	}
 	for seenAll := false; !seenAll; {
 		err := r.tracker.await(ctx, func(state *order.Copy) bool {
 			r.stall.Reset(stallTimeout) // the watch has advanced
@@ -341,7 +345,7 @@ func (r *copier) catchUp(ctx context.Context, s *clerk.Snapshot) error {
 	if err := r.checkPace(ctx); err != nil {
 		return err
 	}
-	return awaitNewerSnapshot(ctx)
+	return env.Sleep(ctx, env.Machine(), age/10) // until there is a newer snapshot
 }
 
 // reread reads pending keys in batches, and records each batch once it is written.

@@ -31,6 +31,8 @@ func Export(ctx context.Context, c *clerk.Clerk, within clerk.Range, scratch *Di
 		if start, err = firstAnchor(ctx, c, now); err != nil {
 			return 0, err
 		}
+	} else {
+		awaitResolved(ctx, c, within, now)
 	}
 	r := newCopier(c, within, order.New(now), start, newWriter(scratch, now), options)
 	at, err := r.run(ctx)

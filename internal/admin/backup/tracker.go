@@ -98,32 +98,45 @@ func (t *tracker) follow(ctx context.Context, c *clerk.Clerk, within clerk.Range
 	ctx = callopt.IncludeRecords(ctx)
 	for event, err := range c.Watch(ctx, after, clerk.WatchOptions{KeysOnly: true, Marks: true}, within) {
 		if err == nil {
-			err = t.anchorAbove(ctx, c, max(event.Timestamp, event.Mark))
-		}
-		if err == nil {
 			err = t.await(ctx, t.hasRoom)
 		}
 		if err != nil {
 			return err
 		}
+		rest := t.takeAnchored(event) // the backup may need no more than this
+		newest := max(rest.Timestamp, rest.Mark)
+		if newest <= t.anchor.limit() {
+			continue
+		}
+		if err := t.anchorAbove(ctx, c, newest); err != nil {
+			return err
+		}
 		if !slices.Equal(terms, t.anchor.terms) { // rule: WatchAgain
 			return nil
 		}
-		t.update(func(state *order.Copy) {
-			if event.Present && state.IsNewAhead(event.OID) { // a hot key counts once for each snapshot
-				t.chase.Written()
-			}
-			state.Take(event.OID, event.Timestamp, event.Mark)
-		})
+		t.takeAnchored(rest)
 	}
 	return nil
 }
 
-// anchorAbove advances the anchor to the present, unless it covers a timestamp already.
-func (t *tracker) anchorAbove(ctx context.Context, c *clerk.Clerk, ts txn.Timestamp) error {
-	if ts <= t.anchor.at || len(t.anchor.terms) == 0 {
-		return nil
+// takeAnchored records the part of an event that the anchor covers, and returns the rest.
+func (t *tracker) takeAnchored(event clerk.Event) (rest clerk.Event) {
+	limit := t.anchor.limit()
+	rest = clerk.Event{Mark: event.Mark}
+	if event.Timestamp > limit { // all earlier changes have arrived
+		rest, event = event, clerk.Event{Mark: limit}
 	}
+	t.update(func(state *order.Copy) {
+		if event.Present && state.IsNewAhead(event.OID) { // a hot key counts once for each snapshot
+			t.chase.Written()
+		}
+		state.Take(event.OID, event.Timestamp, min(event.Mark, limit))
+	})
+	return rest
+}
+
+// anchorAbove advances the anchor to the present, which must be above a timestamp.
+func (t *tracker) anchorAbove(ctx context.Context, c *clerk.Clerk, ts txn.Timestamp) error {
 	now, err := timestampAbove(ctx, c, ts)
 	if err == nil {
 		t.anchor, err = t.anchor.advance(ctx, c, now)
