@@ -388,6 +388,24 @@ func TestOpenListensOnlyOnRequest(t *testing.T) {
 	})
 }
 
+// The change of address begins a term of the coordinator, whose high-water mark is 300 to 600 ms ahead.
+func TestAddrDoesNotWaitForTheMark(t *testing.T) {
+	for _, idle := range []time.Duration{0, 170 * time.Millisecond, 10 * time.Second} {
+		withStores(t, func(s *storeTest) {
+			store := s.open("")
+			before, err := store.Clerk().Snapshot(s.ctx)
+			require.NoError(s, err)
+			time.Sleep(idle)
+			began := time.Now()
+			require.NotEmpty(s, store.Addr())
+			require.NoError(s, store.Clerk().Put(s.ctx, "k", nil))
+			require.Less(s, time.Since(began), 50*time.Millisecond)
+			_, err = before.Get(s.ctx, "k")
+			require.ErrorIs(s, err, clerk.ErrNotFound, "timestamps have not gone back")
+		})
+	}
+}
+
 func TestOtherNodesJoinAStoreAtItsAddr(t *testing.T) {
 	withStores(t, func(s *storeTest) {
 		store := s.open("")

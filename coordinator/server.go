@@ -31,6 +31,8 @@ type Server struct {
 	clocks    clocks
 	lag       markLag
 	primaries state.Primaries
+	// unissued is what this replica's last term has left. It spares the wait for the mark if the replica succeeds itself.
+	unissued state.Unissued
 	// nodeCounts are those of the failure detector.
 	nodeCounts nodeCounts
 	// primary and membership describe the coordinator's own group, as it last reported them.
@@ -53,7 +55,7 @@ func New(options Options) (*Server, error) {
 	return &Server{
 		options: options, layout: layout, run: service.New(options.Env, options.Backlog), done: make(chan struct{}), changed: make(chan struct{}),
 		state: state.New(), oracle: state.NewOracle(), common: state.NewCommon(),
-		primaries: state.NewPrimaries(), clocks: clocks{origin: options.Env.Now()},
+		primaries: state.NewPrimaries(), clocks: clocks{origin: options.Env.Now()}, unissued: options.Unissued,
 	}, nil
 }
 
