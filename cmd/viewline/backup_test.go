@@ -134,7 +134,7 @@ func testBackupMaintenance(t *testing.T) {
 	want(cli.ExitOK, `"removed": \[\]`, "backup", "prune", location, "--keep-full", "1", "-o", "json")
 	want(cli.ExitOK, "^1 backups", "backup", "verify", location)
 	want(cli.ExitNotFound, "there is no backup", "backup", "prune", filepath.Join(location, "none"), "--keep-full", "1")
-	want(cli.ExitOK, `--rate float .*\(default 12\)`, "backup", "--help")
+	want(cli.ExitOK, `--rate float .*\(default: 12, but none`, "backup", "--help")
 }
 
 func TestBackupMaintenanceUsage(t *testing.T) {

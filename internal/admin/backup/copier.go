@@ -56,9 +56,9 @@ type copier struct {
 
 	scanPeriod time.Duration
 	scanUntil  time.Time
-	scanned    bool        // the scan has advanced since it was resumed
-	due        time.Time   // when the rate limit allows the scan to continue
-	cost       int         // of the scanned keys that due does not include yet
+	scanned    bool // the scan has advanced since it was resumed
+	throttle   *order.Throttle
+	cost       int         // of the scanned keys that the throttle has not charged yet
 	pace       *order.Pace // set while catching up
 	sampled    time.Time   // of the last sample of the pace or of the chase
 	batchKeys  int
@@ -72,9 +72,13 @@ type copier struct {
 func newCopier(
 	c *clerk.Clerk, within clerk.Range, state *order.Copy, start anchor, out *writer, options Options,
 ) *copier {
+	rate := options.Rate
+	if rate != 0 {
+		rate = max(rate, RateMin)
+	}
 	r := &copier{
 		options: options, clerk: c, within: within, out: out, batchKeys: batchKeysFirst,
-		began: state.Snapshot(), anchor: start, sampled: time.Now(),
+		began: state.Snapshot(), anchor: start, sampled: time.Now(), throttle: order.NewThrottle(rate),
 		tracker:    newTracker(state, start, cmp.Or(options.pendingBytes, pendingBytesMax)),
 		scanPeriod: cmp.Or(options.scanPeriod, scanPeriodFirst),
 	}
@@ -252,9 +256,7 @@ func (r *copier) checkPace(ctx context.Context) error {
 
 // scan reads the next range of keys, until that ends or the scan must pause.
 func (r *copier) scan(ctx context.Context, s *clerk.Snapshot) error {
-	if now := time.Now(); r.due.Before(now) {
-		r.due = now
-	}
+	r.throttle.Resume(time.Now())
 	next := query(r.tracker, (*order.Copy).Next)
 	keys := clerk.Range{From: cmp.Or(next.From, r.within.From), To: cmp.Or(next.To, r.within.To)}
 	p, end := covering(next.From), ""
@@ -308,13 +310,19 @@ func (r *copier) covered(ctx context.Context, p *part, to string) error {
 	}
 	r.tracker.update(func(state *order.Copy) { state.Scanned(to) })
 	r.scanned = true
-	cost := float64(r.cost)
+	cost := r.cost
 	r.cost = 0
-	if r.options.Rate == 0 || to == "" {
+	if to == "" {
 		return nil
 	}
-	r.due = r.due.Add(time.Duration(cost / float64(max(r.options.Rate, RateMin)) * float64(time.Second)))
-	return env.Sleep(ctx, env.Machine(), time.Until(r.due))
+	if r.options.IsIdle != nil && r.throttle.NeedsSample(time.Now()) {
+		isIdle := r.options.IsIdle(ctx)
+		r.throttle.Sample(time.Now(), isIdle)
+	}
+	if pause := r.throttle.Charge(time.Now(), cost); pause > 0 {
+		return env.Sleep(ctx, env.Machine(), pause)
+	}
+	return nil
 }
 
 // catchUp reads all scanned keys that have changed up to the snapshot. The rate limit does not apply, because they must

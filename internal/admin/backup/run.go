@@ -37,6 +37,9 @@ type Options struct {
 	// Rate limits the bytes of keys and values read per second, with an extra 1,000 per key. It is 0 for no limit, or
 	// at least RateMin.
 	Rate int64
+	// IsIdle, if set, reports whether the cluster has served no other client since its last call. Rate does not apply
+	// while that is so.
+	IsIdle func(context.Context) bool
 	// Program is the version of the program, for the manifest. The default is that of this build.
 	Program string
 	// Layout is that of the cluster, for the manifest. It may be nil.

@@ -41,6 +41,13 @@ func servedAnywhere(request *pb.Request) bool {
 	}
 }
 
+// StaleReads returns how often the Router has sent a read that any replica may serve. Each attempt counts.
+func (r *Router) StaleReads() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.staleReads
+}
+
 // nearest returns the destination of a read that any replica may serve: the first replica that is about as near as the
 // nearest. Each Router has its own random order, so that equally near replicas share the load.
 func (g *group) nearest(now int64, random uint64) *group {

@@ -286,6 +286,9 @@ func (r *Router) fill(n *node, frame []*pb.Request) ([]*pb.Request, bool) {
 			}
 			size += q.size
 			r.lastID++
+			if q.anywhere {
+				r.staleReads++
+			}
 			q.queue.remove(q)
 			q.node, q.id, q.written, q.enqueued = n, r.lastID, now, max(q.enqueued, g.moved)
 			q.frame = n.frames + 1

@@ -93,6 +93,7 @@ type Router struct {
 	table        table
 	calls, bytes int
 	lastID       uint64
+	staleReads   uint64 // see StaleReads
 	local        localCalls
 	subscription subscription
 	// lacksMap is set if the first update of the latest stream had no map.

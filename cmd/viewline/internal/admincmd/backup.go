@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/admin/backup/bucket"
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/sys/diskspace"
+	"github.com/viewline/viewline/internal/parts/route"
 )
 
 // locationHelp is the help text for the LOCATION argument.
@@ -34,6 +35,9 @@ const urlPattern = `^\s*[A-Za-z0-9][A-Za-z0-9+.@_-]+:/|^(?i:s3):`
 // megabyte is the unit of --rate.
 const megabyte = 1e6
 
+// busyRate is the limit of a backup without --rate while the cluster has other clients, in bytes per second.
+const busyRate = 12 * megabyte
+
 // idempotencyKeyMax is the longest --idempotency-key, in bytes.
 const idempotencyKeyMax = 255
 
@@ -45,6 +49,7 @@ const repeatReportAge = time.Hour
 type backupFlags struct {
 	incremental    bool
 	rate           float64
+	hasRate        bool
 	metricsFile    string
 	location       string
 	idempotencyKey string
@@ -100,6 +105,7 @@ Otherwise each attempt adds a backup, and prune --keep-full removes an older one
 				return err
 			}
 			f.location = arguments[0]
+			f.hasRate = cmd.Flags().Changed("rate")
 			if err := a.checkMetricsFile(f); err != nil {
 				return err
 			}
@@ -108,8 +114,9 @@ Otherwise each attempt adds a backup, and prune --keep-full removes an older one
 	}
 	command.Flags().BoolVar(&f.incremental, "incremental", false,
 		"save only the changes since the last backup in LOCATION (VIEWLINE_INCREMENTAL)")
-	command.Flags().Float64Var(&f.rate, "rate", 12,
-		"read limit in MB/s, counting 1000 extra bytes per key; 0 means no limit (VIEWLINE_RATE)")
+	command.Flags().Float64Var(&f.rate, "rate", 0,
+		"read limit in MB/s, counting 1000 extra bytes per key; 0 means no limit "+
+			"(default: 12, but none while the cluster is idle) (VIEWLINE_RATE)")
 	command.Flags().StringVar(&f.metricsFile, "metrics-file", "",
 		"after a successful backup, write Prometheus metrics to this file (VIEWLINE_METRICS_FILE)")
 	command.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "",
@@ -219,6 +226,11 @@ func (a *app) save(
 			where = "at " + a.KeyFormat.Display(p.Name)
 		}
 		progress.Show("%d keys, %s; %s", p.Objects, cli.FormatBytes(p.Bytes), where)
+	}
+	if !f.hasRate {
+		detector := operator.NewIdleDetector(ctx, route.Of(c), a.DialOptions...)
+		defer func() { _ = detector.Close() }() // it fails only for a closed connection
+		options.Rate, options.IsIdle = busyRate, detector.IsIdle
 	}
 	result, err = backup.Run(ctx, c, store, options)
 	return result, repeated, err
