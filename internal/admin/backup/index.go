@@ -2,9 +2,11 @@ package backup
 
 import (
 	"context"
+	"fmt"
 	"hash/maphash"
 	"slices"
 
+	"github.com/viewline/viewline/internal/base/sys/spool"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -16,7 +18,7 @@ const indexBytesMax = 32 << 20
 // gives the final state. With it a restore writes each key once: a shard would keep every overwritten version for the
 // length of its history. Memory has a summary of each record, and one bit for each key.
 type index struct {
-	spool   spool
+	spool   *spool.Spool
 	records []indexedRecord // in the order of the chain
 	ends    []int           // for each file, the number of records up to its end
 	seed    maphash.Seed
@@ -43,10 +45,10 @@ func (r *indexedRecord) isFinal(object int) bool {
 
 // newIndex returns an empty index, which the caller must close.
 func newIndex(directory string, memoryMax int) *index {
-	return &index{spool: spool{directory: directory, memoryMax: memoryMax}, seed: maphash.MakeSeed()}
+	return &index{spool: spool.New(directory, memoryMax), seed: maphash.MakeSeed()}
 }
 
-func (idx *index) close() { idx.spool.close() }
+func (idx *index) close() { idx.spool.Discard() }
 
 func (idx *index) hash(value []byte) uint64 { return maphash.Bytes(idx.seed, value) }
 
@@ -70,7 +72,7 @@ func (idx *index) add(p *pb.BackupPart) error { return idx.addWith(p, idx.hash) 
 
 // addWith adds a record, in which the result of summarize stands for each value.
 func (idx *index) addWith(p *pb.BackupPart, summarize func(value []byte) uint64) error {
-	record := indexedRecord{offset: idx.spool.size}
+	record := indexedRecord{offset: idx.spool.Size()}
 	var data []byte
 	add := func(e entry) {
 		if data == nil {
@@ -99,7 +101,15 @@ func (idx *index) addWith(p *pb.BackupPart, summarize func(value []byte) uint64)
 	}
 	record.size = int64(len(data))
 	idx.records = append(idx.records, record)
-	return idx.spool.append(data)
+	return indexError(idx.spool.Append(data))
+}
+
+// indexError wraps an error of a temporary file, unless it is nil.
+func indexError(err error) error {
+	if err != nil {
+		return fmt.Errorf("backup: temporary index: %w", err)
+	}
+	return nil
 }
 
 // values calls do with the last value of each key. It skips files that have none.

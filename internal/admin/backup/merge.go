@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -130,7 +129,7 @@ func (m *merger) consume(ctx context.Context) error {
 	switch c.kind {
 	case entryUnread:
 		record := &m.index.records[c.record]
-		c.reader = bufio.NewReaderSize(m.index.spool.section(record.offset, record.size), int(min(record.size, cursorBytes)))
+		c.reader = bufio.NewReaderSize(m.index.spool.Section(record.offset, record.size), int(min(record.size, cursorBytes)))
 	case entryRangeStart:
 		m.covering = append(m.covering, c.record)
 	case entryRangeEnd:
@@ -144,7 +143,7 @@ func (m *merger) consume(ctx context.Context) error {
 	case errors.Is(err, io.EOF):
 		return ctxerr.Cause(ctx)
 	case err != nil:
-		return fmt.Errorf("backup: temporary index: %w", err)
+		return indexError(err)
 	}
 	m.cursors.Set(c)
 	return nil

@@ -3,11 +3,11 @@ package backup
 import (
 	"context"
 	"encoding/binary"
-	"fmt"
 	"io"
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/base/sys/spool"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -27,8 +27,8 @@ func ReadSorted(
 ) error {
 	x := newIndex(scratch, sortedBytesMax)
 	defer x.close()
-	values := &spool{directory: scratch, memoryMax: sortedBytesMax}
-	defer values.close()
+	values := spool.New(scratch, sortedBytesMax)
+	defer values.Discard()
 	files := filesOf(chain)
 	for i, file := range files {
 		err := each(ctx, store, file, func(p *pb.BackupPart) error {
@@ -45,7 +45,7 @@ func ReadSorted(
 	for m.next(ctx) {
 		value, err := readValue(values, int64(m.entry.hash))
 		if err != nil {
-			return fmt.Errorf("backup: temporary index: %w", err)
+			return indexError(err)
 		}
 		if err := emit(clerk.Object{OID: m.entry.key, Value: value, Expires: m.entry.expires}); err != nil {
 			return err
@@ -55,25 +55,25 @@ func ReadSorted(
 }
 
 // addWithValues appends the values of a record to a spool, and indexes their offsets in place of their hashes.
-func (idx *index) addWithValues(p *pb.BackupPart, values *spool) error {
+func (idx *index) addWithValues(p *pb.BackupPart, values *spool.Spool) error {
 	var data []byte
 	err := idx.addWith(p, func(value []byte) uint64 {
-		offset := uint64(values.size) + uint64(len(data))
+		offset := uint64(values.Size()) + uint64(len(data))
 		data = append(binary.LittleEndian.AppendUint32(data, uint32(len(value))), value...)
 		return offset
 	})
 	if err != nil {
 		return err
 	}
-	return values.append(data)
+	return indexError(values.Append(data))
 }
 
-func readValue(values *spool, offset int64) ([]byte, error) {
+func readValue(values *spool.Spool, offset int64) ([]byte, error) {
 	var length [lengthBytes]byte
-	if _, err := io.ReadFull(values.section(offset, lengthBytes), length[:]); err != nil {
+	if _, err := io.ReadFull(values.Section(offset, lengthBytes), length[:]); err != nil {
 		return nil, err
 	}
 	value := make([]byte, binary.LittleEndian.Uint32(length[:]))
-	_, err := io.ReadFull(values.section(offset+lengthBytes, int64(len(value))), value)
+	_, err := io.ReadFull(values.Section(offset+lengthBytes, int64(len(value))), value)
 	return value, err
 }
