@@ -179,24 +179,25 @@ func checkUniqueFields(tokens *json.Decoder) error {
 
 type jsonWriter struct {
 	*bufio.Writer
-	encoder *json.Encoder
+	line []byte
 }
 
 // NewJSONWriter returns a Writer of JSON Lines.
 func NewJSONWriter(output io.Writer) Writer {
-	w := &jsonWriter{Writer: bufio.NewWriterSize(output, 64<<10)}
-	w.encoder = json.NewEncoder(w.Writer)
-	w.encoder.SetEscapeHTML(false)
-	return w
+	return &jsonWriter{Writer: bufio.NewWriterSize(output, 64<<10)}
 }
 
+// Write writes the JSON of a jsonRecord.
 func (w *jsonWriter) Write(record Record) error {
-	line := jsonRecord{Key: strictjson.Bytes(record.Key), Value: record.Value}
+	line := strictjson.AppendBytes(append(w.line[:0], `{"key":`...), record.Key, strictjson.MinimalEscapes)
+	line = strictjson.AppendBytes(append(line, `,"value":`...), record.Value, strictjson.MinimalEscapes)
 	// A write cannot set the counter bits, so exports of the same data would differ in them.
 	if expires := txn.TimestampAt(record.Expires.Millis()); isAmbiguous(expires) {
-		line.Expires = FormatExpiry(expires)
+		line = fmt.Appendf(line, `,"expires":"%s"`, FormatExpiry(expires))
 	} else if record.Expires != 0 {
-		line.Expires = fmt.Sprint(uint64(expires))
+		line = fmt.Appendf(line, `,"expires":"%d"`, uint64(expires))
 	}
-	return w.encoder.Encode(line)
+	w.line = append(line, "}\n"...)
+	_, err := w.Writer.Write(w.line)
+	return err
 }

@@ -9,26 +9,34 @@ import (
 )
 
 // fingerprint hashes a sequence of items. Its encoding is unambiguous: different sequences hash different bytes.
-type fingerprint struct{ hash hash.Hash }
+type fingerprint struct {
+	hash   hash.Hash
+	header []byte // reused for the bytes between the values
+}
 
-func newFingerprint() fingerprint { return fingerprint{sha256.New()} }
+func newFingerprint() *fingerprint { return &fingerprint{hash: sha256.New()} }
 
-func (f fingerprint) addItem(key string, value []byte, hasValue bool) {
+func (f *fingerprint) addItem(key string, value []byte, hasValue bool) {
 	if !hasValue {
-		f.hash.Write(appendString([]byte{0}, key))
+		f.addHeader(appendString(append(f.header, 0), key))
 		return
 	}
-	f.hash.Write(binary.AppendUvarint(appendString([]byte{1}, key), uint64(len(value))))
+	f.addHeader(binary.AppendUvarint(appendString(append(f.header, 1), key), uint64(len(value))))
 	f.hash.Write(value)
 }
 
-func (f fingerprint) addVersion(object clerk.Object) {
-	f.hash.Write(binary.AppendUvarint(binary.AppendUvarint(nil, uint64(object.Version)), uint64(object.Expires)))
+func (f *fingerprint) addVersion(object clerk.Object) {
+	f.addHeader(binary.AppendUvarint(binary.AppendUvarint(f.header, uint64(object.Version)), uint64(object.Expires)))
 }
 
-func (f fingerprint) endRange() { f.hash.Write([]byte{2}) }
+func (f *fingerprint) endRange() { f.addHeader(append(f.header, 2)) }
 
-func (f fingerprint) sum() [sha256.Size]byte { return [sha256.Size]byte(f.hash.Sum(nil)) }
+func (f *fingerprint) addHeader(header []byte) {
+	f.hash.Write(header)
+	f.header = header[:0]
+}
+
+func (f *fingerprint) sum() [sha256.Size]byte { return [sha256.Size]byte(f.hash.Sum(nil)) }
 
 // findingsTag replaces the first bytes of a fingerprint that covers versions and expiries. To a gateway up to 1.4.0,
 // that fingerprint is a conflict, whereas a new readSetVersion would be an invalid request, which no client retries.
@@ -36,7 +44,7 @@ const findingsTag = "versions"
 
 // findings is the fingerprint of all that a read returns.
 type findings struct {
-	items   fingerprint
+	items   *fingerprint
 	isEmpty bool
 	// For 1.4.0: isOld selects the fingerprint of its gateways. It covers only keys and values, and its ranges include
 	// the idempotency records.

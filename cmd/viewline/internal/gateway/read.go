@@ -82,6 +82,7 @@ type page struct {
 	Next *scanRequest `json:"next"`
 }
 
+// readResponse is written by encodeRead, which a test compares with these tags.
 type readResponse struct {
 	At     timestamp `json:"at"`
 	Keys   []item    `json:"keys"`
@@ -138,13 +139,15 @@ func (c *call) read() error {
 	if err != nil {
 		return err
 	}
-	r := result.(*reader)
-	r.response.Turn = c.parkTurn()
-	return c.sendJSON(http.StatusOK, &r.response)
+	response, err := result.(*readEncoder).finish(c.parkTurn())
+	if err != nil {
+		return err
+	}
+	return c.send(http.StatusOK, jsonType, response)
 }
 
-// runRead also reserves the response, which a job may hold until its next request.
-func (c *call) runRead(ctx context.Context, request *readRequest) (*reader, error) {
+// runRead also encodes and reserves the response, which a job may hold until its next request.
+func (c *call) runRead(ctx context.Context, request *readRequest) (*readEncoder, error) {
 	read := c.readSnapshot
 	if c.r.Header.Get(turnHeader) != "" {
 		read = c.readWithTurn
@@ -153,7 +156,7 @@ func (c *call) runRead(ctx context.Context, request *readRequest) (*reader, erro
 	if err != nil {
 		return nil, err
 	}
-	return r, c.reserve(r.encodedBytes)
+	return encodeRead(r, c.reserve)
 }
 
 func (c *call) readSnapshot(ctx context.Context, request *readRequest) (*reader, error) {
@@ -170,7 +173,6 @@ type reader struct {
 	response     readResponse
 	found        findings
 	items, bytes int
-	encodedBytes int // of the keys and values in JSON
 }
 
 func newReader() *reader {
@@ -207,7 +209,6 @@ func (r *reader) add(object clerk.Object, hasValue bool) item {
 	r.found.add(object, hasValue)
 	r.items++
 	r.bytes += len(object.OID) + len(object.Value)
-	r.encodedBytes += strictjson.Bytes(object.OID).EncodedSize() + strictjson.Bytes(object.Value).EncodedSize()
 	return item{strictjson.Bytes(object.OID), optionalBytes(object.Value, hasValue), timestamp(object.Version), timestamp(object.Expires)}
 }
 

@@ -21,9 +21,7 @@ type base64Object struct {
 }
 
 // FormatBase64 returns the JSON form that any bytes may have.
-func FormatBase64(data []byte) string {
-	return `{"base64":"` + base64.StdEncoding.EncodeToString(data) + `"}`
-}
+func FormatBase64(data []byte) string { return string(appendBase64Object(nil, data)) }
 
 // EncodedSize estimates the length of b in the output of json.Marshal, where an escaped byte takes up to six.
 func (b Bytes) EncodedSize() int {
@@ -41,14 +39,7 @@ func (b Bytes) EncodedSize() int {
 
 // MarshalJSON implements json.Marshaler.
 func (b Bytes) MarshalJSON() ([]byte, error) {
-	if !utf8.Valid(b) {
-		return []byte(FormatBase64(b)), nil
-	}
-	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(string(b))
-	return bytes.TrimSpace(text.Bytes()), err
+	return AppendBytes(make([]byte, 0, len(b)+len(`""`)), b, MinimalEscapes), nil
 }
 
 // UnmarshalJSON implements json.Unmarshaler. The result is nil only for null. It rejects invalid Unicode, which package
