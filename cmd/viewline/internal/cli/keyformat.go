@@ -33,11 +33,10 @@ func (f KeyFormat) JSON(oid string) JSONKey {
 // quoteIfNeeded formats a key as in a txn script: bare if possible, otherwise quoted, so that no key can corrupt a
 // table or a terminal, or look like a tuple.
 func quoteIfNeeded(oid string) string {
-	quoted := strconv.Quote(oid)
-	if len(quoted) != len(oid)+2 || strings.ContainsAny(oid, " #`") || strings.HasPrefix(oid, "(") {
-		return quoted
+	if keytext.IsLiteral(oid) && !strings.ContainsAny(oid, " #`\"") {
+		return oid
 	}
-	return oid
+	return strconv.Quote(oid)
 }
 
 // KeyFormat is the value of --key-format: how commands accept and print keys.

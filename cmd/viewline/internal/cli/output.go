@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
@@ -24,12 +25,15 @@ func (a *App) WriteJSON(value any) error {
 	return encoder.Encode(value)
 }
 
+// ColumnGap separates the columns of a table.
+const ColumnGap = "  "
+
 // WriteTable prints rows in aligned columns under an upper-case header.
 func (a *App) WriteTable(header []string, rows [][]any) error {
 	writer := table.NewWriter()
 	style := table.StyleDefault
 	style.Options = table.OptionsNoBordersAndSeparators
-	style.Box.PaddingLeft, style.Box.PaddingRight = "", "  "
+	style.Box.PaddingLeft, style.Box.PaddingRight = "", ColumnGap
 	writer.SetStyle(style)
 	writer.SuppressTrailingSpaces()
 	head := make(table.Row, len(header))
@@ -55,10 +59,26 @@ const (
 	longCellMarker  = "\uFFFC"
 )
 
+func isLongCell(cell string) bool {
+	return len(cell) > alignedBytesMax || strings.Contains(cell, longCellMarker)
+}
+
+// CellWidth returns the width with which WriteTable aligns a cell of printable text.
+func CellWidth(cell string) int {
+	switch {
+	case isLongCell(cell):
+		return 1 // that of the marker
+	case utf8.RuneCountInString(cell) == len(cell):
+		return len(cell)
+	default:
+		return text.StringWidthWithoutEscSequences(cell)
+	}
+}
+
 func (l *longCells) extract(row []any) []any {
 	row = slices.Clone(row)
 	for i := range row {
-		if cell, _ := row[i].(string); len(cell) > alignedBytesMax || strings.Contains(cell, longCellMarker) {
+		if cell, _ := row[i].(string); isLongCell(cell) {
 			*l, row[i] = append(*l, cell), longCellMarker
 		}
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/cmd/viewline/internal/dump"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
@@ -48,9 +47,6 @@ type jsonEntry struct {
 	Present     bool    `json:"present"`
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 *string `json:"value_base64,omitempty"`
-	// Expires and ExpiresAt are the expiry as a timestamp and as a time. Only get and scan set them.
-	Expires   txn.Timestamp `json:"expires,omitempty,string"`
-	ExpiresAt string        `json:"expires_at,omitempty"`
 }
 
 func (a *app) entry(oid string, value clerk.Value) jsonEntry {
@@ -65,28 +61,6 @@ func (a *app) entry(oid string, value clerk.Value) jsonEntry {
 		o.Value = &text
 	}
 	return o
-}
-
-// writeEntries prints keys and values. expiries has the keys that expire, and may be nil.
-func (a *app) writeEntries(oids []string, values []clerk.Value, expiries map[string]txn.Timestamp) error {
-	if a.Output == "json" {
-		objects := make([]jsonEntry, len(oids))
-		for i, value := range values {
-			objects[i] = a.entry(oids[i], value)
-			objects[i].Expires = expiries[oids[i]]
-			objects[i].ExpiresAt = dump.FormatExpiry(objects[i].Expires)
-		}
-		return a.WriteJSON(objects)
-	}
-	rows := make([][]any, len(oids))
-	for i, value := range values {
-		shown := "(not found)"
-		if value.Present {
-			shown = fmt.Sprintf("%q", value.Bytes)
-		}
-		rows[i] = []any{a.KeyFormat.Display(oids[i]), shown}
-	}
-	return a.WriteTable([]string{"oid", "value"}, rows)
 }
 
 // commitWrites runs a write transaction. It prints the result only with -o json; otherwise the exit code is the only

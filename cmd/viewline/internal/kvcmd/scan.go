@@ -1,6 +1,7 @@
 package kvcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -8,7 +9,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/txn"
 )
 
 func (a *app) scanCommand() *cobra.Command {
@@ -22,6 +22,9 @@ func (a *app) scanCommand() *cobra.Command {
 		Long: `List the keys that start with PREFIX and their values, in key order, from one snapshot that includes
 every previously acknowledged write. Without a prefix, it lists all keys. An empty result is not an
 error.
+
+A long list is printed as it arrives. What a slow reader has not taken waits in $TMPDIR, and does not
+count against --timeout. After an error, the list may be incomplete; its JSON is then invalid.
 
 ` + snapshotHelp + `
 
@@ -54,13 +57,11 @@ With --count, the result is {"count": N}.
 			if count {
 				write = a.writeCount
 			}
-			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
-				found, err := write(ctx, c, from, within, options)
-				if err == nil && found == 0 {
-					a.HintIfEscaped(prefix)
-				}
-				return err
-			})
+			found, err := write(cmd.Context(), from, within, options)
+			if err == nil && found == 0 {
+				a.HintIfEscaped(prefix)
+			}
+			return err
 		},
 	}
 	from = a.addSnapshotFlags(command)
@@ -73,45 +74,49 @@ With --count, the result is {"count": N}.
 	return command
 }
 
-// writeScan prints the keys in a range, and returns their number.
+// writeScan prints the keys in a range, and returns their number. --timeout limits only the reading.
 func (a *app) writeScan(
-	ctx context.Context, c *clerk.Clerk, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions,
+	ctx context.Context, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions,
 ) (int, error) {
-	oids, values, expiries := []string{}, []clerk.Value{}, map[string]txn.Timestamp{}
-	err := from.view(ctx, c, func(s *clerk.Snapshot) error {
-		for entry, err := range s.Scan(ctx, within, options) {
-			if err != nil {
-				return err
-			}
-			oids, values = append(oids, entry.OID), append(values, clerk.Value{Present: true, Bytes: entry.Value})
-			if entry.Expires != 0 {
-				expiries[entry.OID] = entry.Expires
-			}
-		}
-		return nil
+	out := cli.NewSpooledWriter(ctx, a.Out)
+	list := a.newListWriter(out, options.KeysOnly)
+	err := a.scan(ctx, from, within, options, func(object clerk.Object) error {
+		return list.add(listEntry{object.OID, clerk.Value{Present: true, Bytes: object.Value}, object.Expires})
 	})
-	switch {
-	case err != nil:
-		return 0, err
-	case options.KeysOnly:
-		return len(oids), a.writeKeys(oids)
-	default:
-		return len(oids), a.writeEntries(oids, values, expiries)
+	if err == nil {
+		err = list.finish()
+	} else if list.printed > 0 {
+		err = fmt.Errorf("the output is incomplete: %w", err)
 	}
+	return list.printed, cli.Interrupted(ctx, cmp.Or(err, out.Close()), cli.NoHint)
+}
+
+// scan connects, and calls do for each key of a range in the selected snapshot.
+func (a *app) scan(
+	ctx context.Context, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions, do func(clerk.Object) error,
+) error {
+	return a.WithClerk(ctx, func(ctx context.Context, c *clerk.Clerk) error {
+		return from.view(ctx, c, func(s *clerk.Snapshot) error {
+			for object, err := range s.Scan(ctx, within, options) {
+				if err == nil {
+					err = do(object)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	})
 }
 
 // writeCount prints and returns the number of keys in a range.
 func (a *app) writeCount(
-	ctx context.Context, c *clerk.Clerk, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions,
+	ctx context.Context, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions,
 ) (int, error) {
 	count := 0
-	err := from.view(ctx, c, func(s *clerk.Snapshot) error {
-		for _, err := range s.Scan(ctx, within, clerk.ScanOptions{KeysOnly: true, Limit: options.Limit}) {
-			if err != nil {
-				return err
-			}
-			count++
-		}
+	err := a.scan(ctx, from, within, clerk.ScanOptions{KeysOnly: true, Limit: options.Limit}, func(clerk.Object) error {
+		count++
 		return nil
 	})
 	if err != nil {
@@ -122,19 +127,4 @@ func (a *app) writeCount(
 	}
 	_, err = fmt.Fprintln(a.Out, count)
 	return count, err
-}
-
-func (a *app) writeKeys(oids []string) error {
-	if a.Output == "json" {
-		names := make([]cli.JSONKey, len(oids))
-		for i, oid := range oids {
-			names[i] = a.KeyFormat.JSON(oid)
-		}
-		return a.WriteJSON(names)
-	}
-	rows := make([][]any, len(oids))
-	for i, oid := range oids {
-		rows[i] = []any{a.KeyFormat.Display(oid)}
-	}
-	return a.WriteTable([]string{"oid"}, rows)
 }
