@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -12,8 +13,12 @@ import (
 // pageStepsMax limits the work for one page of a scan or watch.
 const pageStepsMax = rows.PageStepsMax
 
-// pageBufferKeys is the capacity of Primary.pageBuffer. Larger pages grow on the heap.
-const pageBufferKeys = 128
+// pageBufferKeys is the capacity of Primary.pageBuffer. Larger pages grow on the heap, by the factor pageGrowth. The
+// small steps of append would allocate five times the size of a full page.
+const (
+	pageBufferKeys = 128
+	pageGrowth     = 6
+)
 
 // Scan is a request for one page of a range at a timestamp.
 type Scan struct {
@@ -92,13 +97,15 @@ func (p *Primary) readPage(scan Scan, proposed bool) Page {
 			return false
 		}
 		if v.Present {
-			page.Found = append(page.Found, v)
+			page.Found = append(growPage(page.Found, scan.Limit), v)
 		}
 		steps, last = steps+cost, v.OID
 		page.More = scan.Limit > 0 && len(page.Found) == scan.Limit
 		return !page.More
 	})
-	page.Found = append([]Found(nil), page.Found...)
+	if count := len(page.Found); count <= pageBufferKeys || 2*count <= cap(page.Found) {
+		page.Found = append([]Found(nil), page.Found...)
+	}
 	clear(p.pageBuffer[:min(len(page.Found), pageBufferKeys)]) // or it would keep old values alive
 	page.Covers = scan.Range
 	switch {
@@ -109,6 +116,15 @@ func (p *Primary) readPage(scan Scan, proposed bool) Page {
 	}
 	page.More = page.Covers != scan.Range
 	return page
+}
+
+// growPage makes room for more keys if there is none, within the limit of the scan.
+func growPage(found []Found, limit int) []Found {
+	if len(found) < cap(found) {
+		return found
+	}
+	keysMax := min(pageGrowth*len(found), cmp.Or(limit, pageStepsMax), pageStepsMax)
+	return slices.Grow(found, max(keysMax-len(found), 1))
 }
 
 // eachKeyIn calls fn for the keys of a range in order, until fn returns false.

@@ -256,6 +256,17 @@ func TestPageOwnsItsKeys(t *testing.T) {
 	}
 }
 
+func TestFullPageGrowsInFewSteps(t *testing.T) {
+	s := newShard(t)
+	s.writeRun(1, 0, pageStepsMax, txn.WriteEntry{Kind: txn.Put, Value: []byte("v")})
+	allocations := func(keys int) float64 {
+		return testing.AllocsPerRun(3, func() {
+			require.Len(t, s.primary.PageAt(Scan{At: 1, Limit: keys, Bytes: 1 << 20}).Found, keys)
+		})
+	}
+	require.LessOrEqual(t, allocations(pageStepsMax), allocations(pageBufferKeys)+4)
+}
+
 // TestScanBelowTheHorizon: such a scan fails at once.
 func TestScanBelowTheHorizon(t *testing.T) {
 	s := newShard(t)
