@@ -276,6 +276,9 @@ bench-peers: build ## compare with etcd, or with SYSTEM=postgres, in interleaved
 bench-release: ## compare this tree with the latest release: about 20 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="c57c087b 6 --shards 2" sets the release, pairs and flags, NEW another commit or program, and NEW_ENV its environment
 	scripts/bench-release.sh $(RELEASE)
 
+bench-features: ## time each feature beside its peer, or beside the commit OLD: resumable; needs Linux and Python; FEATURES="--rows tree-*" selects rows, FEATURES=--help lists flags
+	set -f; scripts/bench-features.sh $(FEATURES)
+
 bench-protocols: ## compare VR with Raft, one difference at a time, and rewrite docs/measure/VR-OR-RAFT.md: twelve minutes, resumable; PROTOCOLS="--help" lists flags
 	cd bench/peers && go build -buildvcs=false -o $(TOOLS)/bench-protocols ./protocols
 	$(TOOLS)/bench-protocols --commit $$(git describe --always --dirty --abbrev=8) $(PROTOCOLS)

@@ -33,6 +33,8 @@ forms=(
   "monitoring"
   "bench-workloads CASES=smallbank"
   "bench-clients"
+  "bench-features FEATURES=--sizes=0.001\ --pairs=1\ --busy-retries=0"
+  "bench-features OLD=HEAD FEATURES=--rows=move:100,python-get:100\ --setup=tls\ --pairs=1\ --busy-retries=0"
   "sustained-state"
   "all-calls"
   "fuzz FUZZ=100x"
