@@ -88,6 +88,14 @@ type ListOptions struct {
 	NamesOnly bool
 }
 
+// rest returns the part of the children's range that follows After.
+func (o ListOptions) rest(children clerk.Range) clerk.Range {
+	if o.After != "" {
+		children.From = txn.Successor(children.From + o.After)
+	}
+	return children
+}
+
 // List iterates over the children of a node, in the byte order of their names. An error, such as ErrNotFound, ends
 // the iteration.
 func (r *Reader) List(ctx context.Context, path string, options ListOptions) iter.Seq2[Node, error] {
@@ -99,10 +107,7 @@ func (r *Reader) List(ctx context.Context, path string, options ListOptions) ite
 }
 
 func (r *Reader) list(ctx context.Context, from source, path, id string, options ListOptions, visit func(Node) error) error {
-	within := r.keys.records(id)
-	if options.After != "" {
-		within.From = txn.Successor(within.From + options.After)
-	}
+	within := options.rest(r.keys.records(id))
 	ctx = tolerateRenewals(ctx)
 	for object, err := range from.Scan(ctx, within, clerk.ScanOptions{Limit: options.Limit, KeysOnly: options.NamesOnly}) {
 		var child record
@@ -120,27 +125,39 @@ func (r *Reader) list(ctx context.Context, from source, path, id string, options
 }
 
 // Walk iterates over a node and all its descendants, each parent before its children, and siblings as List does. It
-// includes nodes that a rename has moved below DepthMax. It needs one scan for each node, so a transaction can walk at
-// most 1,000 nodes.
+// includes nodes that a rename has moved below DepthMax.
+//
+// Walk reads many nodes in each round trip, and keeps a few MiB for each level of the tree. In a transaction it instead
+// needs one scan for each node, and sees the loop's writes below the current node; see clerk.Txn.Scan for the limits.
 func (r *Reader) Walk(ctx context.Context, path string) iter.Seq2[Node, error] {
 	return iterate(func(visit func(Node) error) error {
 		return r.view(ctx, path, withRecord, func(from source, found *resolved) error {
-			ancestors := map[string]bool{}
-			var descend func(Node) error
-			descend = func(node Node) error {
-				if ancestors[node.ID] {
-					return fmt.Errorf("%w: %.300q is its own ancestor", ErrCorrupt, node.Path)
-				}
-				if err := visit(node); err != nil {
-					return err
-				}
-				ancestors[node.ID] = true
-				defer delete(ancestors, node.ID)
-				return r.list(ctx, from, node.Path, node.ID, ListOptions{}, descend)
+			w := walker{
+				list: func(ctx context.Context, parent Node, options ListOptions, visit func(Node) error) error {
+					return r.list(ctx, from, parent.Path, parent.ID, options, visit)
+				},
+				visit: rejectCycles(visit),
 			}
-			return descend(found.node.node(found.path.String()))
+			return w.walk(ctx, from, r.keys, found.node.node(found.path.String()))
 		})
 	})
+}
+
+// rejectCycles returns a walker.visit that fails at a node that is its own ancestor.
+func rejectCycles(visit func(Node) error) func(Node, int) error {
+	var ancestors []string
+	isAncestor := map[string]bool{}
+	return func(node Node, depth int) error {
+		for _, id := range ancestors[depth:] {
+			delete(isAncestor, id)
+		}
+		if isAncestor[node.ID] {
+			return fmt.Errorf("%w: %.300q is its own ancestor", ErrCorrupt, node.Path)
+		}
+		ancestors = append(ancestors[:depth], node.ID)
+		isAncestor[node.ID] = true
+		return visit(node)
+	}
 }
 
 // errBreak means that the caller has left its loop over an iterator.

@@ -9,10 +9,13 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// One transaction of a purge scans up to purgeScansMax nodes in the trash, and moves up to purgeChildrenMax children.
 const (
-	purgeScansMax    = 64
-	purgeChildrenMax = 500
+	// purgeDeletesMax is the number of deletes at which a purge commits.
+	purgeDeletesMax = 1500
+	// A pass of a purge takes up to purgeRootsMax nodes from the trash, and ends at purgeDepthMax levels below them.
+	// That bounds its memory and its transactions, and ends it in a cycle.
+	purgeRootsMax = 1000
+	purgeDepthMax = 250
 )
 
 // RemoveAll removes a node and all its descendants. A node that does not exist is not an error.
@@ -24,17 +27,18 @@ func (t *Tree) RemoveAll(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	err = t.clerk.Update(ctx, func(tx *clerk.Txn) error {
+	removed, err := clerk.Do(ctx, t.clerk, func(tx *clerk.Txn) ([]Node, error) {
 		found, err := t.lookup(ctx, tx, parsed, entryOnly)
 		if err != nil || !found.exists() {
-			return err
+			return nil, err
 		}
-		return t.moveToTrash(tx, found.location(), found.node.id)
+		id := found.node.id
+		return []Node{{Version: Version{ID: id}}}, errors.Join(t.keys.deleteNode(tx, found.location()), t.putTrash(tx, id))
 	})
 	if err != nil {
 		return err
 	}
-	if err := t.purge(ctx); err != nil {
+	if err := t.purge(ctx, removed); err != nil {
 		return purgeError{err}
 	}
 	return nil
@@ -54,56 +58,144 @@ func (e purgeError) Is(target error) bool {
 	return target == ErrNotPurged || (!slices.Contains(outcomes, target) && errors.Is(e.cause, target))
 }
 
-// moveToTrash deletes a node, and records that its children are still to be deleted.
-func (t *Tree) moveToTrash(tx *clerk.Txn, at location, id string) error {
-	return errors.Join(t.keys.deleteNode(tx, at), tx.Put(t.keys.trash(id), []byte{}))
-}
+// putTrash records that the children of a deleted node are still to be deleted.
+func (t *Tree) putTrash(tx *clerk.Txn, id string) error { return tx.Put(t.keys.trash(id), []byte{}) }
 
-// purge empties the trash. The trash is its work queue, so a purge needs no recursion and can resume at any point.
-func (t *Tree) purge(ctx context.Context) error {
-	for {
-		// A snapshot avoids conflicts with other calls of RemoveAll. Purging a node twice has no effect.
-		ids, err := clerk.DoView(ctx, t.clerk, func(s *clerk.Snapshot) (ids []string, err error) {
-			for object, err := range s.Scan(ctx, clerk.Prefix(t.keys.trash("")), clerk.ScanOptions{KeysOnly: true, Limit: purgeScansMax}) {
-				if err != nil {
-					return nil, err
-				}
-				ids = append(ids, object.OID[len(t.keys.trash("")):])
+// purge empties the trash. It begins with the caller's own nodes, so that concurrent calls repeat little of each
+// other's work.
+func (t *Tree) purge(ctx context.Context, roots []Node) error {
+	for ; ; roots = nil {
+		isEmpty, err := clerk.DoView(ctx, t.clerk, func(s *clerk.Snapshot) (_ bool, err error) {
+			if roots == nil {
+				roots, err = t.readTrash(ctx, s)
 			}
-			return ids, nil
+			if err != nil || roots == nil {
+				return true, err
+			}
+			pass := purgePass{tree: t, from: s, sequences: census{prefix: t.keys.sequence("")}}
+			return false, pass.run(ctx, roots)
 		})
-		if err != nil || len(ids) == 0 {
-			return err
-		}
-		if err := t.clerk.Update(ctx, func(tx *clerk.Txn) error { return t.purgeBatch(ctx, tx, ids) }); err != nil {
+		if err != nil || isEmpty {
 			return err
 		}
 	}
 }
 
-// purgeBatch replaces nodes in the trash with their children. A node stays in the trash until it has none.
-func (t *Tree) purgeBatch(ctx context.Context, tx *clerk.Txn, ids []string) error {
-	budget := purgeChildrenMax
-	for _, id := range ids {
-		for object, err := range tx.Scan(ctx, t.keys.entries(id), clerk.ScanOptions{Limit: budget}) {
-			var child entry
-			if err == nil {
-				child, err = decodeEntry(object.OID, object.Value)
-			}
-			if err == nil {
-				err = t.moveToTrash(tx, locate(id, lastName(object.OID)), child.id)
-			}
-			if err != nil {
-				return err
-			}
-			budget--
+// readTrash returns the first nodes in the trash, with only their IDs.
+func (t *Tree) readTrash(ctx context.Context, s *clerk.Snapshot) (nodes []Node, _ error) {
+	prefix := t.keys.trash("")
+	for object, err := range s.Scan(ctx, clerk.Prefix(prefix), clerk.ScanOptions{KeysOnly: true, Limit: purgeRootsMax}) {
+		if err != nil {
+			return nil, err
 		}
-		if budget == 0 {
-			return nil
+		nodes = append(nodes, Node{Version: Version{ID: object.OID[len(prefix):]}})
+	}
+	return nodes, nil
+}
+
+// purgePass deletes subtrees in the order of a walk of one snapshot. Its transactions need no reads: every operation
+// validates its ancestors, so a subtree in the trash gains no key, and deleting one twice has no effect.
+//
+// Invariant: after each commit, a deleted node that may still have children is in the trash. So a purge can resume at
+// any point.
+type purgePass struct {
+	tree      *Tree
+	from      *clerk.Snapshot
+	sequences census   // of the nodes that have a sequence
+	open      []string // the IDs of the current node and its ancestors, by depth
+	inTrash   int      // how many of those, from the first, are in the trash
+	deletes   []string // of the next commit
+}
+
+var errTooDeep = errors.New("tree: the pass has reached its greatest depth")
+
+// run deletes the subtrees of some nodes in the trash, or as much of them as one pass can.
+func (p *purgePass) run(ctx context.Context, roots []Node) error {
+	w := walker{list: p.list, visit: func(node Node, depth int) error { return p.visit(ctx, node, depth) }}
+	err := w.walk(ctx, p.from, p.tree.keys, roots...)
+	switch {
+	case err == nil:
+		p.closeFrom(0)
+	case !errors.Is(err, errTooDeep) && !errors.Is(err, clerk.ErrSnapshotTooOld):
+		return err
+	}
+	return p.commit(ctx)
+}
+
+// list is a walker.list that reads no values. The path of each node is only its location.
+func (p *purgePass) list(ctx context.Context, parent Node, options ListOptions, visit func(Node) error) error {
+	keys := p.tree.keys
+	prefix := keys.entry("")
+	within := options.rest(keys.entries(parent.ID))
+	for object, err := range p.from.Scan(ctx, within, clerk.ScanOptions{Limit: options.Limit}) {
+		var child entry
+		if err == nil {
+			child, err = decodeEntry(object.OID, object.Value)
 		}
-		if err := errors.Join(tx.Delete(t.keys.trash(id)), tx.Delete(t.keys.sequence(id))); err != nil {
+		if err == nil {
+			err = visit(Node{Path: object.OID[len(prefix):], Version: Version{ID: child.id}})
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (p *purgePass) visit(ctx context.Context, node Node, depth int) error {
+	p.closeFrom(depth)
+	if len(p.deletes) >= purgeDeletesMax {
+		if err := p.commit(ctx); err != nil {
+			return err
+		}
+		p.sequences.extend(ctx, p.from, purgeDeletesMax)
+	}
+	p.open = append(p.open, node.ID)
+	if depth == 0 {
+		p.inTrash = 1
+		return nil
+	}
+	at := location(node.Path)
+	p.deletes = append(p.deletes, p.tree.keys.entry(at), p.tree.keys.record(at))
+	if depth == purgeDepthMax {
+		return errTooDeep
+	}
+	return nil
+}
+
+// closeFrom deletes the last keys of the open nodes from a depth on, whose children have all been visited.
+func (p *purgePass) closeFrom(depth int) {
+	for i := depth; i < len(p.open); i++ {
+		id := p.open[i]
+		if i < p.inTrash {
+			p.deletes = append(p.deletes, p.tree.keys.trash(id))
+		}
+		if !p.sequences.lacks(id) {
+			p.deletes = append(p.deletes, p.tree.keys.sequence(id))
+		}
+	}
+	p.open = p.open[:depth]
+	p.inTrash = min(p.inTrash, depth)
+}
+
+// commit deletes the keys so far, and puts the open nodes in the trash.
+func (p *purgePass) commit(ctx context.Context) error {
+	err := p.tree.clerk.Update(ctx, func(tx *clerk.Txn) error {
+		for _, key := range p.deletes {
+			if err := tx.Delete(key); err != nil {
+				return err
+			}
+		}
+		for _, id := range p.open[p.inTrash:] {
+			if err := p.tree.putTrash(tx, id); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		p.deletes = p.deletes[:0]
+		p.inTrash = len(p.open)
+	}
+	return err
 }

@@ -327,11 +327,8 @@ func TestInterruptedRemoveAll(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		f.create("/keep")
 		for _, commits := range testutil.Size([]int{2}, []int{1, 2, 3}) {
-			paths := []string{"/a", "/a/b", "/a/b/c"}
-			for n := range purgeChildrenMax {
-				paths = append(paths, fmt.Sprint("/a/", n))
-			}
-			f.create(paths...)
+			f.grow("/a", commits*purgeDeletesMax/2)
+			f.create("/a/b", "/a/b/c")
 			require.NoError(t, errOf(f.CreateWith(f.ctx, "/a/b/", nil, CreateOptions{Sequential: true})))
 			ctx, cancel := context.WithCancel(f.ctx)
 			hooks := clerk.Hooks{Committed: func(clerk.Committed) {
