@@ -10,13 +10,15 @@ import (
 // waiting requests share both, in rounds. Nothing is logged.
 const (
 	// roundIntervalMin and roundIntervalMax bound the average time between the rounds that requests wait for.
-	roundIntervalMin = time.Millisecond
+	roundIntervalMin = time.Millisecond / 3
 	roundIntervalMax = 10 * time.Millisecond
 	// roundIntervalIdle keeps the marks of idle watches recent.
 	roundIntervalIdle = time.Second
-	// The interval grows with each waiting request, and with each write of a round after the first.
-	roundIntervalPerRequest = 10 * time.Microsecond
-	roundIntervalPerWrite   = roundIntervalMax / 4
+	// The interval grows with each request that a round serves or examines, and with each watched write after the first.
+	// Other writes count less, because they gather for roundIntervalMax even on a quiet shard.
+	roundIntervalPerRequest    = 10 * time.Microsecond
+	roundIntervalPerWrite      = roundIntervalMax / 4
+	roundIntervalPerOtherWrite = roundIntervalMax / 10
 	// roundBurst is how far the rounds of a quiet shard may be ahead of their intervals.
 	roundBurst = 2 * roundIntervalMax
 	// busyFor is how long a shard counts as busy. It bridges the gaps of an uneven load.
@@ -28,18 +30,21 @@ const (
 type roundPacer struct {
 	began     time.Time // of the last round
 	earliest  time.Time // for the next round
-	writes    int       // transactions admitted since began
+	writes    int       // transactions admitted since began that may be watched
+	others    int       // the other transactions
 	full      bool      // the last round's writes alone called for roundIntervalMax
 	busyUntil time.Time // set by two full rounds in a row
 }
 
 // begin records the start of a round.
 func (p *roundPacer) begin(now time.Time, requests int) {
-	forWrites := time.Duration(p.writes-1) * roundIntervalPerWrite
+	forWrites := time.Duration(max(p.writes-1, 0)) * roundIntervalPerWrite
+	forWrites += time.Duration(p.others) * roundIntervalPerOtherWrite
 	interval := max(roundIntervalMin, forWrites, time.Duration(requests)*roundIntervalPerRequest)
 	p.earliest = laterOf(p.earliest, now.Add(-roundBurst)).Add(min(interval, roundIntervalMax))
 	p.began = now
 	p.writes = 0
+	p.others = 0
 	full := forWrites >= roundIntervalMax
 	if full && p.full {
 		p.busyUntil = now.Add(busyFor)
@@ -70,8 +75,9 @@ type watchRounds struct {
 	timer    timer // calls begin
 	pacer    roundPacer
 	inFlight bool
-	// confirmed is the timestamp of the last successful round, and wanted the highest that a write or a reach needs.
-	confirmed, wanted txn.Timestamp
+	// confirmed is the timestamp of the last successful round, wanted the highest that a request may wait for, and
+	// written the highest that any write needs.
+	confirmed, wanted, written txn.Timestamp
 }
 
 // reset forgets the last term.
@@ -91,7 +97,20 @@ func (r *watchRounds) want(ts txn.Timestamp) {
 	r.schedule()
 }
 
-// schedule arranges for the next round: when one is wanted, when a key expires, or after roundIntervalIdle.
+// recordWrite asks for a round that reaches ts. Unless the write is watched, that round can wait.
+func (r *watchRounds) recordWrite(ts txn.Timestamp, isWatched bool) {
+	r.written = max(r.written, ts)
+	if isWatched {
+		r.pacer.writes++
+		r.want(ts)
+	} else {
+		r.pacer.others++
+		r.schedule()
+	}
+}
+
+// schedule arranges for the next round: when one is wanted, soon after any write, when a key expires, or after
+// roundIntervalIdle.
 func (r *watchRounds) schedule() {
 	if r.inFlight || r.server.watches.count() == 0 {
 		return
@@ -100,6 +119,8 @@ func (r *watchRounds) schedule() {
 	wait := roundIntervalIdle
 	if r.wanted > present {
 		wait = 0
+	} else if r.written > present {
+		wait = roundIntervalMax
 	} else if expiry := r.server.state.FirstExpiry(present); expiry > 0 {
 		millis := min(1+expiry.Millis()-present.Millis(), uint64(wait.Milliseconds()))
 		wait = max(time.Duration(millis)*time.Millisecond, roundIntervalMax)
@@ -129,7 +150,7 @@ func (r *watchRounds) begin() {
 	}
 	s.stopTimer(&r.timer)
 	r.inFlight = true
-	r.pacer.begin(s.loop.Now(), s.watches.count())
+	r.pacer.begin(s.loop.Now(), s.watches.takeWork())
 	wanted := r.wanted
 	s.timestamps.fetch(func(ts txn.Timestamp, err error) {
 		if err != nil || s.term != term {

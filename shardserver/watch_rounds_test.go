@@ -146,6 +146,58 @@ func TestBusyShardGivesAWatchOnePagePerRound(t *testing.T) {
 	})
 }
 
+// withIdleWatches is withWatchedShard with watches of keys that the test does not write.
+func withIdleWatches(t *testing.T, test func(*testing.T, *watchedShard)) {
+	withWatchedShard(t, func(t *testing.T, s *watchedShard) {
+		now := s.newTimestamp()
+		for i := range 1000 {
+			begin(s.shards[1].primary(), watchKeyRequest(now, fmt.Sprint("idle/", i)), time.Time{})
+		}
+		pass(roundBurst)
+		test(t, s)
+	})
+}
+
+func TestIdleWatchesDoNotDelayEvents(t *testing.T) {
+	withIdleWatches(t, func(t *testing.T, s *watchedShard) {
+		w := s.watch(s.key(1, 0), s.newTimestamp())
+		for i := range 200 {
+			s.follow(400 * time.Microsecond)
+			require.True(t, s.write(s.newTimestamp(), w.key))
+			s.follow(0)
+			require.Len(t, w.changes, i+1)
+		}
+	})
+}
+
+func TestUnwatchedWritesShareRounds(t *testing.T) {
+	for interval, busy := range map[time.Duration]bool{2 * time.Millisecond: false, 500 * time.Microsecond: true} {
+		withIdleWatches(t, func(t *testing.T, s *watchedShard) {
+			const duration = 20 * roundIntervalMax
+			server := s.shards[1].primary()
+			rounds := map[time.Time]bool{}
+			for range duration / interval {
+				pass(interval)
+				require.True(t, s.write(s.newTimestamp(), s.key(1, 0)))
+				rounds[inStep(server, func() time.Time { return server.rounds.pacer.began })] = true
+			}
+			require.InDelta(t, int(duration/roundIntervalMax), len(rounds), 2, interval)
+			require.Equal(t, busy, inStep(server, server.rounds.isBusy), interval)
+		})
+	}
+}
+
+func TestWriteBetweenTwoRequestsOfAWatchIsNotDelayed(t *testing.T) {
+	withIdleWatches(t, func(t *testing.T, s *watchedShard) {
+		require.True(t, s.write(s.newTimestamp(), s.key(1, 1))) // the next round is not due for a while
+		start := s.newTimestamp()
+		require.True(t, s.write(s.newTimestamp(), s.key(1, 0)))
+		w := s.watch(s.key(1, 0), start)
+		s.follow(0)
+		require.Len(t, w.changes, 1)
+	})
+}
+
 func TestWatchReachesItsTimestampAfterFailedRounds(t *testing.T) {
 	withWatchedShard(t, func(t *testing.T, s *watchedShard) {
 		reach := s.newTimestamp()
