@@ -28,11 +28,8 @@ const (
 	releaseTimeout    = 700 * time.Millisecond
 	releaseTimeoutMax = 5 * time.Second
 	releaseRounds     = 8
-	// pauseRatio paces pages: after each the mover pauses this many times as long as it took, so it yields to the shards'
-	// load, up to pauseTicksMax. pollInterval is the pause while the copy waits for the source to resolve timestamps.
-	pauseRatio    = 4
-	pauseTicksMax = 5
-	pollInterval  = 10 * time.Millisecond
+	// pollInterval is the pause while the copy waits for the source to resolve timestamps.
+	pollInterval = 10 * time.Millisecond
 	// idleTicks is the pause while no move can begin, and backoffTicksMax limits that after cancelled moves. Their unit is
 	// Options.tickInterval.
 	idleTicks       = 3
@@ -63,6 +60,7 @@ type mover struct {
 	began  uint64 // the last move that this mover has proposed
 	ticks  int    // the pause after the current move
 	sizing partSizing
+	need   clientNeed
 	// refusal is why the move that it has proposed does not fit, or nil. Only a move that has begun can abandon a goal.
 	refusal error
 
@@ -121,11 +119,6 @@ func (m *mover) pause(ctx context.Context, wait time.Duration) {
 	_ = env.Sleep(ctx, m.env, wait) // run checks ctx
 }
 
-// pace returns the pause after a page that took this long.
-func (m *mover) pace(round time.Duration) time.Duration {
-	return min(pauseRatio*round, pauseTicksMax*m.server.options.tickInterval)
-}
-
 // propose logs an operation, and reports whether it took effect. After a failure it pauses.
 func (m *mover) propose(ctx context.Context, operation state.Operation) bool {
 	s, result := m.server, make(chan bool, 1)
@@ -182,7 +175,7 @@ func (m *mover) beginNext(ctx context.Context) {
 // beginPart asks the source for its size, and begins the move of one part. That bounds the keys that both shards have, and
 // the work that a failure wastes.
 func (m *mover) beginPart(ctx context.Context, next state.BeginMove) {
-	size, err := m.request(ctx, next.Source, stepTimeout, &pb.MoveRequest{Step: pb.MoveStep_MOVE_STEP_EXPORT, Source: next.Source})
+	size, err := m.describeShard(ctx, next.Source, stepTimeout)
 	if err != nil {
 		m.report(0, "%s", waitingFor(next.Source, err))
 		m.pause(ctx, m.server.options.tickInterval)
@@ -254,7 +247,7 @@ func (m *mover) catchUp(ctx context.Context, move *state.Move, page *pb.MoveRequ
 		switch {
 		case !copied.GetDone(): // the copy is behind the writes, so a pause would only add to its work
 		case !next.GetAllKeys():
-			m.pause(ctx, m.pace(round))
+			m.yield(ctx, round)
 		case next.GetUpTo() < cmp.Or(goal, copied.GetNewest()):
 			goal = cmp.Or(goal, copied.GetNewest())
 			m.pause(ctx, pollInterval)
@@ -357,7 +350,7 @@ func (m *mover) drop(ctx context.Context, move *state.Move, shard uint32, all bo
 		if response.GetDone() || !all {
 			return response.GetDone()
 		}
-		m.pause(ctx, m.pace(m.env.Now().Sub(began)))
+		m.yield(ctx, m.env.Now().Sub(began))
 	}
 	return false
 }

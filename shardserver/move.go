@@ -58,7 +58,8 @@ func (m *moveCall) begin() {
 		m.fetchPage()
 	case pb.MoveStep_MOVE_STEP_EXPORT:
 		if len(m.own.Slots) == 0 {
-			m.replyMove(&pb.MoveResponse{Bytes: uint64(s.state.Bytes() + s.disk.stats.RowBytes + rowMemoryBytes*s.disk.stats.Rows)})
+			bytes := s.state.Bytes() + s.disk.stats.RowBytes + rowMemoryBytes*s.disk.stats.Rows
+			m.replyMove(&pb.MoveResponse{Bytes: uint64(bytes), Requests: 1 + s.counters.requests()})
 		} else {
 			m.awaitCut()
 		}

@@ -196,6 +196,7 @@ func TestAMoveStopsAtANearlyFullDisk(t *testing.T) {
 		var volume sharedVolume
 		f.adjust = func(o *NodeOptions) { o.test.diskSpace = &volume }
 		m := startPartedMove(f, 0)
+		f.network.SetLatency(20 * time.Millisecond) // so that the move lasts until the disk is measured again
 		volume.low.Store(true)
 		_, err := m.client.WaitForMoves(f.ctx, nil)
 		require.ErrorContains(f, err, "the disk of shard 2 is nearly full")

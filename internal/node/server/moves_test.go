@@ -155,6 +155,39 @@ func TestRangesAreSplitMovedAndMerged(t *testing.T) {
 	})
 }
 
+// The clients read from a shard that takes no part in the move.
+func TestAMoveIsPacedOnlyBesideClients(t *testing.T) {
+	testutil.SkipUnlessFullOrRace(t)
+	layout := provision.StoreLayout{Shards: 3, Placement: "range", Splits: []string{"m", "x"}}
+	onBothBackends(t, layout, func(f *fleet) {
+		f.start(1)
+		c, k := f.manager(1), f.clerk(clerk.Hooks{}, 1)
+		require.NoError(f, c.EnableMoves(f.ctx, manage.ChangeOptions{}))
+		for i := range 100 { // a page each
+			require.NoError(f, k.Put(f.ctx, fmt.Sprint("key", i), make([]byte, 256<<10)))
+		}
+		moveTo := func(shard uint32, meanwhile func()) time.Duration {
+			time.Sleep(5 * time.Second)
+			done := func() uint64 { return f.nodes[1].node.localOf(0).describe().GetCounters()["moves.done"] }
+			began, before := time.Now(), done()
+			_, err := c.MoveSlots(f.ctx, []int{0}, shard, manage.ChangeOptions{})
+			require.NoError(f, err)
+			for ; done() == before; time.Sleep(20 * time.Millisecond) {
+				require.NoError(f, f.ctx.Err())
+				meanwhile()
+			}
+			return time.Since(began)
+		}
+		idle := moveTo(2, func() {})
+		loaded := moveTo(1, func() {
+			_, err := k.GetLatest(f.ctx, "z")
+			require.ErrorIs(f, err, clerk.ErrNotFound)
+		})
+		f.Logf("%v idle, and %v beside clients", idle, loaded)
+		require.Less(f, 2*idle, loaded)
+	})
+}
+
 // The sizes of a partedMove. Its source has about five parts.
 const (
 	partedKeys, partedValueBytes = 512, 1000

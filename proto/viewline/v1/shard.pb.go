@@ -2714,14 +2714,16 @@ func (x *MoveRequest) GetFrom() *CopyPosition {
 }
 
 type MoveResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Done          bool                   `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`        // the step need not be repeated; for a copy or an export: the page reaches the resolved timestamp
-	Page          *ImportOperation       `protobuf:"bytes,2,opt,name=page,proto3" json:"page,omitempty"`         // of an export
-	Newest        uint64                 `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"`    // of a copy or an export: the newest timestamp that the source has seen
-	Position      *CopyPosition          `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"` // of a copy
-	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`      // of a copy: the size of the page; of an export without slots: the memory of the shard's state
-	Cut           uint64                 `protobuf:"varint,6,opt,name=cut,proto3" json:"cut,omitempty"`          // of a release: the source has neither read nor written the moving slots above it
-	Waiting       []string               `protobuf:"bytes,7,rep,name=waiting,proto3" json:"waiting,omitempty"`   // of CHECK_UNNEEDED: the ids of the first transactions that name source
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Done     bool                   `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`        // the step need not be repeated; for a copy or an export: the page reaches the resolved timestamp
+	Page     *ImportOperation       `protobuf:"bytes,2,opt,name=page,proto3" json:"page,omitempty"`         // of an export
+	Newest   uint64                 `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"`    // of a copy or an export: the newest timestamp that the source has seen
+	Position *CopyPosition          `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"` // of a copy
+	Bytes    uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`      // of a copy: the size of the page; of an export without slots: the memory of the shard's state
+	Cut      uint64                 `protobuf:"varint,6,opt,name=cut,proto3" json:"cut,omitempty"`          // of a release: the source has neither read nor written the moving slots above it
+	Waiting  []string               `protobuf:"bytes,7,rep,name=waiting,proto3" json:"waiting,omitempty"`   // of CHECK_UNNEEDED: the ids of the first transactions that name source
+	// Of an export without slots: one more than the reads and commits that the replica has served since its start.
+	Requests      uint64 `protobuf:"varint,8,opt,name=requests,proto3" json:"requests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2803,6 +2805,13 @@ func (x *MoveResponse) GetWaiting() []string {
 		return x.Waiting
 	}
 	return nil
+}
+
+func (x *MoveResponse) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
 }
 
 // SampleRequest asks a primary for its size, and for a summary of its keys or requests. It needs an administrator.
@@ -4333,7 +4342,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x06source\x18\x03 \x01(\rR\x06source\x12\x14\n" +
 	"\x05share\x18\x04 \x01(\x06R\x05share\x12+\n" +
 	"\x03own\x18\x05 \x01(\v2\x19.viewline.v1.OwnOperationR\x03own\x12-\n" +
-	"\x04from\x18\x06 \x01(\v2\x19.viewline.v1.CopyPositionR\x04from\"\xe5\x01\n" +
+	"\x04from\x18\x06 \x01(\v2\x19.viewline.v1.CopyPositionR\x04from\"\x81\x02\n" +
 	"\fMoveResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x120\n" +
 	"\x04page\x18\x02 \x01(\v2\x1c.viewline.v1.ImportOperationR\x04page\x12\x16\n" +
@@ -4341,7 +4350,8 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\bposition\x18\x04 \x01(\v2\x19.viewline.v1.CopyPositionR\bposition\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x10\n" +
 	"\x03cut\x18\x06 \x01(\x04R\x03cut\x12\x18\n" +
-	"\awaiting\x18\a \x03(\tR\awaiting\"\xb9\x01\n" +
+	"\awaiting\x18\a \x03(\tR\awaiting\x12\x1a\n" +
+	"\brequests\x18\b \x01(\x04R\brequests\"\xb9\x01\n" +
 	"\rSampleRequest\x12\x14\n" +
 	"\x05share\x18\x01 \x01(\x06R\x05share\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\bR\brequests\x12\x12\n" +
