@@ -32,6 +32,9 @@ func (t *Table[R]) BuildIndex(ctx context.Context, name string) error {
 	b, err := t.beginBuild(ctx, name)
 	for ready := false; err == nil && !ready; {
 		ready, err = clerk.Do(ctx, t.clerk, func(tx *clerk.Txn) (bool, error) { return t.continueBuild(ctx, tx, b) })
+		if err == nil && !ready {
+			t.buildAhead(ctx, b)
+		}
 	}
 	return err
 }
@@ -117,13 +120,13 @@ func (t *rowStore) continueBuild(ctx context.Context, tx *clerk.Txn, b build) (r
 	if err != nil {
 		return false, err
 	}
-	s, err := t.readSchemaToChange(ctx, tx)
+	s, err := t.readSchema(ctx, tx)
 	if err != nil {
 		return false, err
 	}
-	stored := s.find(b.index.Name)
-	if stored == nil || stored.ID != b.index.ID { // rule: SameBuild
-		return false, fmt.Errorf("%w: %q of %q was dropped during its build", ErrIndexNotReady, b.index.Name, t.name)
+	stored, err := t.findBuild(s, b)
+	if err != nil {
+		return false, err
 	}
 	if stored.Ready {
 		return true, nil
@@ -133,41 +136,67 @@ func (t *rowStore) continueBuild(ctx context.Context, tx *clerk.Txn, b build) (r
 		stored.Ready = true
 		return true, cmp.Or(tx.Delete(cursorKey), t.writeSchema(tx, s))
 	}
-	next, err := t.backfill(ctx, tx, b.index, rest)
+	rest, err = t.firstRows(ctx, rest, batchRowsMax)
 	if err != nil {
 		return false, err
 	}
-	return false, tx.Put(cursorKey, []byte(next))
+	rows, next, err := t.readBatch(ctx, tx, rest)
+	if err != nil {
+		return false, err
+	}
+	return false, t.backfill(ctx, tx, b.index, rows, next)
 }
 
-// backfill writes the entries of the first rows of a range, and returns where to continue.
-func (t *rowStore) backfill(ctx context.Context, tx *clerk.Txn, x *boundIndex, rows clerk.Range) (string, error) {
-	rows, err := t.firstRows(ctx, rows, batchRowsMax)
-	if err != nil {
-		return "", err
+// findBuild returns the stored index of a build, or why the program may not continue it.
+func (t *rowStore) findBuild(s *schema, b build) (*index, error) {
+	if err := t.checkVersion(s); err != nil {
+		return nil, err
 	}
-	var writes []rowWrite
-	next, size := rows.To, 0
-	scan := tx.Scan(ctx, rows, clerk.ScanOptions{Limit: batchRowsMax}) // rule: BackfillReads
+	stored := s.find(b.index.Name)
+	if stored == nil || stored.ID != b.index.ID { // rule: SameBuild
+		return nil, fmt.Errorf("%w: %q of %q was dropped during its build", ErrIndexNotReady, b.index.Name, t.name)
+	}
+	return stored, nil
+}
+
+// readBatch returns the first rows of a range, and where to continue.
+func (t *rowStore) readBatch(
+	ctx context.Context, tx *clerk.Txn, within clerk.Range,
+) (rows []clerk.Object, next string, _ error) {
+	rows = make([]clerk.Object, 0, batchRowsMax)
+	size := 0
+	scan := tx.Scan(ctx, within, clerk.ScanOptions{Limit: batchRowsMax}) // rule: BackfillReads
 	for object, err := range scan {
 		if err != nil {
-			return "", err
+			return nil, "", err
 		}
-		row, err := t.decode(object.OID, object.Value)
-		if err != nil {
-			return "", err
-		}
-		writes, next = append(writes, rowWrite{key: object.OID, row: row}), txn.Successor(object.OID)
+		rows = append(rows, object)
 		size += len(object.Value)
 		if size >= batchBytesMax {
 			break
 		}
 	}
+	if len(rows) == 0 {
+		return nil, within.To, nil
+	}
+	return rows, txn.Successor(rows[len(rows)-1].OID), nil
+}
+
+// backfill writes the entries of some rows, and advances the cursor to next.
+func (t *rowStore) backfill(ctx context.Context, tx *clerk.Txn, x *boundIndex, rows []clerk.Object, next string) error {
+	writes := make([]rowWrite, len(rows))
+	for i, object := range rows {
+		row, err := t.decode(object.OID, object.Value)
+		if err != nil {
+			return err
+		}
+		writes[i] = rowWrite{key: object.OID, row: row}
+	}
 	plan, err := t.planEntries(ctx, tx, []*boundIndex{x}, writes)
 	if err != nil {
-		return "", err
+		return err
 	}
-	return next, t.writeEntries(tx, plan)
+	return cmp.Or(t.writeEntries(tx, plan), tx.Put(x.prefix, []byte(next)))
 }
 
 // DropIndex removes an index from the stored table, whether or not the definition has it. Programs that still declare

@@ -1,10 +1,16 @@
 package table
 
 import (
+	"context"
+	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
@@ -37,6 +43,94 @@ func TestBuildEndsWhileTheTableGrows(t *testing.T) {
 			require.NoError(f, err)
 			require.Equal(f, want, ready)
 		}
+		require.NoError(f, f.verify())
+	})
+}
+
+// withBatches stores the rows of some batches, and returns the table with an index that has not been built.
+func (f *fixture) withBatches(index Index, batches int) *Table[user] {
+	require.NoError(f, putMulti(f, f.open(), someUsers(batches*batchRowsMax)...))
+	time.Sleep(2 * time.Second) // new keys count as contended
+	return f.openPending(index)
+}
+
+func TestRoundTripsOfABuild(t *testing.T) {
+	const batches = 10
+	runBackends(t, func(f *fixture) {
+		for _, index := range []Index{byAge, byEmail} {
+			f.name = index.Name
+			users, began := f.withBatches(index, batches), time.Now()
+			require.NoError(f, users.BuildIndex(f.ctx, index.Name))
+			f.Logf("%s: %d round trips", index.Name, time.Since(began)/roundTrip)
+			assert.Less(f, time.Since(began), (20+3*batches/2)*roundTrip, index.Name)
+			require.NoError(f, f.verify())
+		}
+	})
+}
+
+func TestBuildStopsAtTheFirstBadBatch(t *testing.T) {
+	runBackends(t, func(f *fixture) {
+		users := f.withBatches(byEmail, 5)
+		const bad = 3 * batchRowsMax // it repeats the last value of the batch before
+		require.NoError(f, put(f, users, user{ID: bad, Email: new(fmt.Sprint(bad - 1))}))
+		require.ErrorIs(f, users.BuildIndex(f.ctx, "email"), ErrDuplicate)
+		require.Len(f, f.stored(f.clerk.Begin(), "index"), bad+1, "the entries before it, and the cursor")
+		require.NoError(f, remove(f, users, bad))
+		require.NoError(f, users.BuildIndex(f.ctx, "email"))
+		require.NoError(f, f.verify())
+	})
+}
+
+func TestCancelledBuildResumes(t *testing.T) {
+	runBackends(t, func(f *fixture) {
+		users := f.withBatches(byAge, 6)
+		ctx, cancel := context.WithCancel(f.ctx)
+		defer cancel()
+		var batches atomic.Int64
+		hooks := clerk.Hooks{Committed: func(c clerk.Committed) {
+			if len(c.Writes) > batchRowsMax && batches.Add(1) == 3 {
+				cancel()
+			}
+		}}
+		f.clerk = clustertest.ClerkWith(f.T, f.cluster, clerk.Options{Hooks: hooks})
+		require.ErrorIs(f, f.open(byAge).BuildIndex(ctx, "age"), context.Canceled)
+		_, err := list(f, users, Query{Index: "age"})
+		require.ErrorIs(f, err, ErrIndexNotReady)
+		require.NoError(f, users.BuildIndex(f.ctx, "age"))
+		require.NoError(f, f.verify())
+	})
+}
+
+// Each writer keeps changing a row of another batch.
+func TestWritersWaitLittleForABuild(t *testing.T) {
+	const batches = 6
+	runBackends(t, func(f *fixture) {
+		users := f.withBatches(byAge, batches)
+		other := *f
+		other.clerk = clustertest.Clerk(f.T, f.cluster)
+		written := other.open(byAge)
+		f.beginBuild(users, "age")
+		time.Sleep(2 * time.Second)
+		var done atomic.Bool
+		var writers sync.WaitGroup
+		longest := make([]time.Duration, batches)
+		for i := range batches {
+			writers.Go(func() {
+				for age := 0; !done.Load(); age++ {
+					began := time.Now()
+					assert.NoError(f, put(&other, written, user{ID: i * batchRowsMax, Age: age}))
+					longest[i] = max(longest[i], time.Since(began))
+					time.Sleep(time.Duration(i) * 2 * roundTrip)
+				}
+			})
+		}
+		began := time.Now()
+		assert.NoError(f, users.BuildIndex(f.ctx, "age"))
+		f.Logf("the build took %v", time.Since(began))
+		done.Store(true)
+		writers.Wait()
+		f.Logf("the longest writes took %v", longest)
+		require.Less(f, slices.Max(longest), 25*roundTrip)
 		require.NoError(f, f.verify())
 	})
 }

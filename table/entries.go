@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/clerk"
@@ -118,6 +119,9 @@ func (t *rowStore) searchEntries(
 // resolveUnique reads the affected entries of unique indexes, and returns the writes that may proceed. Adding an entry
 // that another row owns is an error. Removing one is skipped: that happens when a duplicate is repaired during a build.
 func (t *rowStore) resolveUnique(ctx context.Context, tx *clerk.Txn, plan []entryWrite) ([]entryWrite, error) {
+	if !slices.ContainsFunc(plan, func(entry entryWrite) bool { return entry.index.Unique }) {
+		return plan, nil
+	}
 	owners, err := t.readOwners(ctx, tx, plan)
 	if err != nil {
 		return nil, err

@@ -31,6 +31,8 @@ func TestRules(t *testing.T) {
 			{"table.RuleBackfillReads", rowChangedDuringBackfill},
 			{"table.RuleUniqueInBatch", duplicatesInOneBatch},
 			{"table.RuleSameBuild", builderOutlivesIndex},
+			{"table.RuleAheadExpectsCursor", batchAheadOfTheCursor},
+			{"table.RuleAheadExpectsSchema", indexDroppedBeforeBatch},
 			{"table.RuleFreshID", indexAddedDuringDrop},
 			{"table.RuleOneWritePerRow", rowRepeatedInBatch},
 			{"table.RuleMissReadsSchema", lookupAfterRebuild},
@@ -154,6 +156,33 @@ func builderOutlivesIndex(f *fixture) bool {
 	f.beginBuild(users, "age")
 	_, err := f.continueBuild(users, stale)
 	return f.verify() == nil && errors.Is(err, ErrIndexNotReady)
+}
+
+// planAheadFrom returns the transaction of the batch at a cursor, before its commit.
+func (f *fixture) planAheadFrom(users *Table[user], b build, cursor []byte) *clerk.Txn {
+	_, encodedSchema, isBuilding := users.readProgress(f.ctx, b)
+	require.True(f, isBuilding)
+	read := make(chan aheadBatch, 1)
+	users.readAhead(f.ctx, cursor, b.end, read)
+	batch := <-read
+	require.NoError(f, users.planAhead(f.ctx, b, batch, encodedSchema))
+	return batch.tx
+}
+
+func batchAheadOfTheCursor(f *fixture) bool {
+	users := f.unindexed(byAge, someUsers(2)...)
+	tx := f.planAheadFrom(users, f.beginBuild(users, "age"), []byte(users.rowPrefix+f.pack(1)))
+	_, _ = tx.Commit(f.ctx)
+	require.NoError(f, users.BuildIndex(f.ctx, "age"))
+	return f.verify() == nil
+}
+
+func indexDroppedBeforeBatch(f *fixture) bool {
+	users := f.unindexed(byAge, someUsers(2)...)
+	tx := f.planAheadFrom(users, f.beginBuild(users, "age"), nil)
+	require.NoError(f, users.DropIndex(f.ctx, "age"))
+	_, _ = tx.Commit(f.ctx)
+	return len(f.stored(f.clerk.Begin(), "index")) == 0
 }
 
 func indexAddedDuringDrop(f *fixture) bool {

@@ -21,4 +21,12 @@ func (t *rowStore) readerFor(ctx context.Context, tx *clerk.Txn, rule omit.Rule)
 	return tx
 }
 
+// expectFor returns tx.Expect, or a function without effect if the rule is omitted.
+func (t *rowStore) expectFor(tx *clerk.Txn, rule omit.Rule) func(string, []byte) error {
+	if t.omits(rule) {
+		return func(string, []byte) error { return nil }
+	}
+	return tx.Expect
+}
+
 type omitSet = omit.Set
