@@ -110,3 +110,19 @@ func TestShardsOfAQueryAndItsCommit(t *testing.T) {
 		}
 	})
 }
+
+func TestLookupReadsTheNewestRow(t *testing.T) {
+	runBackends(t, func(f *fixture) {
+		users := f.open()
+		for age := range 3 {
+			require.NoError(f, put(f, users, user{ID: 1, Age: age}))
+			row, err := users.Lookup(f.ctx, 1)
+			require.NoError(f, err)
+			require.Equal(f, user{ID: 1, Age: age}, row)
+		}
+		_, err := users.Lookup(f.ctx, 2)
+		require.ErrorIs(f, err, clerk.ErrNotFound)
+		_, err = users.Lookup(f.ctx, "1")
+		require.ErrorIs(f, err, ErrInvalid)
+	})
+}

@@ -19,6 +19,11 @@ func (t *Table[R]) Get(ctx context.Context, r clerk.Reader, key ...any) (R, erro
 	return t.get(ctx, r, r.GetMulti, key)
 }
 
+// Lookup is Get in a new snapshot. Like clerk.Clerk.Get, it can save the round trip for the snapshot's timestamp.
+func (t *Table[R]) Lookup(ctx context.Context, key ...any) (R, error) {
+	return t.get(ctx, nil, t.clerk.GetMulti, key)
+}
+
 // GetForUpdate is Get for a row that the transaction intends to write. See clerk.Txn.GetForUpdate.
 func (t *Table[R]) GetForUpdate(ctx context.Context, tx *clerk.Txn, key ...any) (R, error) {
 	return t.get(ctx, tx, tx.GetMultiForUpdate, key)
