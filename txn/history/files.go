@@ -394,50 +394,52 @@ func (l *fileLoader) loadBase(d *fileDecoder) error {
 	if index, found := d.store(); found {
 		return l.loadStore(index)
 	}
-	for c := (change{}); d.next(&c); {
-		if err := l.keepToLimit(&c); err != nil {
-			return err
-		}
-		keys := s.objects.numbers.Len()
-		if c.isCompaction() || !base.contains(&c) || !l.wellFormed(&c) {
-			return checkpointError("the base file has an invalid version of %q @%d", c.oid, c.TS)
-		}
-		s.versions.install(c.oid, c.Version)
-		repeated := s.objects.numbers.Len() == keys && s.versions.base == nil // a spilled state keeps no key
-		if repeated || c.Kind != txn.Put || c.Expires != 0 && c.Expires <= base.horizon {
-			return checkpointError("a version of %q @%d that should have been compacted", c.oid, c.TS)
-		}
-	}
+	err := l.eachChange(d, l.installCompacted)
 	l.position = 0
-	return d.err
+	return err
+}
+
+// installCompacted installs a key of the base file.
+func (l *fileLoader) installCompacted(c *change) error {
+	s, base := l.state, l.layout.base
+	keys := s.objects.numbers.Len()
+	if c.isCompaction() || !base.contains(c) || !l.wellFormed(c) {
+		return checkpointError("the base file has an invalid version of %q @%d", c.oid, c.TS)
+	}
+	s.versions.install(c.oid, c.Version)
+	repeated := s.objects.numbers.Len() == keys && s.versions.base == nil // a spilled state keeps no key
+	if repeated || c.Kind != txn.Put || c.Expires != 0 && c.Expires <= base.horizon {
+		return checkpointError("a version of %q @%d that should have been compacted", c.oid, c.TS)
+	}
+	return nil
 }
 
 // replay applies a delta file, and records its bounds.
 func (l *fileLoader) replay(d *fileDecoder, file *storedFile) error {
-	versions := &l.state.versions
-	for c := (change{}); d.next(&c); {
-		file.add(&c)
-		if err := l.keepToLimit(&c); err != nil {
-			return err
-		}
-		if l.layout.base.contains(&c) { // rule: SkipWritesInBase
-			continue
-		}
-		switch {
-		case c.isDrop() && l.state.format >= FormatMoves:
-			versions.drop(c.oid, c.Installed)
-		case c.isCompaction() && c.TS <= versions.horizon && l.ahead != nil: // compactAhead has run it
-		case c.TS <= versions.horizon && !l.isImported(&c):
-			return checkpointError("a delta file has a change @%d, below the horizon %d", c.TS, versions.horizon)
-		case c.isCompaction() && c.TS <= l.horizon:
-			versions.compact(c.TS) // rule: ReplayCompactions
-		case c.isCompaction() || !l.wellFormed(&c):
-			return checkpointError("a delta file has an invalid change of %q @%d", c.oid, c.TS)
-		default:
-			versions.install(c.oid, c.Version)
-		}
+	return l.eachChange(d, func(c *change) error {
+		file.add(c)
+		return l.replayChange(c)
+	})
+}
+
+func (l *fileLoader) replayChange(c *change) error {
+	if l.layout.base.contains(c) { // rule: SkipWritesInBase
+		return nil
 	}
-	return d.err
+	switch versions := &l.state.versions; {
+	case c.isDrop() && l.state.format >= FormatMoves:
+		versions.drop(c.oid, c.Installed)
+	case c.isCompaction() && c.TS <= versions.horizon && l.ahead != nil: // compactAhead has run it
+	case c.TS <= versions.horizon && !l.isImported(c):
+		return checkpointError("a delta file has a change @%d, below the horizon %d", c.TS, versions.horizon)
+	case c.isCompaction() && c.TS <= l.horizon:
+		versions.compact(c.TS) // rule: ReplayCompactions
+	case c.isCompaction() || !l.wellFormed(c):
+		return checkpointError("a delta file has an invalid change of %q @%d", c.oid, c.TS)
+	default:
+		versions.install(c.oid, c.Version)
+	}
+	return nil
 }
 
 // isImported reports whether a change at or below the horizon is a compacted version that a move has added.

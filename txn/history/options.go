@@ -60,6 +60,9 @@ type Options struct {
 	OpenRows func(index [32]byte) (store rows.Store, keep bool, err error)
 	// LoadLimit, if set, lets RestoreFiles spill while it loads.
 	LoadLimit rows.LoadLimit
+	// Overlap, if set, runs two functions concurrently, and returns when both have. RestoreFiles then decodes a large file
+	// while it installs the keys.
+	Overlap func(first, second func())
 }
 
 // Validate returns an errOptions if the options are invalid.

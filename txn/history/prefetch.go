@@ -19,12 +19,17 @@ type keyPrefetcher struct {
 
 // prefetch adds the keys of a transaction's writes to the next call of flushPrefetch.
 func (t *objectTable) prefetch(writes []txn.WriteEntry) {
-	for i, p := 0, &t.prefetcher; i < len(writes); i++ {
-		p.hashes[p.count] = t.numbers.HashString(writes[i].OID)
-		p.count++
-		if p.count == prefetchMax {
-			t.flushPrefetch()
-		}
+	for i := range writes {
+		t.prefetchKey(writes[i].OID)
+	}
+}
+
+func (t *objectTable) prefetchKey(oid string) {
+	p := &t.prefetcher
+	p.hashes[p.count] = t.numbers.HashString(oid)
+	p.count++
+	if p.count == prefetchMax {
+		t.flushPrefetch()
 	}
 }
 
