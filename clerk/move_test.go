@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/base/omit"
@@ -99,6 +100,32 @@ func TestAScanContinuesAtAllShardsAfterAMove(t *testing.T) {
 	}
 	require.False(t, missesKeysInAMove(t, "", scan))
 	require.Equal(t, omit.Enabled, missesKeysInAMove(t, omit.Of("clerk.RuleRescan"), scan))
+}
+
+// The fake shards also send their keys, as those of 1.4.0 do.
+func TestACountBeginsAgainAfterAMove(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, f := &moving{}, &fake{maps: make(chan *pb.ShardMap, 1), last: movingMark}
+		f.shard = func(request *pb.Request) *pb.Response {
+			if request.GetGroup() == 2 && !m.released {
+				assert.True(t, request.GetScan().GetCountOnly())
+				f.maps <- mapOf(3, 1)
+			}
+			return m.answer(request)
+		}
+		f.maps <- halves()
+		c := dialFake(t, f)
+		time.Sleep(time.Second)
+		m.share = c.router.Map().Share(1)
+		for i := range 60 {
+			key := fmt.Sprintf("%02d", i)
+			m.keys = append(m.keys, key)
+			m.owners = append(m.owners, c.ShardOf(key))
+		}
+		count, err := DoView(t.Context(), c, func(s *Snapshot) (int, error) { return s.Count(t.Context(), Range{To: "a"}) })
+		require.NoError(t, err)
+		require.Equal(t, len(m.keys), count)
+	})
 }
 
 func TestAWatchContinuesAtAllShardsAfterAMove(t *testing.T) {

@@ -55,7 +55,7 @@ type Info struct {
 	Expires txn.Timestamp
 }
 
-// Stat is Get with more details. It scans the names of the children to count them.
+// Stat is Get with more details. Its time grows with the number of children.
 func (r *Reader) Stat(ctx context.Context, path string) (info Info, err error) {
 	err = r.view(ctx, path, withRecord, func(from source, found *resolved) error {
 		children, err := r.countChildren(ctx, from, found.node.id, 0)
@@ -69,6 +69,9 @@ func (r *Reader) Stat(ctx context.Context, path string) (info Info, err error) {
 
 // countChildren counts up to limit children, or all if limit is 0.
 func (r *Reader) countChildren(ctx context.Context, from source, id string, limit int) (count int, err error) {
+	if s, isSnapshot := from.(*clerk.Snapshot); isSnapshot && limit == 0 {
+		return s.Count(ctx, r.keys.entries(id))
+	}
 	for _, err := range from.Scan(ctx, r.keys.entries(id), clerk.ScanOptions{KeysOnly: true, Limit: limit}) {
 		if err != nil {
 			return 0, err

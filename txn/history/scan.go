@@ -26,6 +26,7 @@ type Scan struct {
 	At        txn.Timestamp
 	Reverse   bool // in descending key order
 	NamesOnly bool
+	CountOnly bool // leaves Page.Found empty
 	// ChangedSince omits the values of keys whose Version is at or below it.
 	ChangedSince txn.Timestamp
 	// Limit is the maximum number of keys in a page, or 0 for no limit. Bytes is the maximum size of its keys and
@@ -40,6 +41,7 @@ type Page struct {
 	Covers txn.Range
 	More   bool // the page ends before the range does
 	Found  []Found
+	Count  int // of the keys
 	// Changed is set by ScanNewest. It is at least the timestamp of the last write, deletion or expiry in Covers, unless
 	// that is compacted.
 	Changed txn.Timestamp
@@ -93,14 +95,17 @@ func (p *Primary) readPage(scan Scan, proposed bool) Page {
 		if v.Present {
 			size += len(v.OID) + len(v.Value.Value)
 		}
-		if page.More = steps >= pageStepsMax || len(page.Found) > 0 && size > scan.Bytes; page.More {
+		if page.More = steps >= pageStepsMax || page.Count > 0 && size > scan.Bytes; page.More {
 			return false
 		}
 		if v.Present {
+			page.Count++
+		}
+		if v.Present && !scan.CountOnly {
 			page.Found = append(growPage(page.Found, scan.Limit), v)
 		}
 		steps, last = steps+cost, v.OID
-		page.More = scan.Limit > 0 && len(page.Found) == scan.Limit
+		page.More = scan.Limit > 0 && page.Count == scan.Limit
 		return !page.More
 	})
 	if count := len(page.Found); count <= pageBufferKeys || 2*count <= cap(page.Found) {

@@ -406,3 +406,14 @@ func TestALongScanNeedsANewTimestamp(t *testing.T) {
 		s.commit(writer)
 	}))
 }
+
+func TestACountingPageHasNoKeys(t *testing.T) {
+	s := newSpiller(t, "", FormatSpill)
+	s.logged(s.txn(1, 5).put("a", "1").put("b", "1"))
+	s.fold(6)
+	s.logged(s.txn(2, 10).put("c", "1"))
+	for at, want := range map[txn.Timestamp]int{7: 2, 10: 3} {
+		page := s.primary.PageAt(Scan{At: at, CountOnly: true, NamesOnly: true, Bytes: 1 << 20})
+		require.Equal(t, Page{Count: want}, page)
+	}
+}

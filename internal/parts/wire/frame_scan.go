@@ -25,6 +25,7 @@ const (
 	scanClaim        protowire.Number = 10
 	scanShare        protowire.Number = 11
 	scanPacked       protowire.Number = 12
+	scanCountOnly    protowire.Number = 13
 
 	pageMore      protowire.Number = 3
 	pageNext      protowire.Number = 4
@@ -39,6 +40,7 @@ const (
 func (w *writer) scan(scan *pb.ScanRequest) {
 	end := w.size()
 	w.unknown(scan)
+	w.number(scanCountOnly, protowire.EncodeBool(scan.GetCountOnly()))
 	w.number(scanPacked, protowire.EncodeBool(scan.GetPacked()))
 	if scan.GetShare() != 0 {
 		w.fixed64(scanShare, scan.GetShare())
@@ -66,6 +68,7 @@ func readScan(body *Fields) *pb.Request_Scan {
 	}
 	scan.Share, _ = body.fixed64(scanShare)
 	scan.Packed = body.boolean(scanPacked)
+	scan.CountOnly = body.boolean(scanCountOnly)
 	field.Scan = scan
 	return field
 }

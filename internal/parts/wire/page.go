@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -82,6 +83,19 @@ func UnpackPage[T any](page []byte, keysOnly bool, convert func(PageEntry) T) ([
 		return nil, fmt.Errorf("%w: a page has %d bytes beyond its %d entries", ErrMalformed, extra, count)
 	}
 	return entries, nil
+}
+
+// PackCount encodes a page that ends after its number of keys.
+func PackCount(count int) []byte { return binary.AppendUvarint(nil, uint64(count)) }
+
+// UnpackCount returns the number of keys in the result of PackCount or PackPage. Its error is an ErrMalformed.
+func UnpackCount(page []byte) (int, error) {
+	r := pageReader{rest: page}
+	count := r.number()
+	if r.isShort || count > math.MaxInt32 {
+		return 0, fmt.Errorf("%w: a page does not begin with its number of keys", ErrMalformed)
+	}
+	return int(count), nil
 }
 
 // pageReader consumes a packed page. Once isShort is set, its results are arbitrary.

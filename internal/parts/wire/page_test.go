@@ -121,11 +121,14 @@ func FuzzUnpackPage(f *testing.F) {
 	f.Add(packEntries(pageEntries(), false), false)
 	f.Add(packEntries(pageEntries(), true), true)
 	f.Fuzz(func(t *testing.T, page []byte, keysOnly bool) {
+		count, countErr := UnpackCount(page)
 		entries, err := unpackEntries(page, keysOnly)
 		if err != nil {
 			require.ErrorIs(t, err, ErrMalformed)
 			return
 		}
+		require.NoError(t, countErr)
+		require.Len(t, entries, count)
 		for _, e := range entries {
 			require.NotEmpty(t, e.OID)
 			require.Equal(t, keysOnly, e.Value == nil)

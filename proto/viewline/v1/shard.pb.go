@@ -637,7 +637,8 @@ type ScanRequest struct {
 	// The fingerprint of the slots that the client expects the shard to serve; see docs/internals/FORMATS.md. If the shard serves
 	// others, the error is CODE_WRONG_SHARD. Without one, it is CODE_VERSION.
 	Share         uint64 `protobuf:"fixed64,11,opt,name=share,proto3" json:"share,omitempty"`
-	Packed        bool   `protobuf:"varint,12,opt,name=packed,proto3" json:"packed,omitempty"` // must be set; clients up to release 1.3.0 cannot read ScanResponse.packed, and get CODE_VERSION
+	Packed        bool   `protobuf:"varint,12,opt,name=packed,proto3" json:"packed,omitempty"`                        // must be set; clients up to release 1.3.0 cannot read ScanResponse.packed, and get CODE_VERSION
+	CountOnly     bool   `protobuf:"varint,13,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"` // with a timestamp: ScanResponse.packed may end after its number of keys
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -752,6 +753,13 @@ func (x *ScanRequest) GetShare() uint64 {
 func (x *ScanRequest) GetPacked() bool {
 	if x != nil {
 		return x.Packed
+	}
+	return false
+}
+
+func (x *ScanRequest) GetCountOnly() bool {
+	if x != nil {
+		return x.CountOnly
 	}
 	return false
 }
@@ -4174,7 +4182,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\acurrent\x18\x05 \x01(\bR\acurrent\"\\\n" +
 	"\x10SnapshotResponse\x12*\n" +
 	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xc1\x02\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xe0\x02\n" +
 	"\vScanRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x0e\n" +
@@ -4189,7 +4197,9 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x05claim\x18\n" +
 	" \x01(\x04R\x05claim\x12\x14\n" +
 	"\x05share\x18\v \x01(\x06R\x05share\x12\x16\n" +
-	"\x06packed\x18\f \x01(\bR\x06packed\"\xf4\x01\n" +
+	"\x06packed\x18\f \x01(\bR\x06packed\x12\x1d\n" +
+	"\n" +
+	"count_only\x18\r \x01(\bR\tcountOnly\"\xf4\x01\n" +
 	"\fScanResponse\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\fR\x04next\x12\x16\n" +

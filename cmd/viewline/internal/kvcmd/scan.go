@@ -80,8 +80,16 @@ func (a *app) writeScan(
 ) (int, error) {
 	out := cli.NewSpooledWriter(ctx, a.Out)
 	list := a.newListWriter(out, options.KeysOnly)
-	err := a.scan(ctx, from, within, options, func(object clerk.Object) error {
-		return list.add(listEntry{object.OID, clerk.Value{Present: true, Bytes: object.Value}, object.Expires})
+	err := a.inSnapshot(ctx, from, func(ctx context.Context, s *clerk.Snapshot) error {
+		for object, err := range s.Scan(ctx, within, options) {
+			if err == nil {
+				err = list.add(listEntry{object.OID, clerk.Value{Present: true, Bytes: object.Value}, object.Expires})
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 	if err == nil {
 		err = list.finish()
@@ -91,22 +99,12 @@ func (a *app) writeScan(
 	return list.printed, cli.Interrupted(ctx, cmp.Or(err, out.Close()), cli.NoHint)
 }
 
-// scan connects, and calls do for each key of a range in the selected snapshot.
-func (a *app) scan(
-	ctx context.Context, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions, do func(clerk.Object) error,
+// inSnapshot connects, and calls read with the selected snapshot.
+func (a *app) inSnapshot(
+	ctx context.Context, from *snapshotFlags, read func(context.Context, *clerk.Snapshot) error,
 ) error {
 	return a.WithClerk(ctx, func(ctx context.Context, c *clerk.Clerk) error {
-		return from.view(ctx, c, func(s *clerk.Snapshot) error {
-			for object, err := range s.Scan(ctx, within, options) {
-				if err == nil {
-					err = do(object)
-				}
-				if err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+		return from.view(ctx, c, func(s *clerk.Snapshot) error { return read(ctx, s) })
 	})
 }
 
@@ -115,9 +113,15 @@ func (a *app) writeCount(
 	ctx context.Context, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions,
 ) (int, error) {
 	count := 0
-	err := a.scan(ctx, from, within, clerk.ScanOptions{KeysOnly: true, Limit: options.Limit}, func(clerk.Object) error {
-		count++
-		return nil
+	err := a.inSnapshot(ctx, from, func(ctx context.Context, s *clerk.Snapshot) (err error) {
+		if options.Limit == 0 {
+			count, err = s.Count(ctx, within)
+			return err
+		}
+		for _, err = range s.Scan(ctx, within, clerk.ScanOptions{KeysOnly: true, Limit: options.Limit}) {
+			count++
+		}
+		return err
 	})
 	if err != nil {
 		return 0, err
