@@ -123,7 +123,6 @@ type comparison struct {
 
 // withOthers chooses each setting's other side.
 func (c *comparison) withOthers(settings []setting, lookPath func(string) (string, error)) []setting {
-	isMissing := map[string]bool{}
 	for i, s := range settings {
 		switch peer := rowNamed(s.Row).peer.name; {
 		case c.oldBuild != "":
@@ -132,9 +131,8 @@ func (c *comparison) withOthers(settings []setting, lookPath func(string) (strin
 			settings[i].Other = single
 		case peer != postgres && peer != etcd || errorOf(lookPath(peer)) == nil:
 			settings[i].Other = peer
-		case !isMissing[peer]:
-			isMissing[peer] = true
-			log.Printf("%s is not on the PATH, so its column is omitted; Debian and conda-forge have it", peer)
+		default:
+			log.Printf("%v has no peer, because %s is not on the PATH; Debian and conda-forge have it", s, peer)
 		}
 	}
 	return settings

@@ -26,7 +26,6 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/base/sys/proc"
 	"github.com/viewline/viewline/internal/measure/benchload"
 	"github.com/viewline/viewline/recipes/queue"
@@ -147,14 +146,12 @@ func libraryRows() []row {
 	put := ready(func(w *worker) { w.put(w.pick(w.Size), w.value(0)) })
 	putLarge := ready(func(w *worker) { w.put(w.pick(w.Size), w.text[:w.Size]) })
 	open := func(w *worker) func() { return func() { get(w)() } }
-	addr := ready(func(w *worker) { w.client.(*cluster.Store).Addr() })
 	httpGet := ready(func(w *worker) { must(w.send("GET", "/v1/keys/"+w.key(w.pick(w.Size)), nil)) })
 	httpPut := ready(func(w *worker) { must(w.send("PUT", "/v1/keys/"+w.key(w.pick(w.Size)), w.value(0))) })
 	badger, byCity := peer{badgerDB, nil}, sql("select * from t where city = $1 % 100 order by id limit 100")
 	walk, remove := sql(subtree+"select * from s"), sql(subtree+"delete from t where id in (select id from s)")
 	return []row{
 		{"embedded-open", million, stored, once, open, badger},
-		{"embedded-addr", million, stored, once, addr, peer{"open", open}},
 		{"embedded-load", million, fresh, once, putAll(batchKeys, false), badger},
 		{"embedded-get", million, stored, 1, get, badger},
 		{"embedded-get64", million, stored, 64, get, badger},
@@ -570,11 +567,16 @@ func insertPeople(w *worker) {
 	}
 }
 
-// readPeople gets one row, or queries an index for 100.
+// readPeople gets one row, with Lookup if the build has that, or queries an index for 100.
 func readPeople(byCity bool) preparation {
 	return func(w *worker) func() {
 		w.connect()
 		t := w.people()
+		if quick, ok := any(t).(interface {
+			Lookup(context.Context, ...any) (person, error)
+		}); ok && !byCity {
+			return func() { must(quick.Lookup(w.ctx, w.pick(w.Size))) }
+		}
 		read := func(s *clerk.Snapshot) error {
 			if byCity {
 				return errorOf(t.List(w.ctx, s, table.Query{Index: "city", Prefix: []any{w.pick(100)}, Limit: 100}))
