@@ -75,6 +75,9 @@ func (t *Tree) purge(ctx context.Context, roots []Node) error {
 			pass := purgePass{tree: t, from: s, sequences: census{prefix: t.keys.sequence("")}}
 			return false, pass.run(ctx, roots)
 		})
+		if failed, ok := errors.AsType[*clerk.ConditionError](err); ok && !failed.Found.Present {
+			continue // a root has left the trash
+		}
 		if err != nil || isEmpty {
 			return err
 		}
@@ -94,7 +97,8 @@ func (t *Tree) readTrash(ctx context.Context, s *clerk.Snapshot) (nodes []Node, 
 }
 
 // purgePass deletes subtrees in the order of a walk of one snapshot. Its transactions need no reads: every operation
-// validates its ancestors, so a subtree in the trash gains no key, and deleting one twice has no effect.
+// validates its ancestors, so a subtree in the trash gains no key, and deleting one twice has no effect. They only
+// expect that their roots are still in the trash, because a revert can return a subtree to the tree.
 //
 // Invariant: after each commit, a deleted node that may still have children is in the trash. So a purge can resume at
 // any point.
@@ -105,6 +109,7 @@ type purgePass struct {
 	open      []string // the IDs of the current node and its ancestors, by depth
 	inTrash   int      // how many of those, from the first, are in the trash
 	deletes   []string // of the next commit
+	roots     []string // the IDs of the roots whose subtrees the next commit changes
 }
 
 var errTooDeep = errors.New("tree: the pass has reached its greatest depth")
@@ -153,6 +158,7 @@ func (p *purgePass) visit(ctx context.Context, node Node, depth int) error {
 	p.open = append(p.open, node.ID)
 	if depth == 0 {
 		p.inTrash = 1
+		p.roots = append(p.roots, node.ID)
 		return nil
 	}
 	at := location(node.Path)
@@ -181,6 +187,11 @@ func (p *purgePass) closeFrom(depth int) {
 // commit deletes the keys so far, and puts the open nodes in the trash.
 func (p *purgePass) commit(ctx context.Context) error {
 	err := p.tree.clerk.Update(ctx, func(tx *clerk.Txn) error {
+		for _, id := range p.roots {
+			if err := tx.Expect(p.tree.keys.trash(id), []byte{}); err != nil {
+				return err
+			}
+		}
 		for _, key := range p.deletes {
 			if err := tx.Delete(key); err != nil {
 				return err
@@ -196,6 +207,7 @@ func (p *purgePass) commit(ctx context.Context) error {
 	if err == nil {
 		p.deletes = p.deletes[:0]
 		p.inTrash = len(p.open)
+		p.roots = append(p.roots[:0], p.open[:min(len(p.open), 1)]...)
 	}
 	return err
 }

@@ -2,9 +2,11 @@ package tree
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -260,6 +262,63 @@ func TestEveryStepOfConcurrentPurgesCanResume(t *testing.T) {
 		purgers.Wait()
 		require.Zero(t, f.storedKeys())
 	})
+}
+
+// storedObjects returns all keys of the tree with their values.
+func (f *fixture) storedObjects() map[string][]byte {
+	f.t.Helper()
+	objects := map[string][]byte{}
+	require.NoError(f.t, f.clerk.View(f.ctx, func(s *clerk.Snapshot) error {
+		for object, err := range s.Scan(f.ctx, clerk.Prefix(string(f.keys)), clerk.ScanOptions{}) {
+			if err != nil {
+				return err
+			}
+			objects[object.OID] = object.Value
+		}
+		return nil
+	}))
+	return objects
+}
+
+// revertTo returns the tree to a result of storedObjects in one transaction, as viewline revert does.
+func (f *fixture) revertTo(old map[string][]byte) {
+	f.t.Helper()
+	current := f.storedObjects()
+	require.NoError(f.t, f.clerk.Update(f.ctx, func(tx *clerk.Txn) (err error) {
+		for key := range current {
+			if _, existed := old[key]; !existed {
+				err = errors.Join(err, tx.Delete(key))
+			}
+		}
+		for key, value := range old {
+			if _, exists := current[key]; !exists {
+				err = errors.Join(err, tx.Put(key, value))
+			}
+		}
+		return err
+	}))
+}
+
+func TestPurgeDeletesNothingAfterARevert(t *testing.T) {
+	for _, revertAfter := range []int{1, 2} { // the removal, and the first commit of the purge
+		t.Run(strconv.Itoa(revertAfter), func(t *testing.T) {
+			runOnBothBackends(t, func(t *testing.T, f *fixture) {
+				nodes := f.grow("/top", 2, purgeDeletesMax/3)
+				old := f.storedObjects()
+				commits := 0
+				hooks := clerk.Hooks{Committed: func(clerk.Committed) {
+					commits++
+					if commits == revertAfter {
+						f.revertTo(old)
+					}
+				}}
+				remover := open(t, clustertest.ClerkWith(t, f.cluster, clerk.Options{Hooks: hooks}))
+				require.NoError(t, remover.RemoveAll(f.ctx, "/top"))
+				require.Equal(t, len(old), f.storedKeys())
+				f.requireWalk("/top", nodes)
+			})
+		})
+	}
 }
 
 func TestRemoveAllOutlastsItsSnapshot(t *testing.T) {
