@@ -35,6 +35,7 @@ func (d *IdleDetector) IsIdle(ctx context.Context) bool {
 	var served uint64
 	for _, replica := range Survey(ctx, GroupsOf(d.router.Map())[1:], d.dial...) {
 		if replica.Error != "" {
+			d.others = otherRequests{} // it may lose its count, or requests that were sent to it
 			return false
 		}
 		served += counters.OfShard(replica.Counters).Requests
