@@ -27,13 +27,12 @@ func (t *Tree) RemoveAll(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	removed, err := clerk.Do(ctx, t.clerk, func(tx *clerk.Txn) ([]Node, error) {
+	removed, err := clerk.Do(ctx, t.clerk, func(tx *clerk.Txn) (id string, _ error) {
 		found, err := t.lookup(ctx, tx, parsed, entryOnly)
 		if err != nil || !found.exists() {
-			return nil, err
+			return "", err
 		}
-		id := found.node.id
-		return []Node{{Version: Version{ID: id}}}, errors.Join(t.keys.deleteNode(tx, found.location()), t.putTrash(tx, id))
+		return found.node.id, errors.Join(t.keys.deleteNode(tx, found.location()), t.putTrash(tx, found.node.id))
 	})
 	if err != nil {
 		return err
@@ -61,44 +60,43 @@ func (e purgeError) Is(target error) bool {
 // putTrash records that the children of a deleted node are still to be deleted.
 func (t *Tree) putTrash(tx *clerk.Txn, id string) error { return tx.Put(t.keys.trash(id), []byte{}) }
 
-// purge empties the trash. It begins with the caller's own nodes, so that concurrent calls repeat little of each
-// other's work.
-func (t *Tree) purge(ctx context.Context, roots []Node) error {
-	for ; ; roots = nil {
-		isEmpty, err := clerk.DoView(ctx, t.clerk, func(s *clerk.Snapshot) (_ bool, err error) {
-			if roots == nil {
-				roots, err = t.readTrash(ctx, s)
-			}
-			if err != nil || roots == nil {
-				return true, err
+// purge empties the trash. It begins with the caller's own node, if there is one, so that concurrent calls repeat
+// little of each other's work.
+func (t *Tree) purge(ctx context.Context, own string) error {
+	for prefix := t.keys.trash(own); ; prefix = t.keys.trash("") {
+		found, err := clerk.DoView(ctx, t.clerk, func(s *clerk.Snapshot) (int, error) {
+			roots, err := t.readTrash(ctx, s, prefix)
+			if err != nil || len(roots) == 0 {
+				return 0, err
 			}
 			pass := purgePass{tree: t, from: s, sequences: census{prefix: t.keys.sequence("")}}
-			return false, pass.run(ctx, roots)
+			return len(roots), pass.run(ctx, roots)
 		})
-		if failed, ok := errors.AsType[*clerk.ConditionError](err); ok && !failed.Found.Present {
-			continue // a root has left the trash
+		if errors.Is(err, errTrashChanged) {
+			continue
 		}
-		if err != nil || isEmpty {
+		if err != nil || (found == 0 && prefix == t.keys.trash("")) {
 			return err
 		}
 	}
 }
 
-// readTrash returns the first nodes in the trash, with only their IDs.
-func (t *Tree) readTrash(ctx context.Context, s *clerk.Snapshot) (nodes []Node, _ error) {
-	prefix := t.keys.trash("")
-	for object, err := range s.Scan(ctx, clerk.Prefix(prefix), clerk.ScanOptions{KeysOnly: true, Limit: purgeRootsMax}) {
+// readTrash returns the first nodes whose keys in the trash have a prefix. A node has only its ID, and as its Revision
+// the version of that key.
+func (t *Tree) readTrash(ctx context.Context, s *clerk.Snapshot, prefix string) (nodes []Node, _ error) {
+	for object, err := range s.Scan(ctx, clerk.Prefix(prefix), clerk.ScanOptions{Limit: purgeRootsMax}) {
 		if err != nil {
 			return nil, err
 		}
-		nodes = append(nodes, Node{Version: Version{ID: object.OID[len(prefix):]}})
+		id := object.OID[len(t.keys.trash("")):]
+		nodes = append(nodes, Node{Version: Version{ID: id, Revision: uint64(object.Version)}})
 	}
 	return nodes, nil
 }
 
-// purgePass deletes subtrees in the order of a walk of one snapshot. Its transactions need no reads: every operation
-// validates its ancestors, so a subtree in the trash gains no key, and deleting one twice has no effect. They only
-// expect that their roots are still in the trash, because a revert can return a subtree to the tree.
+// purgePass deletes subtrees in the order of a walk of one snapshot. Every operation validates its ancestors, so a
+// subtree in the trash gains no key, and deleting one twice has no effect. The transactions therefore read only that
+// their roots have stayed in the trash, from which a revert can return them to the tree.
 //
 // Invariant: after each commit, a deleted node that may still have children is in the trash. So a purge can resume at
 // any point.
@@ -109,10 +107,13 @@ type purgePass struct {
 	open      []string // the IDs of the current node and its ancestors, by depth
 	inTrash   int      // how many of those, from the first, are in the trash
 	deletes   []string // of the next commit
-	roots     []string // the IDs of the roots whose subtrees the next commit changes
+	roots     []Node   // whose subtrees the next commit changes
 }
 
-var errTooDeep = errors.New("tree: the pass has reached its greatest depth")
+var (
+	errTooDeep      = errors.New("tree: the pass has reached its greatest depth")
+	errTrashChanged = errors.New("tree: a root of the pass has left the trash")
+)
 
 // run deletes the subtrees of some nodes in the trash, or as much of them as one pass can.
 func (p *purgePass) run(ctx context.Context, roots []Node) error {
@@ -158,7 +159,7 @@ func (p *purgePass) visit(ctx context.Context, node Node, depth int) error {
 	p.open = append(p.open, node.ID)
 	if depth == 0 {
 		p.inTrash = 1
-		p.roots = append(p.roots, node.ID)
+		p.roots = append(p.roots, node)
 		return nil
 	}
 	at := location(node.Path)
@@ -187,10 +188,8 @@ func (p *purgePass) closeFrom(depth int) {
 // commit deletes the keys so far, and puts the open nodes in the trash.
 func (p *purgePass) commit(ctx context.Context) error {
 	err := p.tree.clerk.Update(ctx, func(tx *clerk.Txn) error {
-		for _, id := range p.roots {
-			if err := tx.Expect(p.tree.keys.trash(id), []byte{}); err != nil {
-				return err
-			}
+		if err := p.checkRoots(ctx, tx); err != nil {
+			return err
 		}
 		for _, key := range p.deletes {
 			if err := tx.Delete(key); err != nil {
@@ -207,7 +206,25 @@ func (p *purgePass) commit(ctx context.Context) error {
 	if err == nil {
 		p.deletes = p.deletes[:0]
 		p.inTrash = len(p.open)
-		p.roots = append(p.roots[:0], p.open[:min(len(p.open), 1)]...)
+		p.roots = p.roots[len(p.roots)-min(len(p.open), 1):] // the last one may be unfinished
 	}
 	return err
+}
+
+// checkRoots returns errTrashChanged if the key of a root has changed since the snapshot.
+func (p *purgePass) checkRoots(ctx context.Context, tx *clerk.Txn) error {
+	keys := make([]string, len(p.roots))
+	for i, root := range p.roots {
+		keys[i] = p.tree.keys.trash(root.ID)
+	}
+	objects, err := tx.Objects(ctx, keys...)
+	if err != nil {
+		return err
+	}
+	for i, root := range p.roots {
+		if uint64(objects[keys[i]].Version) != root.Revision {
+			return errTrashChanged
+		}
+	}
+	return nil
 }

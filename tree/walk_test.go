@@ -383,3 +383,32 @@ func testAcrossFaults(t *testing.T, c *cluster.Cluster) {
 	require.NoError(t, open(t, clustertest.ClerkWith(t, c, clerk.Options{Hooks: hooks})).RemoveAll(f.ctx, "/top"))
 	require.Zero(t, f.storedKeys())
 }
+
+// The subtree is in the trash again when the first purge continues, but a directory has left it in between.
+func TestPurgeDeletesNothingAfterARevertAndAnotherRemoval(t *testing.T) {
+	runOnBothBackends(t, func(t *testing.T, f *fixture) {
+		f.grow("/top", purgeDeletesMax)
+		f.create("/top/z", "/top/z/child")
+		old := f.storedObjects()
+		commits := 0
+		hooks := clerk.Hooks{Committed: func(clerk.Committed) {
+			commits++
+			if commits == 2 {
+				f.revertTo(old)
+				require.NoError(t, f.Rename(f.ctx, "/top/z", "/kept"))
+				f.removeWithoutPurge("/top")
+			}
+		}}
+		remover := open(t, clustertest.ClerkWith(t, f.cluster, clerk.Options{Hooks: hooks}))
+		require.NoError(t, remover.RemoveAll(f.ctx, "/top"))
+		require.Equal(t, []string{"/", "/kept", "/kept/child"}, f.paths(f.Walk(f.ctx, "/")))
+	})
+}
+
+func (f *fixture) removeWithoutPurge(path string) {
+	ctx, cancel := context.WithCancel(f.ctx)
+	defer cancel()
+	hooks := clerk.Hooks{Committed: func(clerk.Committed) { cancel() }}
+	remover := open(f.t, clustertest.ClerkWith(f.t, f.cluster, clerk.Options{Hooks: hooks}))
+	require.ErrorIs(f.t, remover.RemoveAll(ctx, path), ErrNotPurged)
+}
