@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"slices"
 	"sync"
@@ -13,26 +14,30 @@ import (
 const (
 	// spoolMemoryBytes is how much output waits in memory before it moves to a temporary file.
 	spoolMemoryBytes = 1 << 20
+	// spoolFallbackBytes replaces it if that file cannot be created, as in a container with a read-only root.
+	spoolFallbackBytes = 1 << 30
 	// spoolChunkBytes is the unit of a write. It always fits into an empty spool.
 	spoolChunkBytes = 256 << 10
 )
 
 // SpooledWriter writes in the background, so that a slow reader, such as a pager, cannot make a command outlast its
-// timeout or its snapshot. What the reader has not taken waits in a temporary file. Only if that has no room does Write
-// wait for the reader.
+// timeout or its snapshot. What the reader has not taken waits in a temporary file, or else in memory. Only if that has
+// no room does Write wait for the reader.
 type SpooledWriter struct {
-	running sync.WaitGroup
+	running       sync.WaitGroup
+	fallbackBytes int
 
 	mu       sync.Mutex
 	changed  sync.Cond
 	waiting  *spool.Spool
 	isClosed bool
 	err      error // of the output
+	noRoom   error // why Write has waited
 }
 
 // NewSpooledWriter returns a writer to out, which discards the rest when ctx ends. The caller must call Close.
 func NewSpooledWriter(ctx context.Context, out io.Writer) *SpooledWriter {
-	w := &SpooledWriter{waiting: spool.New("", spoolMemoryBytes)}
+	w := &SpooledWriter{waiting: spool.New("", spoolMemoryBytes), fallbackBytes: spoolFallbackBytes}
 	w.changed.L = &w.mu
 	w.running.Go(func() {
 		err := w.drain(ctx, out)
@@ -49,7 +54,7 @@ func (w *SpooledWriter) Write(text []byte) (written int, _ error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for chunk := range slices.Chunk(text, spoolChunkBytes) {
-		for w.err == nil && w.waiting.Append(chunk) != nil {
+		for w.err == nil && !w.queue(chunk) {
 			w.changed.Wait()
 		}
 		if w.err != nil {
@@ -59,6 +64,30 @@ func (w *SpooledWriter) Write(text []byte) (written int, _ error) {
 		w.changed.Broadcast()
 	}
 	return written, nil
+}
+
+// queue reports whether there was room for a chunk. The caller holds the lock.
+func (w *SpooledWriter) queue(chunk []byte) bool {
+	err := w.waiting.Append(chunk)
+	if err == nil {
+		return true
+	}
+	w.waiting.SetMemoryMax(w.fallbackBytes)
+	if w.waiting.Append(chunk) == nil {
+		return true
+	}
+	w.noRoom = err
+	return false
+}
+
+// Explain adds to the error of a command that it has had to wait for its reader, if that is so.
+func (w *SpooledWriter) Explain(err error) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.noRoom == nil {
+		return err
+	}
+	return fmt.Errorf("it had to wait for its reader, because TMPDIR has no room (%s); then: %w", w.noRoom.Error(), err)
 }
 
 // Close waits until all is written.

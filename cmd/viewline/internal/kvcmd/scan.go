@@ -23,8 +23,9 @@ func (a *app) scanCommand() *cobra.Command {
 every previously acknowledged write. Without a prefix, it lists all keys. An empty result is not an
 error.
 
-A long list is printed as it arrives. What a slow reader has not taken waits in $TMPDIR, and does not
-count against --timeout. After an error, the list may be incomplete; its JSON is then invalid.
+A long list is printed as it arrives, so the first column of its table may widen. What a slow reader
+has not taken waits in $TMPDIR, and does not count against --timeout. After an error, the list may be
+incomplete; its JSON is then invalid.
 
 ` + snapshotHelp + `
 
@@ -94,7 +95,7 @@ func (a *app) writeScan(
 	if err == nil {
 		err = list.finish()
 	} else if list.printed > 0 {
-		err = fmt.Errorf("the output is incomplete: %w", err)
+		err = fmt.Errorf("the output is incomplete: %w", out.Explain(err))
 	}
 	return list.printed, cli.Interrupted(ctx, cmp.Or(err, out.Close()), cli.NoHint)
 }

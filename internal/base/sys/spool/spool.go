@@ -22,6 +22,9 @@ func New(directory string, memoryMax int) *Spool {
 	return &Spool{directory: directory, memoryMax: memoryMax}
 }
 
+// SetMemoryMax changes the limit. It has no effect on bytes that are already in the file.
+func (s *Spool) SetMemoryMax(bytes int) { s.memoryMax = bytes }
+
 // Size returns the number of bytes.
 func (s *Spool) Size() int64 { return s.size }
 
