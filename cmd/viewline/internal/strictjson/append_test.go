@@ -26,7 +26,7 @@ func TestAppendBytesEqualsPackageJSON(t *testing.T) {
 		if !utf8.ValidString(text) {
 			value = base64Object{new([]byte(text))}
 		}
-		for _, escapes := range []*Escapes{MinimalEscapes, HTMLEscapes} {
+		for _, escapes := range []Escapes{MinimalEscapes, HTMLEscapes} {
 			var want strings.Builder
 			want.WriteString("before")
 			encoder := json.NewEncoder(&want)
