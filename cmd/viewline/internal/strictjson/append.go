@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json/jsontext"
+	"unicode/utf8"
 )
 
 // This file appends strings in the form that json.Marshal gives them. That function would copy each key and value, scan
@@ -24,6 +25,9 @@ func (e Escapes) mayApplyTo(quoted []byte) bool {
 
 // AppendString appends a JSON string. If the text is not valid UTF-8, it appends nothing and returns false.
 func AppendString[Text ~string | ~[]byte](to []byte, text Text, escapes Escapes) (_ []byte, isValid bool) {
+	if !utf8.Valid([]byte(text)) { // AppendQuote would first convert all of it
+		return to, false
+	}
 	start := len(to)
 	to, err := jsontext.AppendQuote(to, text)
 	if err == nil && escapes.mayApplyTo(to[start:]) {
