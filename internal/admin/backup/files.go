@@ -54,7 +54,9 @@ type writer struct {
 }
 
 func newWriter(store Store, began txn.Timestamp) *writer {
-	return &writer{store: store, stem: fileStem(began), fileBytes: fileBytes}
+	w := &writer{store: store, stem: fileStem(began), fileBytes: fileBytes}
+	w.file = *bytes.NewBuffer(make([]byte, 0, fileMax)) // unused pages cost nothing, whereas growing copies them
+	return w
 }
 
 func fileStem(began txn.Timestamp) string { return fmt.Sprintf("%s%d-", filePrefix, began) }

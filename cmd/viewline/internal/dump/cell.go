@@ -75,6 +75,24 @@ func isBase64Cell(cell string) bool {
 
 // encodeCell returns the cell for a key or value. It uses base64 for whatever a reader would drop or normalize.
 func encodeCell(text string) string {
+	if isPlainCell(text) {
+		return text
+	}
+	return escapeCell(text)
+}
+
+// isPlainCell reports whether a text is printable ASCII that begins with a letter or digit, and has only one part. It
+// then needs no escape.
+func isPlainCell(text string) bool {
+	for i := range len(text) {
+		if c := text[i]; c < ' ' || c > '~' || c == ';' {
+			return false
+		}
+	}
+	return text == "" || unicode.IsLetter(rune(text[0])) || unicode.IsDigit(rune(text[0]))
+}
+
+func escapeCell(text string) string {
 	unsafe := func(r rune) bool { return unicode.IsControl(r) && r != '\t' && r != '\n' || r == '\ufeff' }
 	if !utf8.ValidString(text) || strings.ContainsFunc(text, unsafe) ||
 		text != "" && isBlank(text) || isBase64Cell(text) {
