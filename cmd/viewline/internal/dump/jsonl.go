@@ -95,6 +95,9 @@ func unexpectedByte(c byte) error { return fmt.Errorf("unexpected %q; %s", []byt
 func (d *jsonDecoder) readObject() (string, error) {
 	d.object = append(d.object[:0], '{')
 	for depth, quoted, escaped := 1, false, false; depth > 0; {
+		if quoted && !escaped {
+			d.object = append(d.object, d.text.nextInString(recordBytesMax-len(d.object))...)
+		}
 		c, err := d.text.next()
 		switch {
 		case errors.Is(err, io.EOF), quoted && (c == '\n' || c == '\r'):

@@ -105,6 +105,21 @@ func (s *source) next() (byte, error) {
 	return c, err
 }
 
+// nextInString is next for up to limit buffered bytes that precede a quote, a backslash or a line break. They are valid
+// until the next read.
+func (s *source) nextInString(limit int) []byte {
+	text, _ := s.Peek(min(s.Buffered(), limit)) // they are buffered
+	if end := bytes.IndexAny(text, "\"\\\r\n"); end >= 0 {
+		text = text[:end]
+	}
+	if len(text) > 0 {
+		s.gapBytes += len(text)
+		s.last = text[len(text)-1]
+	}
+	_, _ = s.Discard(len(text))
+	return text
+}
+
 // peekLine returns the unread text up to the end of the line, or up to the first visible ASCII character other than
 // "[", without a byte-order mark.
 func (s *source) peekLine() []byte {
