@@ -14,8 +14,8 @@ const (
 	envelopeJSONBytes = 256
 )
 
-// readEncoder writes a readResponse as json.Marshal would, in one pass over the keys and values. It reserves their plain
-// size in advance, and what their escapes add after each item.
+// readEncoder writes a readResponse as json.Marshal would, in one pass over the keys and values. It reserves their
+// plain size in advance, and what their escapes add after each item.
 type readEncoder struct {
 	text     []byte
 	reserve  func(bytes int) error

@@ -26,9 +26,9 @@ type listEntry struct {
 	expires txn.Timestamp
 }
 
-// listWriter prints keys and values as WriteTable or WriteJSON would, but in blocks of whole entries. So its memory does
-// not grow with the list, and a short list is printed completely or not at all. A table's first column widens at each
-// block that needs it. Only finish closes the JSON array, so an incomplete list is not valid JSON.
+// listWriter prints keys and values as WriteTable or WriteJSON would, but in blocks of whole entries. So its memory
+// does not grow with the list, and a short list is printed completely or not at all. A table's first column widens at
+// each block that needs it. Only finish closes the JSON array, so an incomplete list is not valid JSON.
 type listWriter struct {
 	out              io.Writer
 	format           cli.KeyFormat

@@ -13,9 +13,12 @@ import (
 // Escapes selects the characters that are escaped although JSON allows them.
 type Escapes bool
 
-// MinimalEscapes are those of a json.Encoder after SetEscapeHTML(false): U+2028 and U+2029. HTMLEscapes are those of
-// json.Marshal, which adds <, > and &.
-const MinimalEscapes, HTMLEscapes Escapes = false, true
+const (
+	// MinimalEscapes are those of a json.Encoder after SetEscapeHTML(false): U+2028 and U+2029.
+	MinimalEscapes Escapes = false
+	// HTMLEscapes are those of json.Marshal, which adds <, > and &.
+	HTMLEscapes Escapes = true
+)
 
 // mayApplyTo reports false if a JSON string has none of the characters.
 func (e Escapes) mayApplyTo(quoted []byte) bool {
