@@ -54,6 +54,8 @@ func (f *fixture) withBatches(index Index, batches int) *Table[user] {
 	return f.openPending(index)
 }
 
+// A batch usually adds one round trip. Once a commit has had to fetch a timestamp, the prefetched ones of the later
+// batches are too old, and each adds three. Without the pipeline, it would add six or seven.
 func TestRoundTripsOfABuild(t *testing.T) {
 	const batches = 10
 	runBackends(t, func(f *fixture) {
@@ -62,7 +64,7 @@ func TestRoundTripsOfABuild(t *testing.T) {
 			users, began := f.withBatches(index, batches), time.Now()
 			require.NoError(f, users.BuildIndex(f.ctx, index.Name))
 			f.Logf("%s: %d round trips", index.Name, time.Since(began)/roundTrip)
-			assert.Less(f, time.Since(began), (20+3*batches/2)*roundTrip, index.Name)
+			assert.Less(f, time.Since(began), (20+3*batches)*roundTrip, index.Name)
 			require.NoError(f, f.verify())
 		}
 	})
