@@ -144,7 +144,7 @@ def python_members(name, value):
 
 
 def json_objects(source):
-    """Yield the file and the JSON names of each struct and map literal."""
+    """Yield the file and the JSON names of each struct and map literal, and those that a file appends itself."""
     for file in source.glob("**/*.go"):
         path = file.relative_to(source).as_posix()
         if path.endswith("_test.go") or not JSON_PACKAGES.match(path):
@@ -156,6 +156,8 @@ def json_objects(source):
             yield path, set(re.findall(r'"(\w+)":', "".join(body)))
         for name in re.findall(r'\["(\w+)"\] = ', text):
             yield path, {name}
+        if "strictjson.Append" in text:
+            yield path, set(re.findall(r'"(\w+)\\?":', text))
 
 
 def lost_json(old, new):
