@@ -122,7 +122,9 @@ func TestACountBeginsAgainAfterAMove(t *testing.T) {
 			m.keys = append(m.keys, key)
 			m.owners = append(m.owners, c.ShardOf(key))
 		}
-		count, err := DoView(t.Context(), c, func(s *Snapshot) (int, error) { return s.Count(t.Context(), Range{To: "a"}) })
+		count, err := DoView(t.Context(), c, func(s *Snapshot) (int, error) {
+			return s.Count(t.Context(), Range{To: "a"})
+		})
 		require.NoError(t, err)
 		require.Equal(t, len(m.keys), count)
 	})

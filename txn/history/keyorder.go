@@ -99,7 +99,8 @@ func (o *keyOrder) rangeOf(oid string) (found keyRange) {
 // insert adds a new key, whose object must already have its oid.
 func (o *keyOrder) insert(oid string, number uint32) {
 	leaf := o.rangeOf(oid).leaf
-	if last := int(leaf.count) - 1; leaf.sorted == leaf.count && (last < 0 || o.objects.at(leaf.numbers[last]).oid < oid) {
+	last := int(leaf.count) - 1
+	if leaf.sorted == leaf.count && (last < 0 || o.objects.at(leaf.numbers[last]).oid < oid) {
 		leaf.sorted++ // ascending keys need no sort
 	}
 	leaf.numbers[leaf.count] = number

@@ -60,8 +60,8 @@ type Options struct {
 	OpenRows func(index [32]byte) (store rows.Store, keep bool, err error)
 	// LoadLimit, if set, lets RestoreFiles spill while it loads.
 	LoadLimit rows.LoadLimit
-	// Overlap, if set, runs two functions concurrently, and returns when both have. RestoreFiles then decodes a large file
-	// while it installs the keys.
+	// Overlap, if set, runs two functions concurrently, and returns when both have. RestoreFiles then decodes a large
+	// file while it installs the keys.
 	Overlap func(first, second func())
 }
 

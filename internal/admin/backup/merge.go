@@ -129,7 +129,8 @@ func (m *merger) consume(ctx context.Context) error {
 	switch c.kind {
 	case entryUnread:
 		record := &m.index.records[c.record]
-		c.reader = bufio.NewReaderSize(m.index.spool.Section(record.offset, record.size), int(min(record.size, cursorBytes)))
+		section := m.index.spool.Section(record.offset, record.size)
+		c.reader = bufio.NewReaderSize(section, int(min(record.size, cursorBytes)))
 	case entryRangeStart:
 		m.covering = append(m.covering, c.record)
 	case entryRangeEnd:
