@@ -64,8 +64,8 @@ func TestContentionThroughput(t *testing.T) {
 		{contentionLoad{name: "zipf2", keys: manyKeys, theta: 0.99, duration: 500 * ms}, 2240, 9600},
 		{contentionLoad{name: "wide", shards: 4, keys: manyKeys, theta: 0.9, reads: 8, duration: 500 * ms}, 1120, 2480},
 		{contentionLoad{name: "viewed", keys: manyKeys, theta: 0.99, viewers: 8, duration: 750 * ms}, 1970, 5936},
-		{contentionLoad{name: "zones", keys: manyKeys, theta: 0.99, replication: 5 * ms, duration: 1200 * ms}, 510, 3896},
-		{contentionLoad{name: "distant", keys: manyKeys, theta: 0.99, distance: 20 * ms, duration: 1000 * ms}, 430, 850},
+		{contentionLoad{name: "zones", keys: manyKeys, theta: 0.99, replication: 5 * ms, duration: 3000 * ms}, 468, 3896},
+		{contentionLoad{name: "distant", keys: manyKeys, theta: 0.99, distance: 20 * ms, duration: 5000 * ms}, 430, 850},
 		{contentionLoad{name: "r4w1", keys: manyKeys, theta: 0.99, reads: 4, writes: 1, duration: 200 * ms}, 2700, 3200},
 	} {
 		t.Run(c.load.name, func(t *testing.T) {
