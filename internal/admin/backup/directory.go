@@ -119,10 +119,11 @@ func lockRoot(root *os.Root) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := fsutil.Lock(directory); err != nil {
-		return nil, errors.Join(err, directory.Close())
+	locked, err := fsutil.Lock(directory)
+	if err != nil {
+		return nil, err
 	}
-	return directory, nil
+	return locked, nil
 }
 
 func syncRoot(root *os.Root) error {

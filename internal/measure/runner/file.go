@@ -21,7 +21,7 @@ var ErrNotStored = errors.New("the last run is not stored")
 
 // File is an append-only file with one JSON object per line.
 type File struct {
-	file *os.File
+	file *fsutil.LockedFile
 	size int64 // of the complete lines
 }
 
@@ -32,15 +32,16 @@ func Open(path string, decode func(line []byte) error) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &File{file: file}
-	if err = fsutil.Lock(file); err == nil {
-		f.size, err = ReadLines(file, decode)
+	f := &File{}
+	if f.file, err = fsutil.Lock(file); err != nil {
+		return nil, err
 	}
+	f.size, err = ReadLines(file, decode)
 	if err == nil && f.size == 0 {
 		err = fsutil.SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
-		return nil, errors.Join(err, file.Close())
+		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
 }

@@ -39,7 +39,7 @@ type Directory struct {
 	identity Identity // guarded by mu, like moves and closed
 	moves    bool
 	closed   bool
-	lock     *os.File
+	lock     *fsutil.LockedFile
 }
 
 // Path returns the path by which the directory was opened.
@@ -238,16 +238,15 @@ func (i Identity) checkMatches(path string, want Identity, incarnationToo bool) 
 }
 
 // lockDirectory locks the directory until the returned file is closed.
-func lockDirectory(path string) (*os.File, error) {
-	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, 0o600)
+func lockDirectory(path string) (*fsutil.LockedFile, error) {
+	file, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("node: locking a data directory: %w", err)
 	}
-	err = fsutil.Lock(lock)
+	lock, err := fsutil.Lock(file)
 	if err == nil {
 		return lock, nil
 	}
-	_ = lock.Close() // nothing was written to it
 	if errors.Is(err, fsutil.ErrLocked) {
 		return nil, fmt.Errorf("%w: %s", ErrInUse, path)
 	}

@@ -21,7 +21,13 @@ func CheckFile(path string, timeout time.Duration) (broken, err error) {
 	if _, err := lastTransaction(path); fsutil.IsIOError(err) {
 		return nil, err
 	}
-	holder, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: max(timeout, 1), ReadOnly: true, NoStatistics: true}) // 0: no timeout
+	var locked *os.File
+	options := &bbolt.Options{Timeout: max(timeout, 1), ReadOnly: true, NoStatistics: true} // 0: no timeout
+	options.OpenFile = func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
+		locked, err = os.OpenFile(name, flag, mode)
+		return locked, err
+	}
+	holder, err := bbolt.Open(path, 0o600, options)
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return nil, err
 	}
@@ -29,8 +35,8 @@ func CheckFile(path string, timeout time.Duration) (broken, err error) {
 	if broken != nil || unread != nil {
 		err = unread
 	}
-	if holder != nil {
-		err = errors.Join(err, holder.Close())
+	if holder != nil { // bbolt does not unlock a read-only file, and the caller is about to lock it
+		err = errors.Join(err, fsutil.PrepareClose(locked), holder.Close())
 	}
 	return broken, err
 }

@@ -11,9 +11,6 @@ import (
 	"path/filepath"
 )
 
-// ErrLocked means that another process, or another descriptor in this process, holds the lock.
-var ErrLocked = errors.New("locked by another process")
-
 // WriteFile atomically and durably creates or replaces the file at path. It writes and syncs temporary, which must be in the same
 // directory, and renames it to path. The caller names the temporary file because a crash can leave it behind, and code that lists
 // the directory must recognize it.

@@ -9,9 +9,7 @@ import (
 	"syscall"
 )
 
-// Lock takes an exclusive lock on an open file, or returns ErrLocked without waiting. Closing the file or
-// exiting releases the lock. Child processes do not inherit it.
-func Lock(file *os.File) error {
+func lock(file *os.File) error {
 	err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return ErrLocked
@@ -19,17 +17,21 @@ func Lock(file *os.File) error {
 	return err
 }
 
+// PrepareClose makes sure that a file's lock ends when the file is closed. Otherwise the lock would last while a child
+// process has a copy of the descriptor, as each does between its fork and its exec.
+func PrepareClose(file *os.File) error { return syscall.Flock(int(file.Fd()), syscall.LOCK_UN) }
+
 // LockDir is Lock for an existing directory. It leaves no file behind.
 func LockDir(path string) (io.Closer, error) {
 	directory, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	if err := Lock(directory); err != nil {
-		_ = directory.Close() // it was only opened
+	locked, err := Lock(directory)
+	if err != nil {
 		return nil, err
 	}
-	return directory, nil
+	return locked, nil
 }
 
 // SyncDir makes the entries of a directory durable.

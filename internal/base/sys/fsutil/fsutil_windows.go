@@ -10,9 +10,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// Lock takes an exclusive lock on an open file, or returns ErrLocked without waiting. Closing the file or
-// exiting releases the lock.
-func Lock(file *os.File) error {
+func lock(file *os.File) error {
 	// Windows enforces locks on reads and writes, so the locked byte lies beyond any content.
 	at := &windows.Overlapped{Offset: math.MaxUint32, OffsetHigh: math.MaxInt32}
 	err := windows.LockFileEx(windows.Handle(file.Fd()), windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0, at)
@@ -21,6 +19,9 @@ func Lock(file *os.File) error {
 	}
 	return err
 }
+
+// PrepareClose does nothing: on Windows, no child process gets a copy of the file.
+func PrepareClose(*os.File) error { return nil }
 
 // LockDir is Lock for an existing directory. Windows cannot lock a directory, so it opens a file there that is
 // not shared, and is deleted when it is closed.
