@@ -133,6 +133,11 @@ type keyCensus struct {
 	newer, expiring int
 }
 
+// span returns the range from the first key to the last. There must be one.
+func (c keyCensus) span() Range {
+	return Range{From: c.keys[0], To: txn.Successor(c.keys[len(c.keys)-1])}
+}
+
 // survey returns the first keys of a range.
 func (d *rangeDeletion) survey(ctx context.Context, within Range, limit int) (keyCensus, error) {
 	ctx, cancel := d.limit(ctx)
@@ -155,7 +160,8 @@ func (d *rangeDeletion) survey(ctx context.Context, within Range, limit int) (ke
 	})
 }
 
-// sweep deletes the range in batches, in key order. Keys that are inserted behind it remain.
+// sweep deletes the range in batches, in key order. It reads each batch while the previous one commits. Keys that are
+// inserted behind it remain.
 //
 // It gives up once the writers have added more keys than it has found of the original ones, plus those of a whole
 // transaction. That ends a sweep that chases a writer, and also a series of sweeps.
@@ -163,25 +169,38 @@ func (d *rangeDeletion) sweep(ctx context.Context) error {
 	if err := d.begin(ctx); err != nil {
 		return err
 	}
-	for rest := d.within; ; {
-		found, err := d.survey(ctx, rest, deleteBatchMax)
-		if err != nil || len(found.keys) == 0 {
-			return err
+	ctx, cancel := context.WithCancel(ctx)
+	var preparing env.Group
+	next := d.prepareBatch(ctx, d.within)
+	defer func() {
+		cancel()
+		preparing.Wait(d.clerk.env)
+		next.tx.Abort()
+	}()
+	for {
+		batch := next
+		if batch.err != nil || len(batch.keys) == 0 {
+			return batch.err
 		}
-		d.refill += found.newer - (len(found.keys) - found.newer)
+		d.refill += batch.newer - (len(batch.keys) - batch.newer)
 		if d.refill > txn.TxnKeysMax {
 			return fmt.Errorf("%w: they write keys as fast as they are deleted", ErrRangeBusy)
 		}
-		if err := d.deleteBatch(ctx, found.keys); err != nil {
+		rest := Range{From: batch.span().To, To: d.within.To}
+		isLast := len(batch.keys) < deleteBatchMax || (rest.To != "" && rest.From >= rest.To)
+		if !isLast {
+			preparing.Go(d.clerk.env, func() { next = d.prepareBatch(ctx, rest) })
+		}
+		if err := d.commitBatch(ctx, batch); err != nil {
 			return err
 		}
 		if d.options.Progress != nil {
 			d.options.Progress(d.deleted)
 		}
-		rest.From = txn.Successor(found.keys[len(found.keys)-1])
-		if len(found.keys) < deleteBatchMax || (rest.To != "" && rest.From >= rest.To) {
+		if isLast {
 			return nil
 		}
+		preparing.Wait(d.clerk.env)
 	}
 }
 
@@ -196,24 +215,57 @@ func (d *rangeDeletion) begin(ctx context.Context) (err error) {
 	return err
 }
 
-// deleteBatch deletes some ascending keys that a survey has found. It scans them again to count them exactly, unless
-// that keeps conflicting, as with keys that expire one after the other.
-func (d *rangeDeletion) deleteBatch(ctx context.Context, keys []string) error {
+// deletionBatch has the first keys of a range, and the first attempt to delete them.
+type deletionBatch struct {
+	keyCensus
+	err     error // of the survey
+	tx      *Txn  // is ready to commit, unless scanErr is set
+	count   int   // of its deletes
+	scanErr error
+}
+
+// prepareBatch surveys the first keys of a range, and scans them again in a transaction to count them exactly.
+func (d *rangeDeletion) prepareBatch(ctx context.Context, within Range) deletionBatch {
+	batch := deletionBatch{tx: d.clerk.Begin()}
+	batch.keyCensus, batch.err = d.survey(ctx, within, deleteBatchMax)
+	if batch.err != nil || len(batch.keys) == 0 {
+		return batch
+	}
 	ctx, cancel := d.limit(ctx)
 	defer cancel()
-	runs := 0
+	batch.count, batch.scanErr = batch.tx.deleteFirst(ctx, batch.span(), deleteBatchMax)
+	return batch
+}
+
+// commitBatch deletes the keys of a batch. After a conflict it scans them again, unless that keeps conflicting, as with
+// keys that expire one after the other.
+func (d *rangeDeletion) commitBatch(ctx context.Context, batch deletionBatch) error {
+	ctx, cancel := d.limit(ctx)
+	defer cancel()
+	err := batch.scanErr
+	if err == nil {
+		_, err = batch.tx.Commit(ctx)
+	}
+	batch.tx.Abort()
+	if err == nil {
+		d.deleted += batch.count
+		return nil
+	}
+	if batch.scanErr == nil && !CanRetry(ctx, err) {
+		return err
+	}
+	runs := 1
 	count, err := Do(ctx, d.clerk, func(t *Txn) (int, error) {
 		runs++
-		within := Range{From: keys[0], To: txn.Successor(keys[len(keys)-1])}
 		if runs <= countingRunsMax {
-			return t.deleteFirst(ctx, within, deleteBatchMax)
+			return t.deleteFirst(ctx, batch.span(), deleteBatchMax)
 		}
-		for _, key := range keys {
+		for _, key := range batch.keys {
 			if err := t.Delete(key); err != nil {
 				return 0, err
 			}
 		}
-		return len(keys), nil
+		return len(batch.keys), nil
 	})
 	d.deleted += count
 	return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -162,5 +163,27 @@ func TestSnapshotOfATransaction(t *testing.T) {
 		tx.Abort()
 		_, err := tx.Snapshot(t.Context())
 		require.ErrorIs(t, err, ErrTxnDone)
+	})
+}
+
+// A sweep reads the second batch while the first one commits, so what it has read may be outdated.
+func TestDeleteRangeCountsABatchAgainAfterAConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c := startStore(t)
+		const count = 2*deleteBatchMax + 1
+		for i := range count {
+			s.put(fmt.Sprintf("job/%05d", i), "")
+		}
+		s.before = func(*pb.Transaction) {
+			if len(s.commits) == 2 {
+				delete(s.objects, fmt.Sprintf("job/%05d", deleteBatchMax+5))
+				s.refuse = []pb.Reason{pb.Reason_REASON_STALE_READ}
+			}
+		}
+		ctx := callopt.WithDeletion(t.Context(), callopt.Deletion{InBatches: true})
+		deleted, err := c.DeleteRange(ctx, Prefix("job/"))
+		require.NoError(t, err)
+		require.Equal(t, count-1, deleted)
+		require.Empty(t, s.objects)
 	})
 }
