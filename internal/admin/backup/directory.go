@@ -203,7 +203,11 @@ func (d *Directory) Read(_ context.Context, name string, most int64) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	data, err := ReadLimited(file, name, most)
+	status, err := file.Stat()
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	data, err := ReadLimited(file, name, status.Size(), most)
 	return data, errors.Join(err, file.Close())
 }
 

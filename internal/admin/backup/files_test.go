@@ -88,8 +88,8 @@ func TestSizeLimits(t *testing.T) {
 		require.ErrorIs(t, err, want)
 	}
 	data := make([]byte, 20<<20+9)
-	_, err := ReadLimited(bytes.NewReader(data[1:]), "x", fileMax)
+	_, err := ReadLimited(bytes.NewReader(data[1:]), "x", -1, fileMax)
 	require.NoError(t, err)
-	_, err = ReadLimited(bytes.NewReader(data), "x", fileMax)
+	_, err = ReadLimited(bytes.NewReader(data), "x", int64(len(data)), fileMax)
 	require.ErrorIs(t, err, ErrDamaged)
 }

@@ -102,7 +102,7 @@ func (b *Bucket) get(ctx context.Context, client *minio.Client, name string, mos
 		return nil, "", err
 	}
 	b.responded.Store(true)
-	data, err = backup.ReadLimited(body, name, most)
+	data, err = backup.ReadLimited(body, name, info.Size, most)
 	return data, info.ETag, errors.Join(err, body.Close())
 }
 
