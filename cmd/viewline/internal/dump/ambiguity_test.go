@@ -60,7 +60,9 @@ func TestInvalidFields(t *testing.T) {
 	for _, c := range []struct{ fields, want string }{
 		{`"value":"","expires":"2031-01-01T00:00Z","Expires":""`, "repeated"},
 		{`"value":{"base64":"YQ==","base64":"Yg=="}`, "repeated"},
+		{`"value":{"base64":"YQ==","Base64":"Yg=="}`, "repeated"},
 		{`"value":null,"value":"1"`, "repeated"},
+		{`"value":"","ex_pires":""`, "unknown field"},
 		{`"` + strings.Repeat("x", 9999) + `":1`, "unknown field"},
 	} {
 		t.Run(c.want, func(t *testing.T) {

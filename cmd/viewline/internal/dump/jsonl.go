@@ -3,11 +3,9 @@ package dump
 import (
 	"bufio"
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
@@ -141,43 +139,14 @@ func (d *jsonDecoder) decodeObject(object string) (Record, error) {
 // decodeFields decodes an object in any layout.
 func decodeFields(object string) (jsonRecord, error) {
 	var record jsonRecord
-	err := strictjson.Decode(object, &record)
-	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its message names Go types
-		err = fmt.Errorf("%s must be a string", mismatch.Field)
-	}
+	err := strictjson.DecodeUnique([]byte(object), &record)
 	if err == nil && (record.Key == nil || record.Value == nil) {
 		err = errors.New("key or value is missing or null")
-	}
-	if err == nil && strings.Count(object, ":") > 2 { // the key and the value account for two
-		err = checkUniqueFields(json.NewDecoder(strings.NewReader(object)))
 	}
 	if err != nil {
 		return record, fmt.Errorf("%w; %s", err, jsonAdvice)
 	}
 	return record, nil
-}
-
-// checkUniqueFields rejects a repeated field, of which package json keeps the last. The next value must be part of a
-// decoded record, which has no arrays and few distinct names.
-func checkUniqueFields(tokens *json.Decoder) error {
-	if token, err := tokens.Token(); err != nil || token != json.Delim('{') {
-		return err
-	}
-	var seen []string
-	for {
-		token, err := tokens.Token()
-		name, isName := token.(string)
-		if !isName {
-			return err
-		}
-		if slices.ContainsFunc(seen, func(other string) bool { return strings.EqualFold(name, other) }) {
-			return fmt.Errorf("the field %.50q is repeated", name)
-		}
-		seen = append(seen, name)
-		if err := checkUniqueFields(tokens); err != nil {
-			return err
-		}
-	}
 }
 
 type jsonWriter struct {

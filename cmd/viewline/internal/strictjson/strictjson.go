@@ -47,12 +47,14 @@ func (b Bytes) MarshalJSON() ([]byte, error) {
 func (b *Bytes) UnmarshalJSON(data []byte) error {
 	switch {
 	case *b != nil:
-		return errors.New("a field is repeated")
+		return errRepeated
 	case string(data) == "null":
 		*b = nil
 	case bytes.HasPrefix(data, []byte("{")):
 		var object base64Object
-		if err := Decode(string(data), &object); err != nil || object.Base64 == nil {
+		if err := DecodeUnique(data, &object); errors.Is(err, errRepeated) {
+			return err
+		} else if err != nil || object.Base64 == nil {
 			return fmt.Errorf(`%.50q is not {"base64": "..."} with valid base64; to store JSON, put it in a string`, data)
 		}
 		*b = *object.Base64
