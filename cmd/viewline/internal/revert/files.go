@@ -184,7 +184,7 @@ func (d *directory) entries(sent int64, other stream, do func(entry, observation
 
 // records returns the content of an export file.
 func (d *directory) records(name string) stream {
-	return func(emit func(clerk.Object) error) error {
+	return readAhead(func(emit func(clerk.Object) error) error {
 		return d.read(name, func(file io.Reader) error {
 			reader := dump.NewReader(name, file)
 			reader.Cells = dump.CellsExport
@@ -199,7 +199,7 @@ func (d *directory) records(name string) stream {
 				}
 			}
 		})
-	}
+	})
 }
 
 // keys returns the content of a file of keyLines, with each timestamp as the Version.

@@ -1,9 +1,11 @@
 package revert
 
 import (
+	"cmp"
 	"errors"
 	"iter"
 	"slices"
+	"sync"
 
 	"github.com/viewline/viewline/clerk"
 )
@@ -26,6 +28,60 @@ func ignoreStop(err error) error {
 		return nil
 	}
 	return err
+}
+
+// A batch of readAhead ends at either limit.
+const (
+	aheadKeysMax  = 1000
+	aheadBytesMax = 1 << 20
+)
+
+// readAhead runs a stream in a goroutine of its own, a batch ahead of emit. The stream must not reuse its values.
+func readAhead(s stream) stream {
+	return func(emit func(clerk.Object) error) error {
+		batches := make(chan []clerk.Object)
+		stopped := make(chan struct{})
+		var failure error
+		var reading sync.WaitGroup
+		defer reading.Wait()
+		defer close(stopped)
+		reading.Go(func() {
+			defer close(batches)
+			failure = sendBatches(s, batches, stopped)
+		})
+		for batch := range batches {
+			for _, object := range batch {
+				if err := emit(object); err != nil {
+					return err
+				}
+			}
+		}
+		return failure
+	}
+}
+
+// sendBatches sends the keys of a stream until it ends or fails, or until stopped is closed.
+func sendBatches(s stream, to chan<- []clerk.Object, stopped <-chan struct{}) error {
+	var batch []clerk.Object
+	size := 0
+	send := func() error {
+		select {
+		case to <- batch:
+			batch, size = make([]clerk.Object, 0, len(batch)), 0
+			return nil
+		case <-stopped:
+			return errStop
+		}
+	}
+	err := s(func(object clerk.Object) error {
+		batch = append(batch, object)
+		size += len(object.OID) + len(object.Value)
+		if len(batch) < aheadKeysMax && size < aheadBytesMax {
+			return nil
+		}
+		return send()
+	})
+	return cmp.Or(err, send())
 }
 
 // cursor reads a stream on demand. Its user must call stop.
