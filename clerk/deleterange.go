@@ -23,6 +23,8 @@ const (
 	deleteRunsMax = 10
 	// countingRunsMax is how often a transaction of a sweep scans its keys.
 	countingRunsMax = 3
+	// surveysMax is the number of snapshots in which a survey tries to read its keys.
+	surveysMax = 3
 )
 
 // DeleteRange deletes all keys of a range of any size, and returns their number. It succeeds only if one transaction
@@ -138,8 +140,18 @@ func (c keyCensus) span() Range {
 	return Range{From: c.keys[0], To: txn.Successor(c.keys[len(c.keys)-1])}
 }
 
-// survey returns the first keys of a range.
-func (d *rangeDeletion) survey(ctx context.Context, within Range, limit int) (keyCensus, error) {
+// survey returns the first keys of a range. Any snapshot will do, so it replaces one that the shards have dropped.
+func (d *rangeDeletion) survey(ctx context.Context, within Range, limit int) (found keyCensus, err error) {
+	for range surveysMax {
+		found, err = d.surveyOnce(ctx, within, limit)
+		if !errors.Is(err, ErrSnapshotTooOld) {
+			break
+		}
+	}
+	return found, err
+}
+
+func (d *rangeDeletion) surveyOnce(ctx context.Context, within Range, limit int) (keyCensus, error) {
 	ctx, cancel := d.limit(ctx)
 	defer cancel()
 	withoutValues := ScanOptions{Limit: limit, ChangedSince: math.MaxUint64}
@@ -237,8 +249,8 @@ func (d *rangeDeletion) prepareBatch(ctx context.Context, within Range) deletion
 	return batch
 }
 
-// commitBatch deletes the keys of a batch. After a conflict it scans them again, unless that keeps conflicting, as with
-// keys that expire one after the other.
+// commitBatch deletes the keys of a batch. If its first attempt has had no effect, it scans them again, unless that
+// keeps conflicting, as with keys that expire one after the other.
 func (d *rangeDeletion) commitBatch(ctx context.Context, batch deletionBatch) error {
 	ctx, cancel := d.limit(ctx)
 	defer cancel()
@@ -251,7 +263,7 @@ func (d *rangeDeletion) commitBatch(ctx context.Context, batch deletionBatch) er
 		d.deleted += batch.count
 		return nil
 	}
-	if batch.scanErr == nil && !CanRetry(ctx, err) {
+	if ctx.Err() != nil || matchesAny(err, ErrOutcomeUnknown, ErrOutcomeForgotten) {
 		return err
 	}
 	runs := 1

@@ -187,3 +187,32 @@ func TestDeleteRangeCountsABatchAgainAfterAConflict(t *testing.T) {
 		require.Empty(t, s.objects)
 	})
 }
+
+// A client that is paused loses the snapshot that it has just taken, wherever in a sweep that happens.
+func TestDeleteRangeOutlivesADroppedSnapshot(t *testing.T) {
+	const count = deleteBatchMax + 1
+	for dropped := 1; dropped <= 4; dropped++ { // each of the two batches has a survey and a scan
+		synctest.Test(t, func(t *testing.T) {
+			s, c := startStore(t)
+			for i := range count {
+				s.put(fmt.Sprintf("job/%05d", i), "")
+			}
+			scans := 0
+			s.shard = func(request *pb.Request) *pb.Response {
+				if request.GetScan() == nil {
+					return s.serve(request)
+				}
+				scans++
+				if scans == dropped {
+					return refuse(pb.Code_CODE_SNAPSHOT_TOO_OLD)(request)
+				}
+				return s.serve(request)
+			}
+			ctx := callopt.WithDeletion(t.Context(), callopt.Deletion{InBatches: true})
+			deleted, err := c.DeleteRange(ctx, Prefix("job/"))
+			require.NoError(t, err, "scan %d", dropped)
+			require.Equal(t, count, deleted)
+			require.Greater(t, scans, dropped)
+		})
+	}
+}
