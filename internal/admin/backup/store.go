@@ -17,7 +17,7 @@ type Store interface {
 	// Replace is a compare-and-swap: it writes the file if its content is old, or if it does not exist and old is nil.
 	// Otherwise it returns ErrBusy.
 	Replace(ctx context.Context, name string, old, data []byte) error
-	// Read returns a file. The error is an fs.ErrNotExist if there is none, and an ErrDamaged if it is longer than most. The expected size only saves copying.
+	// Read returns a file. The error is an fs.ErrNotExist if there is none, and an ErrDamaged if it is longer than most.
 	Read(ctx context.Context, name string, most int64) ([]byte, error)
 	// List returns the size of every file, by name.
 	List(ctx context.Context) (map[string]int64, error)
@@ -33,9 +33,9 @@ var ErrBusy = errors.New("backup: another command is changing this location")
 // temporary is the suffix of an incomplete file.
 const temporary = ".new"
 
-// ReadLimited reads a whole file, and fails if it is longer than most.
+// ReadLimited reads a whole file, and fails if it is longer than most. The expected size only saves copying.
 func ReadLimited(file io.Reader, name string, expected, most int64) ([]byte, error) {
-	buffer := bytes.NewBuffer(make([]byte, 0, min(max(expected, 0), most)+bytes.MinRead))
+	buffer := bytes.NewBuffer(make([]byte, 0, min(max(expected, 0), most+1)+bytes.MinRead))
 	_, err := buffer.ReadFrom(io.LimitReader(file, most+1))
 	data := buffer.Bytes()
 	switch {
