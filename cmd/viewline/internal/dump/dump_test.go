@@ -118,6 +118,7 @@ func TestErrorsNameTheLineAndTheCause(t *testing.T) {
 		{jsonl + `{"key":"b","value":"1"`, "line 3: .*unexpected EOF"},
 		{jsonl + `{"key":"b","value":"1"},`, `line 3: .*unexpected "," after`},
 		{jsonl + `{"key":"b","value":"1","key":"c"}`, "line 3: .*a field is repeated"},
+		{jsonl + `{"key":"b","value":"1",}`, `line 3: .*invalid JSON at ",}"`},
 		{jsonl + `{"key":"b"}`, "line 3: .*value is missing"},
 		{jsonl + `{"key":"b","value":1}`, "line 3: .*must be a string"},
 		{jsonl + `{"key":"b","value":{"a":1}}`, "line 3: .*put it in a string"},

@@ -26,6 +26,9 @@ func DecodeUnique(data []byte, into any) error {
 		if errors.Is(err, jsontext.ErrDuplicateName) {
 			return fmt.Errorf("%w: %.50q", errRepeated, syntax.JSONPointer.LastToken())
 		}
+		if rest := data[min(syntax.ByteOffset, int64(len(data))):]; len(rest) > 0 {
+			return fmt.Errorf("invalid JSON at %.20q: %w", rest, syntax.Err)
+		}
 		return syntax.Err
 	}
 	semantic, ok := errors.AsType[*json.SemanticError](err)
