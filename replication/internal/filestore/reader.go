@@ -2,10 +2,8 @@ package filestore
 
 import (
 	"bufio"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"io/fs"
 	"slices"
@@ -20,13 +18,13 @@ type verifier struct {
 	store  *Store
 	file   File
 	in     ReadableFile // nil until the first read, and after close
-	hash   hash.Hash
+	digest digest
 	hashed int64
 	offset int64 // of the next Read
 }
 
 func (s *Store) newVerifier(file File) *verifier {
-	return &verifier{store: s, file: file, hash: sha256.New()}
+	return &verifier{store: s, file: file, digest: newDigest()}
 }
 
 // verify reads a held file, and records whether it is intact.
@@ -42,7 +40,7 @@ func (v *verifier) readAt(data []byte, offset int64) error {
 		return err
 	}
 	if offset == 0 && v.hashed == v.file.Size { // verify each pass, since the file may have been damaged meanwhile
-		v.hash.Reset()
+		v.digest.reset()
 		v.hashed = 0
 	}
 	var skipped []byte
@@ -60,10 +58,11 @@ func (v *verifier) readAt(data []byte, offset int64) error {
 	if n, _ := v.in.ReadAt(make([]byte, 1), v.file.Size); n > 0 {
 		return v.damaged("is too long")
 	}
-	if replication.FileID(v.hash.Sum(nil)) != v.file.ID { // rule: VerifyRead
+	if !v.digest.matches(v.file.ID) { // rule: VerifyRead
 		return v.damaged("has a checksum mismatch")
 	}
 	v.store.setIntact(v.file, true)
+	v.store.setCRC(v.file.ID, v.digest.crc)
 	return nil
 }
 
@@ -89,7 +88,7 @@ func (v *verifier) fill(data []byte, offset int64) error {
 		return err
 	}
 	if end := offset + int64(len(data)); end > v.hashed {
-		_, _ = v.hash.Write(data[v.hashed-offset:]) // a hash never fails
+		v.digest.add(data[v.hashed-offset:])
 		v.hashed = end
 	}
 	return nil
@@ -99,7 +98,7 @@ func (v *verifier) fill(data []byte, offset int64) error {
 func (v *verifier) damaged(reason string) *DamageError {
 	v.store.setIntact(v.file, false)
 	v.close()
-	v.hash.Reset()
+	v.digest.reset()
 	v.hashed = 0
 	return &DamageError{Name: FileName(v.file.ID), Reason: reason}
 }
@@ -175,13 +174,9 @@ func (r *restoration) find(id replication.FileID) (File, error) {
 }
 
 func (r *restoration) open(file File) *fileReader {
-	v := r.checkpoint.store.newVerifier(file)
-	reader := &fileReader{restoration: r, verifier: v}
-	if file.Size >= largeFileBytes {
-		reader.buffer = newReadAhead(v)
-	} else {
-		reader.buffer = bufio.NewReaderSize(v, int(min(file.Size, bufferBytes)))
-	}
+	store := r.checkpoint.store
+	v := &verifier{store: store, file: file, digest: store.restoreDigest(file.ID)}
+	reader := &fileReader{restoration: r, verifier: v, buffer: bufio.NewReaderSize(v, int(min(file.Size, bufferBytes)))}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.readers = append(r.readers, reader)
@@ -201,7 +196,7 @@ func (r *restoration) close() {
 type fileReader struct {
 	restoration *restoration
 	verifier    *verifier
-	buffer      io.Reader // nil once closed
+	buffer      *bufio.Reader // nil once closed
 }
 
 // Read implements io.Reader.
@@ -228,9 +223,6 @@ func (f *fileReader) Read(data []byte) (n int, err error) {
 
 // Close implements io.Closer.
 func (f *fileReader) Close() error {
-	if ahead, ok := f.buffer.(*readAhead); ok {
-		ahead.reading.Wait()
-	}
 	f.buffer = nil
 	f.verifier.close()
 	return nil

@@ -48,6 +48,9 @@ type entry struct {
 	size   int64
 	// shared is set if the file is another name of a state machine's own, which that verifies.
 	shared bool
+	// crc is that of the intact content, if hasCRC is set; see digest.
+	crc    uint32
+	hasCRC bool
 }
 
 // New returns the Store of an FS. It does no I/O.

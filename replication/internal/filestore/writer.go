@@ -2,10 +2,8 @@ package filestore
 
 import (
 	"bufio"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"slices"
 
@@ -75,14 +73,14 @@ type newFile struct {
 	*builder
 	name     string
 	out      WritableFile // nil once closed
-	hash     hash.Hash
+	digest   digest
 	size     int64
 	unsynced int
 }
 
 // create starts a file. If that fails, so do all its writes.
 func (b *builder) create() *newFile {
-	f := &newFile{builder: b, hash: sha256.New()}
+	f := &newFile{builder: b, digest: newDigest()}
 	if b.err == nil {
 		if f.name, f.out, b.err = b.store.createTemporary(); b.err == nil {
 			b.open = append(b.open, f)
@@ -102,7 +100,7 @@ func (f *newFile) Write(data []byte) (int, error) {
 		if _, f.err = f.out.Write(part); f.err != nil {
 			break
 		}
-		_, _ = f.hash.Write(part) // a hash never fails
+		f.digest.add(part)
 		rest, f.size, f.written = rest[len(part):], f.size+int64(len(part)), f.written+int64(len(part))
 		f.unsynced += len(part)
 		if f.unsynced == syncBytes {
@@ -119,7 +117,7 @@ func (f *newFile) sync() error {
 }
 
 // file describes what was written.
-func (f *newFile) file() File { return File{ID: replication.FileID(f.hash.Sum(nil)), Size: f.size} }
+func (f *newFile) file() File { return File{ID: f.digest.id(), Size: f.size} }
 
 // commit syncs the file and names it. The builder must hold it.
 func (f *newFile) commit(file File) error {
@@ -133,6 +131,7 @@ func (f *newFile) commit(file File) error {
 		f.err = f.store.publish(f.name, file)
 	}
 	if f.err == nil {
+		f.store.setCRC(f.digest.id(), f.digest.crc)
 		f.forget()
 	}
 	return f.err
