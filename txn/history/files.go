@@ -1,7 +1,6 @@
 package history
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"io"
@@ -304,15 +303,13 @@ func (w versionWriter) eachVersionIn(after, upTo txn.Timestamp, fn func(*change)
 // RestoreFiles is like Restore for the records that Snapshot.WriteFiles passed to its head. open opens a file of that
 // checkpoint; its errors and those of reading are returned too.
 func RestoreFiles(options Options, next func() (Record, error), open func(id [32]byte) (io.ReadCloser, error)) (*State, error) {
-	return restoreRecords(options, next, &fileLoader{open: open, buffer: newFileBuffer(nil)})
+	return restoreRecords(options, next, &fileLoader{open: open, buffer: newFileBuffer()})
 }
-
-func newFileBuffer(from io.Reader) *bufio.Reader { return bufio.NewReaderSize(from, fileBufferBytes) }
 
 // fileLoader reads the files of a checkpoint, and restores the versions from the base and delta files.
 type fileLoader struct {
 	open    func(id [32]byte) (io.ReadCloser, error)
-	buffer  *bufio.Reader
+	buffer  []byte       // for the decoders
 	content bytes.Buffer // for readAll
 	ids     [][32]byte   // of the base and delta files
 	state   *State
@@ -374,8 +371,7 @@ func (l *fileLoader) readAll(id [32]byte) ([]byte, error) {
 func (l *fileLoader) load(id [32]byte) (err error) {
 	file := storedFile{id: id}
 	file.bytes, err = l.read(id, func(from io.Reader) error {
-		l.buffer.Reset(from)
-		d := newFileDecoder(l.buffer)
+		d := newFileDecoder(from, l.buffer)
 		if len(l.layout.files) == 0 {
 			return l.loadBase(d)
 		}

@@ -123,7 +123,7 @@ func (l *fileLoader) lookAhead() (*lookahead, error) {
 	}
 	for _, id := range l.ids[1:] {
 		_, err := l.read(id, func(from io.Reader) error {
-			d := newFileDecoder(newFileBuffer(from))
+			d := newFileDecoder(from, newFileBuffer())
 			for c := (change{}); d.next(&c); {
 				visit(&c)
 			}

@@ -1,7 +1,6 @@
 package history
 
 import (
-	"bufio"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -24,6 +23,8 @@ const (
 
 // fileBufferBytes is the size of the read and write buffers.
 const fileBufferBytes = 64 << 10
+
+var errNumber = errors.New("a number is truncated or too large")
 
 // fileEncoder writes a base or delta file.
 type fileEncoder struct {
@@ -89,15 +90,20 @@ func (e *fileEncoder) end() error {
 
 // fileDecoder reads a base or delta file. After the first error, which stays in err, its methods return zero values.
 type fileDecoder struct {
-	from      *bufio.Reader
+	from      io.Reader
+	buffer    []byte
+	pos       int // of the first unread byte in buffer
 	err       error
 	ts        txn.Timestamp
 	installed txn.OpNumber
 }
 
-// newFileDecoder reads the version byte.
-func newFileDecoder(from *bufio.Reader) *fileDecoder {
-	d := &fileDecoder{from: from}
+// newFileBuffer returns a buffer for a fileDecoder. It has room for the longest key.
+func newFileBuffer() []byte { return make([]byte, 0, max(fileBufferBytes, txn.OIDBytesMax)) }
+
+// newFileDecoder reads the version byte. Nothing that the decoder returns refers to the buffer.
+func newFileDecoder(from io.Reader, buffer []byte) *fileDecoder {
+	d := &fileDecoder{from: from, buffer: buffer}
 	if format := d.byte(); format != versionFileFormat {
 		d.fail(checkpointError("unsupported file version %d (supported: %d)", format, versionFileFormat))
 	}
@@ -110,6 +116,7 @@ func (d *fileDecoder) fail(err error) {
 		if errors.Is(err, ErrCheckpoint) {
 			d.err = err
 		}
+		d.pos = len(d.buffer)
 	}
 }
 
@@ -122,12 +129,11 @@ func (d *fileDecoder) base() basePoint {
 
 // store decodes the rest of a base file, if that names a store.
 func (d *fileDecoder) store() (index [32]byte, found bool) {
-	if tag, err := d.from.Peek(1); err != nil || tag[0] != tagStore {
+	if tag := d.peek(1); len(tag) == 0 || tag[0] != tagStore {
 		return index, false
 	}
 	d.byte()
-	_, err := io.ReadFull(d.from, index[:])
-	d.fail(err)
+	copy(index[:], d.take(len(index)))
 	if d.next(&change{}) {
 		d.fail(checkpointError("a base file has both a store and keys"))
 	}
@@ -139,7 +145,7 @@ func (d *fileDecoder) next(c *change) bool {
 	tag := d.byte()
 	switch kind := txn.WriteKind(tag &^ tagExtended); {
 	case tag == tagEnd:
-		if _, err := d.from.ReadByte(); !errors.Is(err, io.EOF) {
+		if len(d.peek(1)) > 0 {
 			d.fail(checkpointError("data after the end of a base or delta file"))
 		}
 		return false
@@ -160,21 +166,52 @@ func (d *fileDecoder) next(c *change) bool {
 	return d.err == nil
 }
 
-func (d *fileDecoder) byte() byte {
-	if d.err != nil {
-		return 0
+// peek returns the unread part of the buffer. That has at least n bytes, unless the file ends or there is an error.
+func (d *fileDecoder) peek(n int) []byte {
+	if len(d.buffer)-d.pos < n {
+		d.refill(n)
 	}
-	b, err := d.from.ReadByte()
-	d.fail(err)
-	return b
+	return d.buffer[d.pos:]
+}
+
+func (d *fileDecoder) refill(n int) {
+	if d.err != nil {
+		return
+	}
+	buffer := d.buffer[:cap(d.buffer)]
+	kept := copy(buffer, d.buffer[d.pos:])
+	read, err := io.ReadAtLeast(d.from, buffer[kept:], n-kept)
+	d.buffer, d.pos = buffer[:kept+read], 0
+	if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+		d.fail(err)
+	}
+}
+
+// take returns the next n bytes, which must fit into the buffer. They are valid until the next read.
+func (d *fileDecoder) take(n int) []byte {
+	data := d.peek(n)
+	if len(data) < n {
+		d.fail(io.ErrUnexpectedEOF)
+		return nil
+	}
+	d.pos += n
+	return data[:n]
+}
+
+func (d *fileDecoder) byte() byte {
+	if data := d.take(1); len(data) > 0 {
+		return data[0]
+	}
+	return 0
 }
 
 func (d *fileDecoder) number() uint64 {
-	if d.err != nil {
+	n, size := binary.Uvarint(d.peek(binary.MaxVarintLen64))
+	if size <= 0 {
+		d.fail(errNumber)
 		return 0
 	}
-	n, err := binary.ReadUvarint(d.from)
-	d.fail(err)
+	d.pos += size
 	return n
 }
 
@@ -196,21 +233,25 @@ func (d *fileDecoder) length(limit int) int {
 }
 
 func (d *fileDecoder) key() string {
-	data, err := d.from.Peek(d.length(txn.OIDBytesMax))
-	d.fail(err)
-	oid := string(data)
-	_, _ = d.from.Discard(len(data)) // they are buffered
+	oid := string(d.take(d.length(txn.OIDBytesMax)))
 	d.fail(txn.CheckOID(oid))
 	return oid
 }
 
+// value returns a value in memory of its own, so that it keeps no other value alive.
 func (d *fileDecoder) value() []byte {
 	n := d.length(txn.ValueBytesMax)
 	if n == 0 {
 		return nil
 	}
+	unread := d.buffer[d.pos:]
 	value := make([]byte, n)
-	_, err := io.ReadFull(d.from, value)
-	d.fail(err)
+	copy(value, unread) // directly after make, which then does not clear the memory
+	buffered := min(n, len(unread))
+	d.pos += buffered
+	if buffered < n {
+		_, err := io.ReadFull(d.from, value[buffered:])
+		d.fail(err)
+	}
 	return value
 }
