@@ -174,9 +174,9 @@ func checkArchive(t testing.TB, s *State) {
 	t.Helper()
 	archived := 0
 	keyWalk{objects: s.objects}.each(func(o *object) bool {
-		for i := range len(o.old.older) + 1 {
+		for i := range len(o.old.older()) + 1 {
 			require.LessOrEqual(t, len(o.old.block(i)), blockVersions)
-			require.True(t, len(o.old.older) == 0 || len(o.old.block(i)) > 0)
+			require.True(t, len(o.old.older()) == 0 || len(o.old.block(i)) > 0)
 			archived += len(o.old.block(i))
 		}
 		return true

@@ -288,7 +288,7 @@ func (s *State) NextDrop(number uint64, steps int) Drop {
 		steps -= o.steps
 		if !served && (o.hasVersions() || o.below != nil) {
 			drop.OIDs = append(drop.OIDs, o.oid)
-			steps -= len(o.oid)/entryBytes + len(o.old.older)*blockVersions + len(o.old.newest) + 1
+			steps -= len(o.oid)/entryBytes + len(o.old.older())*blockVersions + len(o.old.newest) + 1
 		}
 		return true
 	})

@@ -65,7 +65,7 @@ func (t *objectTable) prefetchOldest(versions []recentVersion) {
 	var sum uint64
 	for _, v := range versions {
 		o := t.at(v.number)
-		sum += t.all[v.number/pageItems].generation + uint64(len(o.oid)+len(o.old.newest)+len(o.old.older))
+		sum += t.all[v.number/pageItems].generation + uint64(len(o.oid)+len(o.old.newest)+len(o.old.older()))
 	}
 	for _, v := range versions {
 		if block := t.at(v.number).old.block(0); len(block) > 0 {

@@ -23,7 +23,7 @@ func (s *State) shrink() {
 // renumber gives a key the lowest unused number, and returns the cost. It skips a key with several blocks of versions,
 // which could take any time to move, and one with a read timestamp of format 1.
 func (s *versionStore) renumber(from uint32) (steps int) {
-	if o := s.objects.at(from); len(o.old.older) > 0 || o.readTS != 0 {
+	if o := s.objects.at(from); len(o.old.older()) > 0 || o.readTS != 0 {
 		return renumberKeySteps
 	}
 	to := s.objects.renumber(from)

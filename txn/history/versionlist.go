@@ -11,26 +11,41 @@ import (
 // versionList lists the overwritten versions of one key, ascending by timestamp, in non-empty blocks. Snapshots
 // share the blocks, so a block is copied before any modification other than an append to the newest.
 type versionList struct {
-	newest []oldVersion   // the newest block
-	older  [][]oldVersion // the other blocks; few keys have any
+	newest []oldVersion    // the newest block
+	others *[][]oldVersion // few keys have any other block, and a pointer keeps an object small
+}
+
+// older returns the blocks below the newest.
+func (l *versionList) older() [][]oldVersion {
+	if l.others == nil {
+		return nil
+	}
+	return *l.others
+}
+
+func (l *versionList) setOlder(blocks [][]oldVersion) {
+	l.others = nil
+	if len(blocks) > 0 {
+		l.others = new(blocks)
+	}
 }
 
 // blockVersions limits the versions in a block, and so the cost of copying one.
 const blockVersions = 32
 
-// block returns a block by its position. The newest one is at len(l.older).
+// block returns a block by its position. The newest one is at len(l.older()).
 func (l *versionList) block(i int) []oldVersion {
-	if i == len(l.older) {
+	if i == len(l.older()) {
 		return l.newest
 	}
-	return l.older[i]
+	return l.older()[i]
 }
 
 // find returns the block and index of the newest version at or below ts. The index is -1 if there is none.
 func (l *versionList) find(ts txn.Timestamp) (block, pos int) {
-	block = len(l.older)
+	block = len(l.older())
 	if block > 0 && l.newest[0].ts > ts {
-		block, _ = slices.BinarySearchFunc(l.older, ts, func(b []oldVersion, ts txn.Timestamp) int {
+		block, _ = slices.BinarySearchFunc(l.older(), ts, func(b []oldVersion, ts txn.Timestamp) int {
 			if b[0].ts <= ts {
 				return -1
 			}
@@ -50,7 +65,7 @@ func (l *versionList) find(ts txn.Timestamp) (block, pos int) {
 // from returns the versions from a position on, oldest first.
 func (l *versionList) from(block, pos int) iter.Seq[oldVersion] {
 	return func(yield func(oldVersion) bool) {
-		for i, first := block, pos; i <= len(l.older); i, first = i+1, 0 {
+		for i, first := block, pos; i <= len(l.older()); i, first = i+1, 0 {
 			for _, v := range l.block(i)[first:] {
 				if !yield(v) {
 					return
@@ -63,7 +78,8 @@ func (l *versionList) from(block, pos int) iter.Seq[oldVersion] {
 // push adds a version above all others.
 func (l *versionList) push(v oldVersion) {
 	if len(l.newest) == blockVersions {
-		l.older, l.newest = append(l.older, l.newest), nil
+		l.setOlder(append(l.older(), l.newest))
+		l.newest = nil
 	}
 	if n := len(l.newest); n == cap(l.newest) { // doubling, as append does, would leave half of the memory unused
 		l.newest = append(slices.Grow([]oldVersion(nil), n+n/2+1), l.newest...)
@@ -90,28 +106,30 @@ func (l *versionList) put(v oldVersion) (replaced oldVersion, found bool) {
 
 // replace replaces block i with one or more blocks.
 func (l *versionList) replace(i int, blocks ...[]oldVersion) {
-	if i < len(l.older) {
-		l.older = slices.Concat(l.older[:i], blocks, l.older[i+1:])
+	if i < len(l.older()) {
+		l.setOlder(slices.Concat(l.older()[:i], blocks, l.older()[i+1:]))
 		return
 	}
 	last := len(blocks) - 1
-	l.older, l.newest = append(l.older, blocks[:last]...), blocks[last]
+	l.setOlder(append(l.older(), blocks[:last]...))
+	l.newest = blocks[last]
 }
 
 // dropOldest removes n versions without copying any.
 func (l *versionList) dropOldest(n int) {
 	i := 0
-	for ; i < len(l.older) && n >= len(l.older[i]); i++ {
-		n -= len(l.older[i])
+	for ; i < len(l.older()) && n >= len(l.older()[i]); i++ {
+		n -= len(l.older()[i])
 	}
 	switch rest := l.block(i)[n:]; {
 	case len(rest) == 0:
 		*l = versionList{}
-	case i == len(l.older):
+	case i == len(l.older()):
 		*l = versionList{newest: rest}
 	default:
-		l.older = slices.Clone(l.older[i:])
-		l.older[0] = rest
+		older := slices.Clone(l.older()[i:])
+		older[0] = rest
+		l.setOlder(older)
 	}
 }
 
@@ -131,7 +149,7 @@ func (a *archive) descend(o *object, ts txn.Timestamp, fn func(*version) bool) b
 		}
 		pos--
 		if pos < 0 && i > 0 {
-			i, pos = i-1, len(o.old.older[i-1])-1
+			i, pos = i-1, len(o.old.older()[i-1])-1
 		}
 	}
 	return true
