@@ -288,6 +288,7 @@ func restoreRecords(options Options, next func() (Record, error), files *fileLoa
 	}
 	r := restorer{state: s, files: files}
 	s.versions.loading = true
+	s.objects.loading = true
 	for {
 		record, err := next()
 		if errors.Is(err, io.EOF) {
@@ -380,6 +381,7 @@ func (r *restorer) finishVersions() error {
 		}
 	}
 	r.state.versions.finishLoading()
+	r.state.objects.finishLoading()
 	return nil
 }
 

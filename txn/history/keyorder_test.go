@@ -28,7 +28,7 @@ func TestKeyOrderMatchesASortedList(t *testing.T) {
 					oid := fmt.Sprintf(format, pick(random, step))
 					switch pos, found := slices.BinarySearch(want, oid); {
 					case !found && step/keys%7 < 2:
-						table.add(oid)
+						table.findOrAdd(oid)
 						want = slices.Insert(want, pos, oid)
 					case found && step/keys%7 >= 2 && random.IntN(5) > 0:
 						table.removeIfUnused(table.find(oid))
@@ -80,12 +80,12 @@ func TestCopiedLeavesKeepTheirOrder(t *testing.T) {
 	table, want := newObjectTable(), []string{}
 	for _, key := range rand.New(rand.NewPCG(1, 2)).Perm(5 * leafKeysMax) {
 		want = append(want, fmt.Sprint(key))
-		table.add(want[len(want)-1])
+		table.findOrAdd(want[len(want)-1])
 	}
 	captured := snapshotData{objects: table.copy(), order: table.order.copyLeaves()}
 	for _, oid := range want {
 		table.removeIfUnused(table.find(oid))
-		table.add("new " + oid)
+		table.findOrAdd("new " + oid)
 	}
 	var got []string
 	captured.eachObject(func(o *object) bool {

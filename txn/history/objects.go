@@ -34,6 +34,9 @@ type objectTable struct {
 	empty      object    // returned for unknown keys
 	keyBytes   int64     // the total length of the keys
 	prefetcher keyPrefetcher
+	// loading is set while a restore fills the table. No key is then above highest.
+	loading bool
+	highest string
 
 	// access holds the undecided transactions of each key, by number; see line.objects.
 	access      []*keyAccess
@@ -51,17 +54,36 @@ func newObjectTable() *objectTable {
 }
 
 // find returns a key's number, or noNumber.
-func (t *objectTable) find(oid string) uint32 {
-	return t.numbers.Find(t.numbers.HashString(oid), func(number uint32) bool { return t.at(number).oid == oid })
+func (t *objectTable) find(oid string) uint32 { return t.findHashed(oid, t.numbers.HashString(oid)) }
+
+func (t *objectTable) findHashed(oid string, hash hashindex.Hash) uint32 {
+	return t.numbers.Find(hash, func(number uint32) bool { return t.at(number).oid == oid })
 }
 
 // findOrAdd returns a key's number, and adds an unknown key. The caller must then give it a version, a read timestamp or
 // a transaction.
 func (t *objectTable) findOrAdd(oid string) uint32 {
-	if number := t.find(oid); number != noNumber {
+	hash := t.numbers.HashString(oid)
+	if t.isLoadedInOrder(oid) {
+		t.highest = oid
+		number := t.add(oid)
+		t.numbers.InsertLater(hash, number)
 		return number
 	}
-	return t.add(oid)
+	number := t.findHashed(oid, hash)
+	if number == noNumber {
+		number = t.add(oid)
+		t.numbers.Insert(hash, number)
+	}
+	return number
+}
+
+// isLoadedInOrder reports whether a restore has added only lower keys so far. The key is then new, and needs no lookup.
+func (t *objectTable) isLoadedInOrder(oid string) bool { return t.loading && oid > t.highest }
+
+func (t *objectTable) finishLoading() {
+	t.loading, t.highest = false, ""
+	t.numbers.Settle()
 }
 
 // get returns a key's object for reading. The object of an unknown key is empty.
@@ -78,10 +100,9 @@ func (t *objectTable) mutable(oid string) (*object, uint32) {
 	return t.pages.mutable(number), number
 }
 
-// add assigns a number to a new key.
+// add assigns a number to a new key. The caller inserts it into numbers.
 func (t *objectTable) add(oid string) uint32 {
 	number := t.slots.add(object{oid: oid})
-	t.numbers.Insert(t.numbers.HashString(oid), number)
 	t.keyBytes += int64(len(oid))
 	if t.order != nil {
 		t.order.insert(oid, number)
@@ -125,6 +146,8 @@ type pages[T any] struct {
 	// blank stands in for freed pages, blanks times. It is of no generation, so it is cloned like a shared page.
 	blank  *page[T]
 	blanks int
+	// reserve has empty pages that a restore has allocated ahead.
+	reserve []*page[T]
 }
 
 type page[T any] struct {
@@ -138,7 +161,7 @@ func (p *pages[T]) at(number uint32) *T { return &p.all[number/pageItems].items[
 // mutable returns an item that may be modified until the next copy.
 func (p *pages[T]) mutable(number uint32) *T {
 	for int(number/pageItems) >= len(p.all) {
-		p.all = append(p.all, &page[T]{generation: p.generation})
+		p.all = append(p.all, p.newPage())
 	}
 	pos := &p.all[number/pageItems]
 	if (*pos).generation != p.generation {
@@ -150,6 +173,25 @@ func (p *pages[T]) mutable(number uint32) *T {
 		*pos = &own
 	}
 	return &(*pos).items[number%pageItems]
+}
+
+// newPage returns an empty page of the current generation.
+func (p *pages[T]) newPage() *page[T] {
+	if len(p.reserve) == 0 {
+		return &page[T]{generation: p.generation}
+	}
+	fresh := p.reserve[0]
+	fresh.generation = p.generation
+	p.reserve = p.reserve[1:]
+	return fresh
+}
+
+// newPages returns pages for the reserve.
+func newPages[T any](count int) (fresh []*page[T]) {
+	for range count {
+		fresh = append(fresh, &page[T]{})
+	}
+	return fresh
 }
 
 // capacity returns the number of items in the allocated pages.

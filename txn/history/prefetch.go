@@ -25,6 +25,9 @@ func (t *objectTable) prefetch(writes []txn.WriteEntry) {
 }
 
 func (t *objectTable) prefetchKey(oid string) {
+	if t.isLoadedInOrder(oid) {
+		return
+	}
 	p := &t.prefetcher
 	p.hashes[p.count] = t.numbers.HashString(oid)
 	p.count++

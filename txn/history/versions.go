@@ -173,7 +173,7 @@ func (s *versionStore) addRecent(v recentVersion, added bool) {
 		var found bool
 		i, found = slices.BinarySearchFunc(s.recent, v, compareBuckets)
 		if !found {
-			s.recent = slices.Insert(s.recent, i, nil)
+			s.recent = slices.Insert(s.recent, i, s.newBucket(i))
 		}
 	}
 	if !added {

@@ -9,6 +9,7 @@ package hashindex
 import (
 	"hash/maphash"
 	"math/bits"
+	"slices"
 
 	"github.com/viewline/viewline/txn"
 )
@@ -31,8 +32,9 @@ type Index struct {
 
 // table is a hash table with linear probing. Its length is 0 or a power of two, and it is at most 3/4 full.
 type table struct {
-	slots []entry
-	count int
+	slots   []entry
+	count   int
+	pending []entry // from InsertLater; they are not in slots or count
 }
 
 type entry struct {
@@ -75,6 +77,9 @@ func (index *Index) Find(hash Hash, matches func(number uint32) bool) uint32 {
 		return None
 	}
 	t, short := index.locate(hash)
+	if len(t.pending) > 0 {
+		t.settle()
+	}
 	if t.count == 0 {
 		return None
 	}
@@ -100,21 +105,44 @@ func (index *Index) Prefetch(hashes []Hash) {
 
 // Insert adds a number that is not in the index.
 func (index *Index) Insert(hash Hash, number uint32) {
+	t, slot := index.admit(hash, number)
+	t.insert(slot)
+}
+
+// InsertLater is Insert for many numbers in a row. They are placed when their part is next used, so that it grows only
+// once and stays in the CPU cache meanwhile. Until the next Settle, Find modifies the index.
+func (index *Index) InsertLater(hash Hash, number uint32) {
+	t, slot := index.admit(hash, number)
+	if len(t.pending) == cap(t.pending) {
+		t.pending = slices.Grow(t.pending, len(t.pending)) // append would grow it in smaller steps
+	}
+	t.pending = append(t.pending, slot)
+}
+
+// Settle completes the work of InsertLater, and frees its memory.
+func (index *Index) Settle() {
+	for i := range index.parts {
+		index.parts[i].settle()
+		index.parts[i].pending = nil
+	}
+}
+
+// admit counts a new number, and returns its part and its entry.
+func (index *Index) admit(hash Hash, number uint32) (*table, entry) {
 	if index.parts == nil {
 		index.parts = make([]table, 1<<partBits)
 	}
-	t, short := index.locate(hash)
-	if 4*t.count >= 3*len(t.slots) {
-		t.resize(max(2*len(t.slots), slotsMin))
-	}
-	t.place(entry{hash: short, number: number})
-	t.count++
 	index.count++
+	t, short := index.locate(hash)
+	return t, entry{hash: short, number: number}
 }
 
 // Delete removes a number that is in the index. It moves later slots into the gap if a probe would otherwise miss them.
 func (index *Index) Delete(hash Hash, number uint32) {
 	t, short := index.locate(hash)
+	if len(t.pending) > 0 {
+		t.settle()
+	}
 	gap := t.wrap(short)
 	for t.slots[gap] != (entry{hash: short, number: number}) {
 		if t.slots[gap].hash == 0 {
@@ -145,6 +173,25 @@ func (index *Index) Shrink() {
 
 func (t *table) wrap(i uint32) uint32 { return i & uint32(len(t.slots)-1) }
 
+func (t *table) settle() {
+	t.insert(t.pending...)
+	t.pending = t.pending[:0]
+}
+
+func (t *table) insert(entries ...entry) {
+	t.count += len(entries)
+	slots := len(t.slots)
+	for 4*t.count > 3*slots {
+		slots = max(2*slots, slotsMin)
+	}
+	if slots > len(t.slots) {
+		t.resize(slots)
+	}
+	for _, slot := range entries {
+		t.place(slot)
+	}
+}
+
 func (t *table) place(slot entry) {
 	i := t.wrap(slot.hash)
 	for t.slots[i].hash != 0 {
@@ -156,6 +203,7 @@ func (t *table) place(slot entry) {
 func (t *table) resize(slots int) {
 	old := t.slots
 	t.slots = make([]entry, slots)
+	clear(t.slots) // new memory that is read before it is written takes two page faults instead of one
 	for _, slot := range old {
 		if slot.hash != 0 {
 			t.place(slot)

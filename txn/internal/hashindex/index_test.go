@@ -27,6 +27,9 @@ func TestIndexMatchesAMap(t *testing.T) {
 				case want[number] && (!growing || step%4 == 0):
 					index.Delete(Hash{hashOf(number)}, number)
 					delete(want, number)
+				case !want[number] && growing && step%3 == 0:
+					index.InsertLater(Hash{hashOf(number)}, number)
+					want[number] = true
 				case !want[number] && (growing || step%4 == 0):
 					index.Insert(Hash{hashOf(number)}, number)
 					want[number] = true
@@ -42,5 +45,31 @@ func TestConsecutiveIDsHaveAdjacentSlots(t *testing.T) {
 	first := index.HashID(txn.TxnID{Sequence: 16}).value
 	for i := range uint64(8) {
 		require.Equal(t, first+i, index.HashID(txn.TxnID{Sequence: 16 + i}).value)
+	}
+}
+
+func TestInsertLaterSizesAnIndexAsInsertDoes(t *testing.T) {
+	const count = 10_000
+	hashOf := func(n uint32) Hash { return Hash{uint64(n) * 0x9e3779b97f4a7c15} }
+	find := func(index *Index, n uint32) uint32 {
+		return index.Find(hashOf(n), func(m uint32) bool { return m == n })
+	}
+	later, direct := New(), New()
+	for n := range uint32(count) {
+		later.InsertLater(hashOf(n), n)
+		direct.Insert(hashOf(n), n)
+	}
+	require.Equal(t, count, later.Len())
+	require.EqualValues(t, 1, find(&later, 1))
+	later.Delete(hashOf(2), 2) // its part is not settled yet
+
+	later.Settle()
+	for i, part := range later.parts {
+		require.Nil(t, part.pending)
+		require.Len(t, part.slots, len(direct.parts[i].slots))
+	}
+	require.Equal(t, None, find(&later, 2))
+	for n := uint32(3); n < count; n++ {
+		require.Equal(t, n, find(&later, n))
 	}
 }
