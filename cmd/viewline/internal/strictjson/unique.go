@@ -10,18 +10,16 @@ import (
 
 var errRepeated = errors.New("a field is repeated")
 
-var uniqueOptions = json.JoinOptions(
-	json.RejectUnknownMembers(true),
-	json.MatchCaseInsensitiveNames(true),
-	jsonv1.MatchCaseSensitiveDelimiter(true),
-	jsonv1.ParseBytesWithLooseRFC4648(true),
-	jsontext.AllowInvalidUTF8(true), // Bytes rejects it, and names the remedy
-)
-
 // DecodeUnique is Decode for an object whose fields are strings or Bytes. It also rejects a repeated field, and reads
 // the text only once. Its errors are short, and name no Go types.
 func DecodeUnique(data []byte, into any) error {
-	err := json.Unmarshal(data, into, uniqueOptions)
+	err := json.Unmarshal(data, into,
+		json.RejectUnknownMembers(true),
+		json.MatchCaseInsensitiveNames(true),
+		jsonv1.MatchCaseSensitiveDelimiter(true),
+		jsonv1.ParseBytesWithLooseRFC4648(true),
+		jsontext.AllowInvalidUTF8(true), // Bytes rejects it, and names the remedy
+	)
 	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
 		if errors.Is(err, jsontext.ErrDuplicateName) {
 			return fmt.Errorf("%w: %.50q", errRepeated, syntax.JSONPointer.LastToken())
