@@ -282,6 +282,3 @@ bench-features: ## time each feature beside its peer, or beside the commit OLD: 
 bench-protocols: ## compare VR with Raft, one difference at a time, and rewrite docs/measure/VR-OR-RAFT.md: twelve minutes, resumable; PROTOCOLS="--help" lists flags
 	cd bench/peers && go build -buildvcs=false -o $(TOOLS)/bench-protocols ./protocols
 	$(TOOLS)/bench-protocols --commit $$(git describe --always --dirty --abbrev=8) $(PROTOCOLS)
-
-bench-replication: ## compare the replication backends over the whole matrix: an hour, resumable
-	scripts/bench-replication.sh

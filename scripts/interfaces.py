@@ -17,9 +17,10 @@ import tempfile
 from pathlib import Path
 
 # The packages whose JSON the commands print. The console's JSON is only for its own page.
+# For 1.4.0: `bench replication` is gone.
 JSON_PACKAGES = re.compile(
-    r"cmd/viewline/(?!internal/console/)|manage/|bench/(backends/|sweep/)?\w+\.go"
-    r"|internal/(admin/|measure/|parts/)?(backends|backup|base/buildinfo|operator|trace)/"
+    r"cmd/viewline/(?!internal/console/|internal/benchcmd/replication)|manage/|bench/(sweep/)?\w+\.go"
+    r"|internal/(admin/|measure/|parts/)?(backup|base/buildinfo|operator|trace)/"
     r"|internal/(node|server)/(config|provision)/"
 )
 
@@ -183,8 +184,15 @@ def withdrawn(source: Path) -> set[str]:
     return {*re.findall(r'"(\w+)"', reserved), *re.findall(r"The metric `(\w+)` is gone", changelog)}
 
 
+def lost_commands(old_binary: Path, new_binary: Path, source: Path) -> list[str]:
+    """Leave out the commands whose removal the changelog announces, with their flags."""
+    gone = re.findall(r"The command `(viewline [\w -]+)` is gone", (source / "CHANGELOG.md").read_text())
+    prefixes = tuple(f"{name} " for name in gone)
+    return [line for line in lost(commands, old_binary, new_binary) if not f"{line} ".startswith(prefixes)]
+
+
 def check_programs(old, new, old_binary, new_binary):
-    yield from lost(commands, old_binary, new_binary)
+    yield from lost_commands(old_binary, new_binary, new)
     for describe in (routes, python_names):
         yield from lost(describe, old, new)
     for describe in (metrics, wire_fields):

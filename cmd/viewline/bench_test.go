@@ -16,25 +16,9 @@ import (
 )
 
 func TestBenchUsageErrors(t *testing.T) {
-	config := filepath.Join(t.TempDir(), "bad.jsonl")
-	require.NoError(t, os.WriteFile(config, []byte("colour = 1\n"), 0o600))
 	requireUsageErrors(t, []usageCase{
 		{"bench --theta -1", "theta: -1, need 0 to 100"},
-		{"bench replication --backends paxos", "the choices are vr"},
-		{"bench replication --scenario sleep", "the choices are [throughput failover catchup]"},
-		{"bench replication --durability async", "the choices are [sync memory]"},
-		{"bench replication --replicas 2", "need 3 to 7"},
-		{"bench replication --runs 0", "must be greater than 0"},
-		{"bench replication --repeats 0", "must be greater than 0"},
-		{"bench replication --warm-up 0s", "must be greater than 0"},
-		{"bench replication --warmup 0", "must be greater than 0"},
-		{"bench replication --report", "--report requires --results FILE"},
 		{"bench report --csv before after", "--csv requires exactly one directory"},
-		{"bench replication --report --results /does/not/exist", "no such file"},
-		{"bench replication --results " + config, "line 1"},
-		{"bench replication --regions /does/not/exist", "no such file"},
-		{"bench replication --profile /does/not/exist", "no such file"},
-		{"bench replication --view-change-timeout 1ms", "twice the heartbeat"},
 		{"bench backends --repeats 0", "0 repeats"},
 		{"bench backends --duration 0", "must be greater than 200ms"},
 		{"bench backends --duration 1ms", "must be greater than 200ms"},
@@ -42,7 +26,8 @@ func TestBenchUsageErrors(t *testing.T) {
 		{"bench backends --precision 5", "must be a percentage"},
 		{"bench backends --replicas 2", "needs 3 replicas or more"},
 		{"bench backends --coordinators 127.0.0.1:1", "omit --coordinators"},
-		{"bench replicatoin", "did you mean replication"},
+		{"bench bakcends", "did you mean backends?"},
+		{"bench replication", "did you mean backends?"},
 	})
 }
 
@@ -130,12 +115,6 @@ func TestSweepRejectsInvalidFlags(t *testing.T) {
 		require.Contains(t, got.err, message, line)
 		require.NoDirExists(t, directory)
 	}
-}
-
-func TestBenchReplicaExitsWithoutParent(t *testing.T) {
-	got := execute(t, "", "bench", "replication", "replica")
-	require.Equal(t, cli.ExitServer, got.code)
-	require.Contains(t, got.err, "the parent process has exited")
 }
 
 // writeSweep writes a sweep with one run.

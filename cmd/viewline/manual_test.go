@@ -24,6 +24,8 @@ var (
 	invocation = regexp.MustCompile(`(?m)(?:(?:^|[|;&(]|\bdo|sudo|=\S+) *|\./|bin/|go run \./cmd/)viewline ([^|;&#)\n]*)`)
 	flagWord   = regexp.MustCompile(`^\[?(--[a-z][a-z0-9-]*|-[a-z]$)`)
 	plainWord  = regexp.MustCompile(`^[a-z][a-z-]*$`)
+	// removal matches the changelog's announcement of a deleted command, as scripts/interfaces.py does.
+	removal = regexp.MustCompile("The command `viewline [^`]+` is gone")
 )
 
 // commandTree returns the root command, with its global flags.
@@ -104,7 +106,7 @@ func TestManualNamesExistingCommandsAndFlags(t *testing.T) {
 		for _, page := range pages {
 			text, err := os.ReadFile(page)
 			require.NoError(t, err)
-			for _, line := range commandLines(root, string(text)) {
+			for _, line := range commandLines(root, removal.ReplaceAllString(string(text), "")) {
 				assert.NoError(t, checkCommandLine(root, line), "%s: %s", page, line)
 				count++
 			}

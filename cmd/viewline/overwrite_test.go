@@ -19,7 +19,6 @@ func TestNoOutputOverwritesAnInput(t *testing.T) {
 		{"in/sweep.jsonl", "bench report in other --to OUT"},
 		{"in/sweep.jsonl", "bench report other in --into OUT"},
 		{"in/history", "bench merge other in/history --report OUT"},
-		{"in/regions", "bench replication --regions in/regions --results OUT"},
 		{"in/recording", "console in/recording --out OUT"},
 		{"in/recording", "console - --out OUT"},
 		{"in/tls.key", "export OUT --format jsonl --identity in"},

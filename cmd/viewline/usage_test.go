@@ -154,7 +154,9 @@ func TestUnwritableOutputFailsTheCommand(t *testing.T) {
 
 // TestHelpSucceeds: asking for help is no error, also for commands that only group others.
 func TestHelpSucceeds(t *testing.T) {
-	for _, line := range []string{"", "help", "help get", "help bench replication", "completion", "member", "member --help"} {
+	for _, line := range []string{
+		"", "help", "help get", "help bench backends", "completion", "member", "member --help",
+	} {
 		got := execute(t, "", strings.Fields(line)...)
 		require.Equal(t, cli.ExitOK, got.code, line)
 		require.Contains(t, got.out, "Usage:", line)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/env"
 )
 
@@ -70,7 +71,7 @@ func (g *group) prepareFailure(ctx context.Context, f Failure) (primary, success
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	primary, _ = primaryOf(g.alive(), meters)
+	primary = primaryOf(g.alive(), meters)
 	successor, view := g.children[int(primary.id)%len(g.children)], meters[0].View
 	if f.LagBytes > 0 {
 		err = g.leaveBehind(ctx, successor, f.LagBytes)
@@ -109,4 +110,31 @@ func (g *group) leaveBehind(ctx context.Context, backup *child, bytes int) error
 		return outcomesOf(meters).Acknowledged >= uint64(l.Operations*l.Proposers)
 	})
 	return err
+}
+
+// primaryOf returns the primary, or nil.
+func primaryOf(running []*child, meters []Meter) (primary *child) {
+	for i, m := range meters {
+		if m.Leading {
+			primary = running[i]
+		}
+	}
+	return primary
+}
+
+// awaitCommit waits until a successor of a killed primary reports an acknowledged operation.
+func (g *group) awaitCommit(ctx context.Context, primary *child, killed time.Time) (commit, error) {
+	limited, cancel := context.WithTimeoutCause(ctx, groupTimeout, fmt.Errorf("not within %v", groupTimeout))
+	defer cancel()
+	for {
+		select {
+		case c := <-g.commits:
+			if c.by != primary && c.at.After(killed) {
+				return c, nil
+			}
+		case <-limited.Done():
+			return commit{}, fmt.Errorf("backends: no commit after the kill of replica %d: %w",
+				primary.id, ctxerr.Cause(limited))
+		}
+	}
 }

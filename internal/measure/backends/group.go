@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -24,6 +23,8 @@ const (
 	pollInterval = 5 * time.Millisecond
 	// commitsMax bounds the queue of reported commits.
 	commitsMax = 1024
+	// proposersMax is how many proposer numbers each load reserves.
+	proposersMax = 4096
 )
 
 // ErrVoid means that a run's figures are invalid, because nothing was committed or the primary changed.
@@ -32,38 +33,39 @@ var ErrVoid = errors.New("backends: void run")
 // ErrDiffers means that replicas ended in different states, or in a state that does not match the acknowledged operations.
 var ErrDiffers = errors.New("backends: the replicas' states do not match the acknowledged operations")
 
-// group is the processes and the directory of one replica group.
-type group struct {
-	backend    string
-	leaderless bool
-	durability string
-	command    []string
-	terms      Terms
-	audit      bool
-	directory  string
-	commits    chan commit
-	members    map[replication.ReplicaID]string
-	children   []*child // indexed by id - 1, including killed ones
-	loads      uint32   // the number of loads started
-
-	topology     topology
-	links        []link
+// groupOptions describe a replica group.
+type groupOptions struct {
+	command      []string // starts a program that calls Rig.Serve
+	terms        Terms
+	backend      string
+	replicas     int
+	audit        bool          // trace the fsyncs
+	roundTrip    time.Duration // added between any two replicas
 	pollInterval time.Duration
 }
 
-// startGroup starts replicas 1 to n, and waits until the group is healthy.
-func startGroup(ctx context.Context, o Options, backend, durability string, n int, audit bool) (*group, error) {
-	directory, err := os.MkdirTemp(o.Directory, "viewline-bench-")
+// group is the processes and the directory of one replica group.
+type group struct {
+	groupOptions
+	directory string
+	commits   chan commit
+	members   map[replication.ReplicaID]string
+	children  []*child // indexed by id - 1, including killed ones
+	loads     uint32   // the number of loads started
+	links     []link
+}
+
+// startGroup starts the replicas in a temporary directory, and waits until the group is healthy.
+func startGroup(ctx context.Context, o groupOptions) (*group, error) {
+	directory, err := os.MkdirTemp("", "viewline-bench-")
 	if err != nil {
 		return nil, fmt.Errorf("backends: %w", err)
 	}
-	chosen, _ := find(o.known, backend)
 	g := &group{
-		backend: backend, leaderless: chosen.leaderless, durability: durability, command: o.Command, terms: o.Terms, audit: audit, directory: directory,
-		commits: make(chan commit, commitsMax), members: map[replication.ReplicaID]string{}, children: make([]*child, n),
-		topology: o.topology, pollInterval: o.pollInterval,
+		groupOptions: o, directory: directory, commits: make(chan commit, commitsMax),
+		members: map[replication.ReplicaID]string{}, children: make([]*child, o.replicas),
 	}
-	for id := replication.ReplicaID(1); id <= replication.ReplicaID(n) && err == nil; id++ {
+	for id := replication.ReplicaID(1); id <= replication.ReplicaID(o.replicas) && err == nil; id++ {
 		if err = os.Mkdir(g.directoryOf(id), 0o700); err == nil {
 			err = g.start(ctx, id)
 		}
@@ -72,10 +74,10 @@ func startGroup(ctx context.Context, o Options, backend, durability string, n in
 		err = g.startLinks()
 	}
 	if err == nil {
-		err = g.each(func(c *child) error { return g.open(ctx, c, true) })
+		err = g.each(func(c *child) error { return g.open(ctx, c) })
 	}
 	if err == nil {
-		err = g.applyTopology(ctx)
+		err = g.delayLinks(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, g.abort())
@@ -87,7 +89,7 @@ func (g *group) directoryOf(id replication.ReplicaID) string {
 	return filepath.Join(g.directory, fmt.Sprint(id))
 }
 
-// start starts a replica's process, which listens at the same address as before.
+// start starts a replica's process.
 func (g *group) start(ctx context.Context, id replication.ReplicaID) error {
 	c, err := startChild(g.command, id, filepath.Join(g.directory, fmt.Sprintf("%d.log", id)), g.commits)
 	if err != nil {
@@ -95,17 +97,17 @@ func (g *group) start(ctx context.Context, id replication.ReplicaID) error {
 	}
 	g.children[id-1] = c
 	var address string
-	if err := g.call(ctx, c, verbListen, listenRequest{Address: g.members[id], Audit: g.audit}, &address); err != nil {
+	if err := g.call(ctx, c, verbListen, listenRequest{Audit: g.audit}, &address); err != nil {
 		return err
 	}
 	g.members[id] = address
 	return nil
 }
 
-func (g *group) open(ctx context.Context, c *child, create bool) error {
+func (g *group) open(ctx context.Context, c *child) error {
 	return g.call(ctx, c, verbOpen, openRequest{
-		Backend: g.backend, Durability: g.durability, Self: c.id, Members: g.members, Directory: g.directoryOf(c.id), Create: create, Terms: g.terms,
-		Primary: g.topology.primary, Detours: g.detoursOf(c.id),
+		Backend: g.backend, Self: c.id, Members: g.members, Directory: g.directoryOf(c.id), Terms: g.terms,
+		Detours: g.detoursOf(c.id),
 	}, nil)
 }
 
@@ -188,11 +190,7 @@ func healthy(meters []Meter) bool {
 // load starts proposers in every process. Only the primary's propose.
 func (g *group) load(ctx context.Context, l loadRequest) error {
 	l.Registers = g.terms.Registers
-	if g.leaderless && l.Spans {
-		// A write that a concurrent one has already overwritten needs no fsync, so a probe avoids shared keys.
-		l.Registers = math.MaxInt32
-	}
-	first := g.loads * ProposersMax
+	first := g.loads * proposersMax
 	g.loads++
 	return g.each(func(c *child) error {
 		mine := l

@@ -20,10 +20,9 @@ import (
 )
 
 // beParent starts a group under load, prints its process ids, and blocks.
-func beParent(directory string) {
+func beParent() {
 	ctx := context.Background()
-	o := shortIn(directory).WithDefaults()
-	g, err := startGroup(ctx, o, "vr", Sync, 3, false)
+	g, err := startGroup(ctx, testRig().groupOf("vr/wal"))
 	if err == nil {
 		err = g.load(ctx, loadRequest{Proposers: 4, ValueBytes: 128})
 	}
@@ -44,7 +43,8 @@ func TestNoOrphans(t *testing.T) {
 	t.Parallel()
 	binary, err := os.Executable()
 	require.NoError(t, err)
-	parent := exec.Command(binary, parentArgument, t.TempDir())
+	parent := exec.Command(binary, parentArgument)
+	parent.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
 	parent.Stderr = os.Stderr
 	out, err := parent.StdoutPipe()
 	require.NoError(t, err)
@@ -103,12 +103,11 @@ func TestServeRejectsInvalidRequests(t *testing.T) {
 		return answer
 	}
 	for line, says := range map[string]string{
-		`{"number":1,"verb":"dance"}`:                         "unknown request",
-		`{"number":1,"verb":"meter"}`:                         "before open",
-		`{"number":1,"verb":"load","body":{}}`:                "before open",
-		`{"number":1,"verb":"open","body":{}}`:                "before listen",
-		`{"number":1,"verb":"listen","body":7}`:               "cannot unmarshal",
-		`{"number":1,"verb":"listen","body":{"address":"x"}}`: "missing port",
+		`{"number":1,"verb":"dance"}`:           "unknown request",
+		`{"number":1,"verb":"meter"}`:           "before open",
+		`{"number":1,"verb":"load","body":{}}`:  "before open",
+		`{"number":1,"verb":"open","body":{}}`:  "before listen",
+		`{"number":1,"verb":"listen","body":7}`: "cannot unmarshal",
 	} {
 		answer := ask(line)
 		require.EqualValues(t, 1, answer.Number)

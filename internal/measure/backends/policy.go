@@ -8,25 +8,24 @@ import (
 )
 
 // ErrPolicy matches every PolicyError.
-var ErrPolicy = errors.New("backends: a backend does not match its durability mode")
+var ErrPolicy = errors.New("backends: a backend does not sync as required")
 
 // Policy is a backend's measured fsync behaviour before it acknowledges an operation.
 type Policy struct {
-	Backend    string `json:"backend"`
-	Durability string `json:"durability"`
-	Replicas   int    `json:"replicas"`
+	Backend  string
+	Replicas int
 	// Operations is the number of measured operations.
-	Operations int `json:"operations"`
+	Operations int
 	// SyncedCopies is the number of replicas on which an fsync began between the proposal and the acknowledgement of
 	// an operation: the minimum over all operations.
-	SyncedCopies int `json:"synced_copies"`
+	SyncedCopies int
 	// Fsyncs is the number of fsyncs per operation on all replicas, with a single proposer. Counted is the same by the
 	// backend's own counter.
-	Fsyncs  float64 `json:"fsyncs"`
-	Counted float64 `json:"counted"`
+	Fsyncs  float64
+	Counted float64
 	// Audited is set if the kernel traced the fsyncs. Otherwise SyncedCopies is the number of replicas that counted an
 	// fsync for each operation.
-	Audited bool `json:"audited"`
+	Audited bool
 }
 
 // String describes the policy in a sentence, for reports.
@@ -35,8 +34,9 @@ func (p Policy) String() string {
 	if !p.Audited {
 		by = "by the backend's own count"
 	}
-	return fmt.Sprintf("%s, %s, %d replicas: %d operations, each with an fsync on %d replicas or more before it was acknowledged, %.2f fsyncs for an "+
-		"unbatched operation, %s (%.2f counted)", p.Backend, p.Durability, p.Replicas, p.Operations, p.SyncedCopies, p.Fsyncs, by, p.Counted)
+	return fmt.Sprintf("%s, %d replicas: %d operations, each with an fsync on %d replicas or more before it was "+
+		"acknowledged, %.2f fsyncs for an unbatched operation, %s (%.2f counted)",
+		p.Backend, p.Replicas, p.Operations, p.SyncedCopies, p.Fsyncs, by, p.Counted)
 }
 
 // PolicyError says why a backend is not compared with others.
@@ -54,23 +54,20 @@ func (e *PolicyError) Error() string {
 func (e *PolicyError) Is(target error) bool { return target == ErrPolicy }
 
 const (
-	// fsyncTolerance is the number of fsyncs per operation that Memory may have, and also the tolerated difference
-	// between the backend's count and the kernel's. Growing files and view changes cause a few extra fsyncs.
+	// fsyncTolerance is the tolerated difference between the backend's count of fsyncs per operation and the kernel's.
+	// Growing files and view changes cause a few extra fsyncs.
 	fsyncTolerance = 0.1
 	// A probe makes this many operations with one proposer, and the same number with several.
 	probeOperations = 100
 	probeProposers  = 10
 )
 
-// check returns a PolicyError if the backend does not do exactly what its durability promises, or miscounts its
-// fsyncs.
+// check returns a PolicyError if the backend acknowledges before a majority has synced, or miscounts its fsyncs.
 func (p Policy) check() error {
 	majority := p.Replicas/2 + 1
 	switch {
-	case p.Durability == Sync && p.SyncedCopies < majority:
+	case p.SyncedCopies < majority:
 		return &PolicyError{p, fmt.Sprintf("%s acknowledges with fewer than %d synced copies", p.Backend, majority)}
-	case p.Durability == Memory && p.Fsyncs > fsyncTolerance:
-		return &PolicyError{p, fmt.Sprintf("%s syncs in memory", p.Backend)}
 	case p.Audited && (p.Counted > p.Fsyncs*(1+fsyncTolerance)+fsyncTolerance || p.Counted < p.Fsyncs*(1-fsyncTolerance)-fsyncTolerance):
 		return &PolicyError{p, fmt.Sprintf("%s miscounts its fsyncs", p.Backend)}
 	}
@@ -78,18 +75,18 @@ func (p Policy) check() error {
 }
 
 // probe measures and checks a backend's policy.
-func probe(ctx context.Context, o Options, name, durability string, replicas int) (Policy, error) {
-	p := Policy{Backend: name, Durability: durability, Replicas: replicas, SyncedCopies: replicas}
-	o.topology = topology{} // with delays, an fsync for an earlier operation could count for a later one
+func probe(ctx context.Context, o groupOptions) (Policy, error) {
+	p := Policy{Backend: o.backend, Replicas: o.replicas, SyncedCopies: o.replicas}
+	o.audit = true
 	if err := p.measure(ctx, o); err != nil {
-		return Policy{}, fmt.Errorf("checking when %s syncs: %w", name, err)
+		return Policy{}, fmt.Errorf("checking when %s syncs: %w", o.backend, err)
 	}
 	return p, p.check()
 }
 
 // measure runs one proposer and then several on a new group.
-func (p *Policy) measure(ctx context.Context, o Options) (err error) {
-	g, err := startGroup(ctx, o, p.Backend, p.Durability, p.Replicas, true)
+func (p *Policy) measure(ctx context.Context, o groupOptions) (err error) {
+	g, err := startGroup(ctx, o)
 	if err != nil {
 		return err
 	}

@@ -36,14 +36,18 @@ func TestPolicyIsChecked(t *testing.T) {
 		policy Policy
 		says   string
 	}{
-		"sync on all":        {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 3, Fsyncs: 6.02, Counted: 6, Audited: true}, ""},
-		"sync on a majority": {Policy{Durability: Sync, Replicas: 5, SyncedCopies: 3, Fsyncs: 5, Counted: 5, Audited: true}, ""},
-		"sync on less":       {Policy{Durability: Sync, Replicas: 5, SyncedCopies: 2, Fsyncs: 5, Counted: 5, Audited: true}, "fewer than 3 synced copies"},
-		"memory":             {Policy{Durability: Memory, Replicas: 3, Audited: true}, ""},
-		"memory that syncs":  {Policy{Durability: Memory, Replicas: 3, Fsyncs: 1, Counted: 1, Audited: true}, "syncs in memory"},
-		"counts too much":    {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 3, Counted: 6, Audited: true}, "miscounts its fsyncs"},
-		"counts too little":  {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 0, Audited: true}, "miscounts its fsyncs"},
-		"not audited":        {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 6}, ""},
+		"sync on all":        {Policy{Replicas: 3, SyncedCopies: 3, Fsyncs: 6.02, Counted: 6, Audited: true}, ""},
+		"sync on a majority": {Policy{Replicas: 5, SyncedCopies: 3, Fsyncs: 5, Counted: 5, Audited: true}, ""},
+		"sync on less": {
+			Policy{Replicas: 5, SyncedCopies: 2, Fsyncs: 5, Counted: 5, Audited: true}, "fewer than 3 synced copies",
+		},
+		"counts too much": {
+			Policy{Replicas: 3, SyncedCopies: 2, Fsyncs: 3, Counted: 6, Audited: true}, "miscounts its fsyncs",
+		},
+		"counts too little": {
+			Policy{Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 0, Audited: true}, "miscounts its fsyncs",
+		},
+		"not audited": {Policy{Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 6}, ""},
 	} {
 		err := c.policy.check()
 		if c.says == "" {
@@ -58,9 +62,9 @@ func TestPolicyIsChecked(t *testing.T) {
 // Without a kernel trace, the policy comes from the backend's counters under a single proposer.
 func TestPolicyByCounters(t *testing.T) {
 	spans := []span{{1, 2}, {3, 4}, {5, 6}, {7, 8}}
-	p := Policy{Durability: Sync, Replicas: 3, SyncedCopies: 3}
+	p := Policy{Replicas: 3, SyncedCopies: 3}
 	p.add([]Meter{{Fsyncs: 5}, {}, {}}, []Meter{{Fsyncs: 13}, {Fsyncs: 8}, {Fsyncs: 2}}, make([]trace, 3), []trace{{Spans: spans}, {}, {}}, true)
-	require.Equal(t, Policy{Durability: Sync, Replicas: 3, Operations: 4, SyncedCopies: 2, Fsyncs: 4.5, Counted: 4.5}, p)
+	require.Equal(t, Policy{Replicas: 3, Operations: 4, SyncedCopies: 2, Fsyncs: 4.5, Counted: 4.5}, p)
 	p.add(make([]Meter, 3), []Meter{{Fsyncs: 1}, {Fsyncs: 1}, {}}, make([]trace, 3), []trace{{Spans: spans}, {}, {}}, false)
 	require.Equal(t, 2, p.SyncedCopies, "fsyncs that several operations share do not tell")
 	require.NoError(t, p.check())

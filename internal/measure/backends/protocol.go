@@ -8,18 +8,14 @@ import (
 
 // The requests to a replica's process, which handles one at a time. The comments name the bodies.
 const (
-	verbListen    = "listen"    // listenRequest; returns the address
-	verbOpen      = "open"      // openRequest
-	verbMeter     = "meter"     // Meter
-	verbLoad      = "load"      // loadRequest; stops the previous load
-	verbLap       = "lap"       // Lap
-	verbStopLoad  = "rest"      // stops the load; returns the Outcomes of all loads
-	verbTrace     = "trail"     // trace
-	verbProfile   = "profile"   // profileRequest
-	verbUnprofile = "unprofile" // stops the profile
-	verbPause     = "pause"     // leaderless only; returns the longest pause since the last such request
-	verbVerify    = "verify"    // leaderless only; returns the first wrong value's description, or ""
-	verbEnd       = "end"       // closes the replica and exits
+	verbListen   = "listen" // listenRequest; returns the address
+	verbOpen     = "open"   // openRequest
+	verbMeter    = "meter"  // Meter
+	verbLoad     = "load"   // loadRequest; stops the previous load
+	verbLap      = "lap"    // Lap
+	verbStopLoad = "rest"   // stops the load; returns the Outcomes of all loads
+	verbTrace    = "trail"  // trace
+	verbEnd      = "end"    // closes the replica and exits
 
 	verbFilter        = "filter"         // filterRequest
 	verbElectionStart = "election-start" // returns the time, or null
@@ -42,28 +38,18 @@ type response struct {
 }
 
 type listenRequest struct {
-	// Address is where the replica listened before its restart; empty: any port on loopback.
-	Address string `json:"address"`
 	// Audit asks the kernel to trace fsyncs, if it can.
 	Audit bool `json:"audit"`
 }
 
 type openRequest struct {
-	Backend    string                           `json:"backend"`
-	Durability string                           `json:"durability"`
-	Self       replication.ReplicaID            `json:"self"`
-	Members    map[replication.ReplicaID]string `json:"members"`
-	Directory  string                           `json:"directory"`
-	// Create is set on the replica's first start.
-	Create bool  `json:"create"`
-	Terms  Terms `json:"terms"`
-	// Primary is the first primary; 0: any. Detours are those of transport.Local.
-	Primary replication.ReplicaID `json:"primary"`
-	Detours map[uint32]string     `json:"detours"`
-}
-
-type profileRequest struct {
-	File string `json:"file"`
+	Backend   string                           `json:"backend"`
+	Self      replication.ReplicaID            `json:"self"`
+	Members   map[replication.ReplicaID]string `json:"members"`
+	Directory string                           `json:"directory"`
+	Terms     Terms                            `json:"terms"`
+	// Detours are those of transport.Local.
+	Detours map[uint32]string `json:"detours"`
 }
 
 // trace is the data from one process for a Policy.
@@ -93,9 +79,7 @@ type Meter struct {
 	View     replication.ViewNumber `json:"view"`
 	Commit   replication.OpNumber   `json:"commit"`
 	Applied  replication.OpNumber   `json:"applied"`
-	// Log is the backend's name for its kind of log.
-	Log      string   `json:"log"`
-	State    State    `json:"state"`
-	Outcomes Outcomes `json:"outcomes"`
-	Failure  string   `json:"failure,omitempty"`
+	State    State                  `json:"state"`
+	Outcomes Outcomes               `json:"outcomes"`
+	Failure  string                 `json:"failure,omitempty"`
 }

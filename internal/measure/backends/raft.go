@@ -10,8 +10,8 @@ import (
 // raftBoltDB is hashicorp/raft with its log in bbolt.
 func raftBoltDB() backend {
 	return backend{
-		name: "raft", wire: streams.Backend, durabilities: []string{Sync, Memory},
-		create: func(o openOptions) error { return raft.Create(o.directory, raftDurability(o.durability)) },
+		name: "raft", wire: streams.Backend,
+		create: func(o openOptions) error { return raft.Create(o.directory, raft.DurabilitySync) },
 		open:   openRaft,
 	}
 }
@@ -19,22 +19,15 @@ func raftBoltDB() backend {
 // raftWAL is hashicorp/raft with the same kind of log as viewstampedWAL.
 func raftWAL() backend {
 	return backend{
-		name: "raft/wal", wal: true, wire: streams.Backend, durabilities: []string{Sync},
+		name: "raft/wal", wire: streams.Backend,
 		create: func(o openOptions) error { return raft.CreateWAL(o.directory) },
 		open:   openRaft,
 	}
 }
 
-func raftDurability(name string) raft.Durability {
-	if name == Memory {
-		return raft.DurabilityMemory
-	}
-	return raft.DurabilitySync
-}
-
 // openRaft opens a replica, which closes its storage itself.
 func openRaft(o openOptions) (Subject, error) {
-	durability := raftDurability(o.durability)
+	const durability = raft.DurabilitySync
 	disk, err := raft.OpenStorage(o.directory, durability)
 	if err != nil {
 		return nil, err
@@ -43,7 +36,7 @@ func openRaft(o openOptions) (Subject, error) {
 		Self: o.self, Members: o.members, Transport: streams.Of(o.group), Storage: disk, Durability: durability,
 		StateMachine: o.machine, Logger: o.logger, ViewChangeTimeout: o.terms.ViewChangeTimeout,
 		BatchEntriesMax: o.terms.BatchEntriesMax, BatchBytesMax: o.terms.BatchBytesMax, InFlightMax: o.terms.InFlightMax,
-		CheckpointEvery: o.terms.CheckpointEvery, CheckpointBytes: o.terms.CheckpointBytes, FirstPrimary: o.primary,
+		CheckpointEvery: o.terms.CheckpointEvery, CheckpointBytes: o.terms.CheckpointBytes,
 	})
 	if err != nil {
 		if closing := disk.Close(); closing != nil {

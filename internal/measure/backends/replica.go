@@ -4,13 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"os"
-	"runtime/pprof"
 	"slices"
-	"syscall"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -18,15 +14,6 @@ import (
 	"github.com/viewline/viewline/internal/parts/health/counters"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
-)
-
-const (
-	// The replicas' ports are below the ephemeral range, so that a restarted replica finds its port free.
-	portMin, portMax = 10_000, 32_000
-	portTriesMax     = 200
-	// listenTimeout is how long the port of a killed process may stay in use.
-	listenTimeout = 5 * time.Second
-	listenBackoff = 10 * time.Millisecond
 )
 
 // replica is a replica with its listener, server and transport.
@@ -40,35 +27,13 @@ type replica struct {
 	machine    *registers
 }
 
-// listenAt listens at an address, or at any port on loopback.
-func listenAt(address string) (*replica, error) {
-	listen := listenSomewhere
-	if address != "" {
-		listen = func() (net.Listener, error) { return listenAgain(address) }
-	}
-	listener, err := listen()
+// newReplica returns a replica that listens on loopback, and is not yet open.
+func newReplica() (*replica, error) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, fmt.Errorf("backends: %w", err)
 	}
 	return &replica{listener: listener, machine: newRegisters()}, nil
-}
-
-func listenSomewhere() (listener net.Listener, err error) {
-	for range portTriesMax {
-		if listener, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", portMin+rand.IntN(portMax-portMin))); err == nil {
-			return listener, nil
-		}
-	}
-	return nil, err
-}
-
-func listenAgain(address string) (net.Listener, error) {
-	for began := time.Now(); ; time.Sleep(listenBackoff) {
-		listener, err := net.Listen("tcp", address)
-		if !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > listenTimeout {
-			return listener, err
-		}
-	}
 }
 
 func (r *replica) address() string { return r.listener.Addr().String() }
@@ -92,13 +57,11 @@ func (r *replica) open(chosen backend, o openRequest, filter *frameFilter) error
 		return err
 	}
 	options := openOptions{
-		self: o.Self, members: members, group: r.group, directory: o.Directory, durability: o.Durability, terms: o.Terms,
-		machine: r.machine, logger: logger, primary: o.Primary,
+		self: o.Self, members: members, group: r.group, directory: o.Directory, terms: o.Terms,
+		machine: r.machine, logger: logger,
 	}
-	if o.Create {
-		if err := chosen.create(options); err != nil {
-			return err
-		}
+	if err := chosen.create(options); err != nil {
+		return err
 	}
 	r.serve()
 	r.replicator, err = chosen.open(options)
@@ -125,7 +88,7 @@ func (r *replica) meter() (Meter, error) {
 		Frames: carried.FramesSent, Flushes: carried.MessagesSent,
 		Bytes: carried.BytesSent, BytesReceived: carried.BytesReceived, BytesFetched: carried.CheckpointBytesFetched,
 		Leading: status.Leading, Protocol: status.Protocol, View: status.View, Commit: status.Commit,
-		Applied: status.Applied, Log: status.Log, State: r.machine.now(),
+		Applied: status.Applied, State: r.machine.now(),
 	}
 	if status.Failure != nil {
 		m.Failure = status.Failure.Error()
@@ -150,32 +113,6 @@ func (r *replica) close() error {
 	}
 	r.server.Stop() // this closes the listener
 	return errors.Join(err, <-r.serving)
-}
-
-func (s *server) startProfile(r profileRequest) (none any, err error) {
-	if s.profile != nil {
-		return nil, errors.New("backends: a profile is already running")
-	}
-	file, err := os.Create(r.File)
-	if err != nil {
-		return nil, fmt.Errorf("backends: profile: %w", err)
-	}
-	if err := pprof.StartCPUProfile(file); err != nil {
-		return nil, errors.Join(fmt.Errorf("backends: profile: %w", err), file.Close())
-	}
-	s.profile = file
-	return nil, nil
-}
-
-// endProfile stops the CPU profile, if one is running.
-func (s *server) endProfile() error {
-	if s.profile == nil {
-		return nil
-	}
-	pprof.StopCPUProfile()
-	err := s.profile.Close()
-	s.profile = nil
-	return err
 }
 
 // cpuSeconds returns the CPU time of this process, in user and kernel mode.

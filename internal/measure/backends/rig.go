@@ -13,7 +13,7 @@ import (
 
 // Rig measures backends with sync durability. Each call starts new groups, and checks their replicas' final states.
 type Rig interface {
-	// Serve is the function Serve with the added backend.
+	// Serve runs a replica's process. It returns ErrParent at the end of the input.
 	Serve(in io.Reader, out io.Writer) error
 	// Probe traces a backend's fsyncs, and describes them. It fails unless a majority syncs each operation.
 	Probe(ctx context.Context, backend string) (string, error)
@@ -59,7 +59,7 @@ type Failure struct {
 // Figures are the results of a run, by name.
 type Figures map[string]float64
 
-// The figures of Rig.Failover. Those of Rig.Throughput are named as in `viewline bench replication --report`.
+// The figures of Rig.Failover. Those of Rig.Throughput are named in throughputOf.
 const (
 	// FailoverTime runs from the kill to the next acknowledged operation.
 	FailoverTime = "failover ms"
@@ -76,7 +76,7 @@ const (
 // starts a program that calls Rig.Serve, and open creates a replica of that backend.
 func NewRig(command []string, terms Terms, name string, open func(Replica) (Subject, error)) Rig {
 	added := backend{
-		name: name, wire: "peer", durabilities: []string{Sync},
+		name: name, wire: "peer",
 		create: func(openOptions) error { return nil },
 		open: func(o openOptions) (Subject, error) {
 			return open(Replica{
@@ -85,43 +85,49 @@ func NewRig(command []string, terms Terms, name string, open func(Replica) (Subj
 			})
 		},
 	}
-	return harness{Options{Command: command, Terms: terms, known: append(registry(), added)}.WithDefaults()}
+	return harness{command: command, terms: terms.WithDefaults(), known: append(registry(), added)}
 }
 
 // harness implements Rig.
-type harness struct{ options Options }
+type harness struct {
+	command []string
+	terms   Terms
+	known   []backend
+}
 
-func (h harness) Serve(in io.Reader, out io.Writer) error { return serve(in, out, h.options.known) }
+// groupOf returns the options of a group of three replicas.
+func (h harness) groupOf(backend string) groupOptions {
+	return groupOptions{command: h.command, terms: h.terms, backend: backend, replicas: 3, pollInterval: pollInterval}
+}
+
+func (h harness) Serve(in io.Reader, out io.Writer) error { return serve(in, out, h.known) }
 
 func (h harness) Probe(ctx context.Context, backend string) (string, error) {
-	policy, err := probe(ctx, h.options, backend, Sync, 3)
+	policy, err := probe(ctx, h.groupOf(backend))
 	return policy.String(), err
 }
 
 func (h harness) Throughput(ctx context.Context, backend string, load Load) (Figures, error) {
-	c := comparison{options: h.options}
-	c.options.Warmup, c.options.Duration = load.Warmup, load.Duration
-	record := &Record{Cell: Cell{Throughput, Sync, 3, 128, load.Proposers}, Backend: backend}
-	if err := c.measure(ctx, record); err != nil {
+	g, err := startGroup(ctx, h.groupOf(backend))
+	if err != nil {
 		return nil, err
 	}
-	figures := Figures{}
-	for _, m := range metricsOf(Throughput) {
-		figures[m.name] = m.of(record)
+	figures, err := g.measureThroughput(ctx, load)
+	if err != nil {
+		return nil, errors.Join(err, g.abort())
 	}
 	return figures, nil
 }
 
 // Failover takes the groups through each phase together, so that creating and removing files disturbs no election.
 func (h harness) Failover(ctx context.Context, backend string, failure Failure, n int) ([]Figures, error) {
-	o := h.options
+	o := h.groupOf(backend)
+	o.replicas = failure.Replicas
+	o.roundTrip = failure.RoundTrip
 	o.pollInterval = electionPollInterval
-	if failure.RoundTrip > 0 {
-		o.topology.roundTrip = func(_, _ replication.ReplicaID) time.Duration { return failure.RoundTrip }
-	}
 	groups, figures := make([]*group, n), make([]Figures, n)
 	err := inParallel(n, func(i int) (err error) {
-		groups[i], err = startGroup(ctx, o, backend, Sync, failure.Replicas, false)
+		groups[i], err = startGroup(ctx, o)
 		return err
 	})
 	if err == nil {

@@ -13,10 +13,8 @@ import (
 // ErrParent means that the parent process has exited.
 var ErrParent = errors.New("backends: the parent process has exited")
 
-// Serve runs a replica's process until a request tells it to exit. At the end of the input it returns ErrParent
+// serve runs a replica's process until a request tells it to exit. At the end of the input it returns ErrParent
 // immediately, even with a request in progress; the caller should then exit.
-func Serve(in io.Reader, out io.Writer) error { return serve(in, out, registry()) }
-
 func serve(in io.Reader, out io.Writer, known []backend) error {
 	requests, ended := make(chan request), make(chan error, 1)
 	defer close(requests)
@@ -52,7 +50,6 @@ type server struct {
 	load    *load
 	// earlier are the outcomes of previous loads.
 	earlier Outcomes
-	profile io.Closer
 }
 
 // handleAll handles requests in order, until verbEnd or a failed write.
@@ -91,10 +88,6 @@ func (s *server) handle(req request) (any, error) {
 		return dispatch(req, s.open)
 	case verbLoad:
 		return dispatch(req, s.startLoad)
-	case verbProfile:
-		return dispatch(req, s.startProfile)
-	case verbUnprofile:
-		return nil, s.endProfile()
 	case verbMeter:
 		return s.meter()
 	case verbLap:
@@ -103,8 +96,6 @@ func (s *server) handle(req request) (any, error) {
 		return s.stopLoad(), nil
 	case verbTrace:
 		return s.trace(), nil
-	case verbPause, verbVerify:
-		return s.handleLeaderless(req.Verb)
 	case verbFilter:
 		return dispatch(req, s.filter.set)
 	case verbElectionStart:
@@ -113,21 +104,6 @@ func (s *server) handle(req request) (any, error) {
 		return nil, s.end()
 	default:
 		return nil, fmt.Errorf("backends: unknown request %q", req.Verb)
-	}
-}
-
-func (s *server) handleLeaderless(verb string) (any, error) {
-	if s.replica == nil {
-		return nil, fmt.Errorf("backends: %s before open", verb)
-	}
-	member, ok := s.replica.replicator.(leaderlessSubject)
-	switch {
-	case !ok:
-		return nil, fmt.Errorf("backends: %s needs a leaderless backend", verb)
-	case verb == verbPause:
-		return member.takeLongestPause(), nil
-	default:
-		return member.verify()
 	}
 }
 
@@ -147,7 +123,7 @@ func (s *server) listen(r listenRequest) (address string, err error) {
 			return "", err
 		}
 	}
-	if s.replica, err = listenAt(r.Address); err != nil {
+	if s.replica, err = newReplica(); err != nil {
 		return "", err
 	}
 	return s.replica.address(), nil
@@ -221,10 +197,9 @@ func (s *server) trace() trace {
 }
 
 func (s *server) end() error {
-	var err error
 	s.stopLoad()
-	if s.replica != nil {
-		err = s.replica.close()
+	if s.replica == nil {
+		return nil
 	}
-	return errors.Join(err, s.endProfile())
+	return s.replica.close()
 }

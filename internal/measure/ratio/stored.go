@@ -10,12 +10,3 @@ func VerdictOfMedian(pairs int, low, high float64) string {
 	}
 	return verdict(pairs, low, high)
 }
-
-// OfInverses is Of for ratios that were stored in the other direction.
-func OfInverses(ratios []float64) Estimate {
-	inverses := make([]float64, len(ratios))
-	for i, r := range ratios {
-		inverses[i] = 1 / r
-	}
-	return Of(inverses)
-}

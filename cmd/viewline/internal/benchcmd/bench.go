@@ -103,7 +103,7 @@ func (a *app) benchCommand() *cobra.Command {
 	flags.BoolVar(&f.echo, "echo", false, "also measure plain unary gRPC calls, as a baseline")
 	flags.BoolVar(&f.progress, "progress", false, "print a line to standard error every second (default: true if it is not a terminal)")
 	flags.StringVar(&f.format, "format", "", "stream each result in this format: jsonl or benchstat")
-	command.AddCommand(a.benchBackendsCommand(), a.benchReplicationCommand())
+	command.AddCommand(a.benchBackendsCommand())
 	command.AddCommand(a.benchSweepCommand(), a.benchReportCommand())
 	command.AddCommand(a.benchLoadCommand(), a.benchClientCommand(), a.benchMergeCommand(), a.benchUnloadCommand())
 	groupFlagsInHelp(command)

@@ -8,7 +8,6 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/internal/measure/benchcli"
 )
 
@@ -20,11 +19,8 @@ func toolErrors() cli.ToolErrors {
 				errors.Is(err, bench.ErrVoid) && !errors.Is(err, clerk.ErrUnavailable) &&
 					!errors.Is(err, clerk.ErrUpgrade)
 		},
-		Verification: []error{backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers},
-		Unavailable:  []error{bench.ErrUnmeasured},
-		Refused:      []error{benchcli.ErrRefused, sweep.ErrIncompatible, report.ErrIncomparable},
-		Usage: []error{
-			bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults,
-		},
+		Unavailable: []error{bench.ErrUnmeasured},
+		Refused:     []error{benchcli.ErrRefused, sweep.ErrIncompatible, report.ErrIncomparable},
+		Usage:       []error{bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing},
 	}
 }

@@ -21,7 +21,7 @@ type flagGroup struct {
 func flagGroups() []flagGroup {
 	return []flagGroup{
 		{"Sweep", []string{"vary", "repeats", "precision", "budget", "quick", "busy-retries"}},
-		{"Workload", []string{"scenario", "kind", "mix", "ycsb", "warehouses", "keys", "theta", "value-bytes", "seed"}},
+		{"Workload", []string{"kind", "mix", "ycsb", "warehouses", "keys", "theta", "value-bytes", "seed"}},
 		{"Transaction", []string{
 			"reads", "writes", "write-fraction", "read-only-fraction", "sequential", "bounded",
 			"spread", "one-shard", "any-shards", "think", "stall", "stall-fraction",
@@ -29,16 +29,12 @@ func flagGroups() []flagGroup {
 		{"Concurrency Control", []string{
 			"concurrency", "backoff", "backoff-limit", "consistent-reads", "staleness", "read-deadline",
 		}},
-		{"Load", []string{
-			"callers", "clerks", "clients", "proposers", "rate", "offered", "deadline",
-			"warm-up", "warmup", "duration", "runs",
-		}},
+		{"Load", []string{"callers", "clerks", "clients", "rate", "offered", "deadline", "warm-up", "duration"}},
 		{"Cluster", []string{
-			"shards", "replicas", "placement", "backend", "backends", "log", "durability", "leases",
-			"view-change-timeout", "memory", "together", "tls", "dir",
+			"shards", "replicas", "placement", "backend", "log", "leases", "memory", "together", "tls",
 		}},
-		{"Fault and Network", []string{"fault", "kills", "behind-mib", "regions"}},
-		{"Output", []string{"wide", "format", "progress", "echo", "results", "report", "csv", "plots", "profile"}},
+		{"Fault and Network", []string{"fault", "regions"}},
+		{"Output", []string{"wide", "format", "progress", "echo"}},
 	}
 }
 

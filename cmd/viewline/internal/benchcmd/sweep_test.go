@@ -189,13 +189,6 @@ func TestLostMajorityIsAWarning(t *testing.T) {
 	}
 }
 
-func TestReplicaRegionsNeedNoClients(t *testing.T) {
-	for _, text := range []string{"replica 1 in eu", "replica 1 in eu\nclients in eu"} {
-		_, err := parseReplicaRegions(strings.NewReader(text))
-		require.NoError(t, err)
-	}
-}
-
 func TestFractionsVaryFromZeroToOne(t *testing.T) {
 	var f sweepFlags
 	for text, fraction := range map[string]float64{"0": 0, "0.5": 0.5, "1": 1} {
