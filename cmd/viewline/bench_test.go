@@ -28,6 +28,8 @@ func TestBenchUsageErrors(t *testing.T) {
 		{"bench backends --coordinators 127.0.0.1:1", "omit --coordinators"},
 		{"bench bakcends", "did you mean backends?"},
 		{"bench replication", "did you mean backends?"},
+		{"bench replication --backends vr,raft", "did you mean backends?"},
+		{"bench --backends vr replication", "unknown flag: --backends"},
 	})
 }
 

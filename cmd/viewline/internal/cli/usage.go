@@ -124,6 +124,9 @@ func takesValue(cmd *cobra.Command, word string) bool {
 // FlagError turns a flag parsing error into a usage error. If the command takes free-form arguments, the unknown flag
 // may be one of them, and the error suggests using --.
 func (a *App) FlagError(cmd *cobra.Command, err error) error {
+	if words := cmd.Flags().Args(); len(words) > 0 && cmd.HasSubCommands() && cmd.Use == cmd.Name() {
+		return RejectUnknownCommand(cmd, words) // the flag belongs to a command that does not exist
+	}
 	var invalid *pflag.InvalidValueError
 	if errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration" {
 		return Usagef("%w; a duration needs a unit, and the largest is h", ExplainFlagError(err))
