@@ -142,6 +142,9 @@ func startIn(ctx context.Context, binary, directory string, options OwnOptions) 
 	c.Meter = func(ctx context.Context) (Cost, error) { return MeterOf(c.cluster.Survey(ctx)) }
 	c.Inflict, c.Repair, c.Memory = c.inject, c.repair, c.processes.residentBytes
 	c.cpuTime = c.processes.cpuTime
+	if options.allowsRejoin() {
+		c.rejoin = c.measureRejoin
+	}
 	return c, nil
 }
 

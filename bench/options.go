@@ -154,6 +154,10 @@ type Options struct {
 	// Faults are injected during the measurement, in this order. They need a cluster that was started for the run. The
 	// cost per commit is then not measured, because a killed process loses its counters.
 	Faults []Fault `json:"faults,omitempty"`
+	// MissedBytes, unless 0, measures Result.CatchUp and Result.Recovery after Run has verified its history: a backup of
+	// shard 1 is down while this much is written. It needs a Cluster with three replicas or more, and without Together,
+	// TLS, Regions, Cuttable and Ranged. The data must fit in the shard's memory, and remains there.
+	MissedBytes uint64 `json:"missed_bytes,omitempty"`
 	// Seed seeds all random choices.
 	Seed uint64 `json:"seed"`
 	// RecordMax ends the run early when this many transactions are recorded. A large transaction counts once per ten

@@ -61,6 +61,11 @@ type Result struct {
 	Interference Interference `json:"interference,omitzero"`
 	// PeakRSS is the largest value of Series.RSS.
 	PeakRSS uint64 `json:"peak_rss_bytes,omitempty"`
+	// CatchUp is the time that a restarted backup needs to apply the Options.MissedBytes. Recovery is the time that it
+	// needs with an empty disk to get all data of its shard, and to become a member again. Both begin when it receives
+	// the first data.
+	CatchUp  time.Duration `json:"catch_up_ns,omitempty"`
+	Recovery time.Duration `json:"recovery_ns,omitempty"`
 	// EndedEarly explains why the measurement was shorter than Options.Duration, unless Options.Operations ended it.
 	EndedEarly      string  `json:"ended_early,omitempty"`
 	Events          []Event `json:"events,omitempty"`

@@ -37,6 +37,8 @@ type Target struct {
 
 	clock   env.Env              // of the clerks; nil except in tests of clock offsets
 	cpuTime func() time.Duration // of the nodes so far, without a request to them; nil except for a Cluster
+
+	rejoin func(context.Context, *Result) error // for Options.MissedBytes; nil unless the cluster allows it
 }
 
 // operationTimeout bounds a transaction that loads keys, and the wait for operations in flight at the end of a run.
@@ -103,7 +105,13 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 			return nil, fmt.Errorf("bench: after the faults: %w", err)
 		}
 	}
-	return r.measured, r.Check(ctx, r.loader)
+	if err := r.Check(ctx, r.loader); err != nil || options.MissedBytes == 0 {
+		return r.measured, err
+	}
+	if err := target.rejoin(ctx, r.measured); err != nil {
+		return r.measured, fmt.Errorf("bench: %w", err)
+	}
+	return r.measured, nil
 }
 
 // newRun validates the options, connects the clerks and creates the workload.
@@ -113,6 +121,10 @@ func newRun(ctx context.Context, target Target, options Options) (_ *run, err er
 	}
 	if len(options.Faults) > 0 && target.Inflict == nil {
 		return nil, fmt.Errorf("%w: faults need a cluster that is started for the run", ErrOptions)
+	}
+	if options.MissedBytes > 0 && target.rejoin == nil {
+		return nil, fmt.Errorf("%w: MissedBytes needs a temporary cluster with three replicas or more, and without "+
+			"Together, TLS, Regions, Cuttable and Ranged", ErrOptions)
 	}
 	r := &run{options: options.WithDefaults(), counted: make(chan struct{}), cutShort: make(chan struct{})}
 	r.options.Prefix = cmp.Or(r.options.Prefix, NewPrefix())

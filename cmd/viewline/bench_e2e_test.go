@@ -268,9 +268,64 @@ func TestBenchBackends(t *testing.T) {
 	require.Regexp(t, `run 6 of 6: .* left`, got.err)
 	require.Regexp(t, `\nfailover +ms +\d{3,} +\d{3,} +\?`, got.out)
 	// Whether so short a run has enough calls for a p99 depends on the machine.
-	require.Regexp(t, `too few repeats to compare: throughput, median latency, (p99 latency, )?failover\.`, got.out)
+	require.Regexp(t, `repeats to compare: throughput, median latency, (p99 latency, )?failover, catch-up, recovery\.`,
+		got.out)
 	require.Regexp(t, `too few (repeats|calls) to compare: .*p99 latency`, got.out)
 	requireEmpty(t, temporary)
+}
+
+func TestBenchBackendsOmitsBulkTransfersBetweenRegions(t *testing.T) {
+	regions := filepath.Join(t.TempDir(), "regions")
+	text := "replica 1 in a\nreplica 2 in a\nreplica 3 in b\nclients in a\na b 2ms\n"
+	require.NoError(t, os.WriteFile(regions, []byte(text), 0o600))
+	got := execute(t, "", "bench", "backends", "--repeats", "1", "--duration", "500ms", "--regions", regions)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	require.Contains(t, got.out, "\nfailover ")
+	require.NotContains(t, got.out, "catch-up")
+}
+
+// Afterwards, the backup must have the data, and must vote: the shard then survives the loss of its primary, which it
+// could not with a learner.
+func TestBenchRecoversABackup(t *testing.T) {
+	binary, err := os.Executable()
+	require.NoError(t, err)
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		t.Run(backend, func(t *testing.T) {
+			c, err := bench.StartCluster(t.Context(), binary, bench.OwnOptions{Shards: 1, Backend: backend})
+			require.NoError(t, err)
+			defer func() { require.NoError(t, c.Close()) }()
+			options := bench.Options{Keys: 10, Callers: 1, Clerks: 1, Operations: 1, MissedBytes: 100_000}
+			options.Duration = time.Minute
+			result, err := bench.Run(t.Context(), c.Target, options)
+			require.NoError(t, err)
+			require.Positive(t, result.CatchUp)
+			require.Positive(t, result.Recovery)
+
+			_, err = c.Inflict(t.Context(), bench.Fault{Action: "kill", Group: 1})
+			require.NoError(t, err)
+			require.Equal(t, options.MissedBytes, bytesOutside(t, c.Target, result.Options.Prefix))
+		})
+	}
+}
+
+// bytesOutside returns the size of the benchmarks' values whose keys lack a prefix.
+func bytesOutside(t *testing.T, target bench.Target, prefix string) (size uint64) {
+	client, err := target.Dial(t.Context(), clerk.Hooks{})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, client.Close()) }()
+	require.NoError(t, client.View(t.Context(), func(s *clerk.Snapshot) error {
+		size = 0
+		for object, err := range s.Scan(t.Context(), clerk.Prefix("bench/"), clerk.ScanOptions{}) {
+			if err != nil {
+				return err
+			}
+			if !strings.HasPrefix(object.OID, prefix) {
+				size += uint64(len(object.Value))
+			}
+		}
+		return nil
+	}))
+	return size
 }
 
 func TestBenchBackendsIsASweepInTurns(t *testing.T) {
@@ -285,6 +340,8 @@ func TestBenchBackendsIsASweepInTurns(t *testing.T) {
 		require.Equal(t, bench.Serializable, run.Result.Verdict)
 		require.Equal(t, len(run.Load.Faults) == 0, run.InTurns)
 		require.True(t, run.NewCluster)
+		require.Equal(t, !run.InTurns, run.Result.CatchUp > 0)
+		require.Equal(t, !run.InTurns, run.Result.Recovery > 0)
 	}
 	if runtime.GOOS == "linux" {
 		require.True(t, slices.ContainsFunc(runs, func(run sweep.Run) bool { return run.RestCores > 0 }))

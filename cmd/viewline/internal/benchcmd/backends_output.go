@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/measure/ratio"
+	"github.com/viewline/viewline/internal/measure/runner"
 )
 
 // backendFigure is a row of the comparison.
@@ -46,10 +49,38 @@ func backendFigures(runs []sweep.Run) (figures []backendFigure) {
 			figures = append(figures, figure("failover", "ms", vr.Max, raft.Max, r.Max))
 		}
 	}
+	figures = append(figures, rejoinFigures(runs)...)
 	for i := range figures {
 		figures[i].judge(len(figures))
 	}
 	return figures
+}
+
+// rejoinFigures returns the figures of the runs in which a backup has missed writes.
+func rejoinFigures(runs []sweep.Run) []backendFigure {
+	of := map[string][]sweep.Run{}
+	for _, run := range runs {
+		if run.Load.MissedBytes > 0 {
+			of[run.Knobs["backend"]] = append(of[run.Knobs["backend"]], run)
+		}
+	}
+	pairs := runner.Pairs(of["raft"], of["vr"], func(run sweep.Run) int { return run.Repeat })
+	if len(pairs) == 0 {
+		return nil
+	}
+	figure := func(name string, took func(*bench.Result) time.Duration) backendFigure {
+		ms := func(run sweep.Run) float64 { return float64(took(run.Result)) / float64(time.Millisecond) }
+		ratios := runner.PairedRatios(pairs, ms)
+		f := backendFigure{Name: name, Unit: "ms", Ratio: sweep.IntervalOf(ratios)}
+		f.Ratio.Estimate = sweep.Estimate(ratio.Of(ratios))
+		f.VR = sweep.IntervalOf(runner.Values(of["vr"], ms))
+		f.Raft = sweep.IntervalOf(runner.Values(of["raft"], ms))
+		return f
+	}
+	return []backendFigure{
+		figure("catch-up", func(r *bench.Result) time.Duration { return r.CatchUp }),
+		figure("recovery", func(r *bench.Result) time.Duration { return r.Recovery }),
+	}
 }
 
 // judge sets the verdict of one of so many figures.

@@ -74,6 +74,25 @@ func TestBackendsAnswer(t *testing.T) {
 	}
 }
 
+// Raft catches up twice as fast as VR in each round, but takes three times as long to recover.
+func TestBackendsCompareCatchUpAndRecovery(t *testing.T) {
+	runs := backendRuns(1, 1, 1)
+	for i, run := range runs {
+		if run.Knobs[loadKnob] != failoverLoad {
+			continue
+		}
+		runs[i].Load.MissedBytes = 1
+		unit := time.Duration(run.Repeat) * 100 * time.Millisecond
+		run.Result.CatchUp = map[string]time.Duration{"vr": 2 * unit, "raft": unit}[run.Knobs["backend"]]
+		run.Result.Recovery = map[string]time.Duration{"vr": 3 * unit, "raft": 9 * unit}[run.Knobs["backend"]]
+	}
+	text := backendsOutput(t, "", runs)
+	require.Regexp(t, `\ncatch-up +ms +400 +200 +0.50 \(0.50 to 0.50\) +3\nrecovery +ms +600 +1800 +3.00 `, text)
+	require.Contains(t, text, "\nRaft is better in: median latency, catch-up.\n")
+	require.Contains(t, text, "\nVR is better in: failover, recovery.\n")
+	require.NotContains(t, backendsOutput(t, "", runs[:5]), "catch-up", "only VR has a run")
+}
+
 func TestBackendsJSON(t *testing.T) {
 	var output struct{ Figures []backendFigure }
 	require.NoError(t, json.Unmarshal([]byte(backendsOutput(t, "json", backendRuns(0.5, 1, 4))), &output))

@@ -52,7 +52,8 @@ type sweepFlags struct {
 	note     func(string)     // reports ignored properties of a YCSB file; may be nil
 	existing *existingCluster // nil: the sweep starts its clusters
 
-	alternate string // as in sweep.Options
+	alternate   string // as in sweep.Options
+	missedBytes uint64 // as in bench.Options, for the runs with faults
 }
 
 func (a *app) benchSweepCommand() *cobra.Command {
@@ -372,6 +373,9 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 	}
 	if err != nil {
 		return sweep.Setting{}, cli.Usage(err)
+	}
+	if len(s.Faults) > 0 {
+		s.MissedBytes = f.missedBytes
 	}
 	if f.existing == nil {
 		return sweep.Setting{Cluster: s.cluster, Load: s.WithDefaults()}, nil

@@ -181,6 +181,7 @@ type Replication struct {
 
 	FetchedBytes, FetchTotalBytes uint64 // of the checkpoint that it is fetching
 	Fsyncs                        uint64
+	BytesReceived                 uint64 // in the protocol's messages
 	// LeaseReads and RoundReads count the read barriers that a lease and a quorum round have confirmed.
 	LeaseReads, RoundReads uint64
 }
@@ -193,6 +194,7 @@ func OfReplication(values map[string]uint64) Replication {
 		StateHash: values["state_hash"], StateHashAt: values["state_hash_at"], WasForced: values["forced"] > 0,
 		FetchedBytes: values["checkpoint_fetch_done_bytes"], FetchTotalBytes: values["checkpoint_fetch_total_bytes"],
 		Fsyncs: values["fsyncs"], LeaseReads: values["reads.lease"], RoundReads: values["reads.round"],
+		BytesReceived: values["bytes_received"],
 	}
 }
 
