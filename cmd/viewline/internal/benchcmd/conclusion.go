@@ -27,12 +27,15 @@ func (b briefSweep) conclusion() string {
 			b.throughputRange(), ratio.PairsMin)
 	}
 	sentences := []string{largestDifference(ratios)}
+	estimates := throughputsOf(ratios)
 	for _, column := range b.columns {
 		if slices.Contains(flagsOf(column.axis.Knob), "concurrency") && len(ratios) > 1 {
-			sentences = append(sentences, b.fastestModes(column.axis, len(ratios))...)
+			fastest, leads := b.fastestModes(column.axis, len(ratios))
+			sentences = append(sentences, fastest...)
+			estimates = append(estimates, leads...)
 		}
 	}
-	sentences = append(sentences, inconclusiveRatios(ratios))
+	sentences = append(sentences, remedy(estimates))
 	return strings.Join(slices.DeleteFunc(sentences, func(s string) bool { return s == "" }), "\n")
 }
 
@@ -74,21 +77,12 @@ func atKnobs(knobs map[string]string) string {
 	return " at " + sweep.KnobsOf(knobs)
 }
 
-// inconclusiveRatios counts the ratios that the table marks as inconclusive, or returns "".
-func inconclusiveRatios(ratios []sweep.Ratio) string {
-	estimates := slices.DeleteFunc(throughputsOf(ratios), func(e ratio.Estimate) bool {
-		return e.Verdict != ratio.Inconclusive
-	})
-	switch remedy := ratio.Remedy(estimates...); {
-	case len(estimates) == 0:
+// remedy returns the one sentence that says what would settle all inconclusive estimates, or "" if there are none.
+func remedy(estimates []ratio.Estimate) string {
+	if !slices.ContainsFunc(estimates, func(e ratio.Estimate) bool { return e.Verdict == ratio.Inconclusive }) {
 		return ""
-	case len(ratios) == 1:
-		return fmt.Sprintf("The ratio is inconclusive; %s would settle it.", remedy)
-	case len(estimates) == 1:
-		return fmt.Sprintf("1 of %d ratios is inconclusive; %s would settle it.", len(ratios), remedy)
-	default:
-		return fmt.Sprintf("%d of %d ratios are inconclusive; %s would settle them.", len(estimates), len(ratios), remedy)
 	}
+	return fmt.Sprintf("To settle what is inconclusive, the sweep needs %s.", ratio.Remedy(estimates...))
 }
 
 func throughputsOf(ratios []sweep.Ratio) (estimates []ratio.Estimate) {
@@ -99,7 +93,7 @@ func throughputsOf(ratios []sweep.Ratio) (estimates []ratio.Estimate) {
 }
 
 // fastestModes returns a sentence for each setting of the other knobs in which every mode was measured.
-func (b briefSweep) fastestModes(axis sweep.Axis, among int) (sentences []string) {
+func (b briefSweep) fastestModes(axis sweep.Axis, among int) (sentences []string, weakest []ratio.Estimate) {
 	for _, point := range b.points {
 		if point.Knobs[axis.Knob] != axis.Values[0] {
 			continue
@@ -112,10 +106,12 @@ func (b briefSweep) fastestModes(axis sweep.Axis, among int) (sentences []string
 			return !maps.Equal(knobs, others)
 		})
 		if leads := leadsOf(axis, runs); leads != nil {
-			sentences = append(sentences, fastestMode(leads, among))
+			sentence, lead := fastestMode(leads, among)
+			sentences = append(sentences, sentence)
+			weakest = append(weakest, lead)
 		}
 	}
-	return sentences
+	return sentences, weakest
 }
 
 // leadsOf returns the ratios of the leading value of an axis to each of the others. It returns nil if no value leads,
@@ -137,7 +133,7 @@ func leadsOf(axis sweep.Axis, runs []sweep.Run) []sweep.Ratio {
 }
 
 // fastestMode describes the weakest of a mode's leads. The mode is fastest only if that one is a difference too.
-func fastestMode(leads []sweep.Ratio, among int) string {
+func fastestMode(leads []sweep.Ratio, among int) (string, ratio.Estimate) {
 	chosen := func(r sweep.Ratio) ratio.Estimate { return throughputOf(r).Among(among) }
 	r := slices.MaxFunc(leads, func(p, q sweep.Ratio) int {
 		a, b := chosen(p), chosen(q)
@@ -147,11 +143,10 @@ func fastestMode(leads []sweep.Ratio, among int) string {
 	switch e, where := chosen(r), atKnobs(r.Others); e.Verdict {
 	case ratio.Differs:
 		return fmt.Sprintf("The fastest mode%s is %s, with %v times the throughput of the next, %s.",
-			where, r.First, e, r.Second)
+			where, r.First, e, r.Second), e
 	case ratio.Equal:
-		return fmt.Sprintf("The leading modes%s, %s and %s, are equal within 10 %%.", where, r.First, r.Second)
+		return fmt.Sprintf("The leading modes%s, %s and %s, are equal within 10 %%.", where, r.First, r.Second), e
 	default:
-		return fmt.Sprintf("Whether %s or %s is faster%s is inconclusive; %s would settle it.",
-			r.First, r.Second, where, ratio.Remedy(e))
+		return fmt.Sprintf("Whether %s or %s is faster%s is inconclusive.", r.First, r.Second, where), e
 	}
 }

@@ -48,10 +48,10 @@ func TestConclusions(t *testing.T) {
 	}{
 		"a winner": {6, []float64{90, 120}, []float64{300}, `^The largest difference: concurrency=dependencies has ` +
 			`3.00 \(3.00 to 3.00\) times the throughput of concurrency=occ.\nThe fastest mode is dependencies, with ` +
-			`2.89 \(2.3\d to 3.5\d\) times the throughput of the next, queues.\n1 of 2 ratios is inconclusive; about 32 rounds`},
+			`2.89 \(2.3\d to 3.5\d\) times the throughput of the next, queues.\nTo settle .* needs about 32 rounds`},
 		"two leaders": {6, []float64{299, 302}, []float64{300}, `\nThe leading modes, queues and dependencies, are equal`},
 		"a lead within the noise": {
-			6, []float64{200, 400}, []float64{300}, `\nWhether dependencies or queues is faster is inconclusive; about \d+`,
+			6, []float64{200, 400}, []float64{300}, `\nWhether dependencies or queues is faster is inconclusive.\n.*about \d+`,
 		},
 		"the second is steady, the third is not": {
 			6, []float64{290}, []float64{20, 900}, `\nWhether queues or dependencies is faster is inconclusive`,
@@ -64,6 +64,7 @@ func TestConclusions(t *testing.T) {
 	} {
 		conclusion := newBriefSweep(modeRuns(test.rounds, steady, test.queues, test.dependencies)).conclusion()
 		assert.Regexp(t, test.want, conclusion, name)
+		assert.LessOrEqual(t, strings.Count(conclusion, " rounds"), 1, "%s: one estimate of the rounds", name)
 	}
 }
 

@@ -107,8 +107,7 @@ that it names "first" by "second".`,
 	flags.IntVar(&f.retries, "busy-retries", 0, "repeat a run up to this many times while a virtual machine's host "+
 		"steals over 5% of the CPU time, and then stop as inconclusive; 0 accepts every run")
 	flags.BoolVar(&f.quick, "quick", false, "default to at most 3 repeats of 1s after 1s of warm-up, on 10,000 keys; "+
-		"without --vary, run both backends and the optimistic modes "+
-		"at four skews; with it, only the first and last values, but every backend and mode")
+		"without --vary, run both backends and the optimistic modes at four skews")
 	flags.BoolVar(&f.wide, "wide", false, "print all figures, with confidence intervals")
 	return command
 }
@@ -268,10 +267,6 @@ func (f *sweepFlags) axes(changed func(flag string) bool) ([]sweep.Axis, error) 
 				return nil, fmt.Errorf("%s is varied twice: name it in only one --vary", name)
 			}
 			varied[name] = true
-		}
-		isSystem := func(flag string) bool { return flag == "backend" || flag == "concurrency" }
-		if f.quick && len(f.vary) > 0 && len(axis.Values) > 2 && !slices.ContainsFunc(flagsOf(axis.Knob), isSystem) {
-			axis.Values = []string{axis.Values[0], axis.Values[len(axis.Values)-1]}
 		}
 		axes = append(axes, axis)
 	}

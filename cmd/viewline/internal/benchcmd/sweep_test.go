@@ -29,7 +29,9 @@ func TestQuickSweepUsesSmallDefaults(t *testing.T) {
 	f := &sweepFlags{quick: true, vary: []string{"--theta=0, 0.50,0.9", "kind=txn,counter"}}
 	axes, err := f.axes(func(string) bool { return false })
 	require.NoError(t, err)
-	require.Equal(t, []sweep.Axis{{Knob: "theta", Values: []string{"0", "0.9"}}, {Knob: "kind", Values: []string{"txn", "counter"}}}, axes)
+	require.Equal(t, []sweep.Axis{
+		{Knob: "theta", Values: []string{"0", "0.5", "0.9"}}, {Knob: "kind", Values: []string{"txn", "counter"}},
+	}, axes, "every value that was asked for")
 	for _, c := range []struct {
 		fixed    map[string][]string
 		knobs    map[string]string
