@@ -61,7 +61,8 @@ func TestEveryPlotIsDrawn(t *testing.T) {
 	page, _ := pageOf(t, "whole.html", header, runs)
 	header, runs = threeModes(t)
 	modes, _ := pageOf(t, "modes.html", header, runs)
-	page.Plots = append(page.Plots, modes.Plots[1:4]...) // aborts, p99 and time
+	page.Plots = append(page.Plots, modes.Plots[0])
+	page.Plots = append(page.Plots, modes.Plots[2:5]...) // aborts, p99 and time
 	text := written(t, "all.html", page)
 	for _, size := range []string{"1400,900", "390,800"} {
 		document, failures := shown(t, text, "--window-size="+size)

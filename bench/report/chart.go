@@ -23,7 +23,7 @@ type Plot struct {
 
 // Chart is the input of page.js. Rows and events refer to panels and series by index.
 type Chart struct {
-	Kind   string    `json:"kind"` // lines, series, latency, time, bars, parts, heat or ratios
+	Kind   string    `json:"kind"` // lines, series, latency, time, bars, parts, modes, heat or ratios
 	X      string    `json:"x"`    // the label of the horizontal axis
 	Y      string    `json:"y"`
 	XLog   bool      `json:"xLog,omitempty"`

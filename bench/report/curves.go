@@ -54,10 +54,11 @@ func (d *data) curve(across axis) (Plot, bool) {
 		return Plot{}, false
 	}
 	if len(v.highlighted()) > 2 { // too many trends for a paragraph
-		trends = answer{}
+		var places []map[string]string
 		for _, end := range ends(len(across.values)) {
-			d.sayBest(&trends, throughputFigure(), &v, len(v.shown)-1, across.knob, across.values[end], 2)
+			places = append(places, withKnob(v.shown[len(v.shown)-1], across.knob, across.values[end]))
 		}
+		trends = d.answerLeaders(throughputFigure(), v.series.knob, places)
 	}
 	if !(sweep.Axis{Values: across.values}).Numbers() {
 		chart.X += " in ms"

@@ -38,7 +38,7 @@ func TestCrossoverIsNamed(t *testing.T) {
 	rates := map[string][]float64{"occ": {300, 200, 100}, "dependencies": {200, 200, 200}}
 	header, runs := modeSweep(t, "write-fraction", []string{"0.1", "0.5", "1"}, rates)
 	page, _ := pageOf(t, "crossover.html", header, runs)
-	curve := page.Plots[0]
+	curve := plotOf(t, page, "throughput-by-write-fraction")
 	require.Equal(t, []string{"plain OCC", "dependencies"}, curve.Chart.Series)
 	require.Equal(t, []float64{0.1, 0.5, 1}, curve.Chart.Ticks)
 	require.Equal(t, "Between write-fraction 0.1 and write-fraction 1, plain OCC and dependencies cross over: "+
@@ -54,7 +54,7 @@ func TestCrossoverIsNamed(t *testing.T) {
 		}
 	}
 	page, _ = pageOf(t, "no-crossover.html", header, runs)
-	require.Contains(t, page.Plots[0].Answer,
+	require.Contains(t, plotOf(t, page, "throughput-by-write-fraction").Answer,
 		"With plain OCC, throughput goes from 300 commits/s with write-fraction 0.1 to 100 with write-fraction 1.")
 	require.NotContains(t, plotOf(t, page, "ratios").Answer, "depends on")
 }
@@ -90,13 +90,13 @@ func TestLockingModes(t *testing.T) {
 		"no-wait": {150, 250, 300}, "wait-die": {200, 180, 120},
 	})
 	page, _ := pageOf(t, "locking.html", header, runs)
-	curve := page.Plots[0]
+	curve := plotOf(t, page, "throughput-by-reads")
 	require.Equal(t, []string{"plain OCC", "queues", "dependencies", "no-wait locking", "wait-die locking"},
 		curve.Chart.Series)
 	require.Equal(t, []int{2, 3, 4, 5, 6}, curve.Chart.Colors)
 	require.Less(t, slices.Max(curve.Chart.Colors), colorOthers())
 	require.Contains(t, curve.Notes, "The plot has 4 smaller crossovers.")
-	require.Contains(t, curve.Notes[0], "With wait-die locking")
+	require.Contains(t, page.Plots[0].Notes[0], "With wait-die locking")
 }
 
 // Each run on a shared cluster has more memory than the one before, whatever its setting.
@@ -134,7 +134,7 @@ func TestFiguresOfSeveralSettingsAreRanges(t *testing.T) {
 		}
 	}
 	page, text := pageOf(t, "ranges.html", header, runs)
-	require.Contains(t, page.Plots[0].Notes,
+	require.Contains(t, plotOf(t, page, "throughput-by-theta").Notes,
 		"The hottest key was in 30 % of the operations at skew 0 and 30 to 80 % of the operations at skew 1.2.")
 	require.Contains(t, text, "differs by 0 to 40 % between its runs")
 
@@ -159,8 +159,8 @@ func TestACurveOfManyModesNamesOnlyTheBest(t *testing.T) {
 		map[string][]float64{"occ": {200, 20}, "dependencies": {300, 30}, "no-wait": {100, 10}})
 	page, _ := pageOf(t, "best.html", header, runs)
 	require.Equal(t,
-		"With 2 reads, throughput is highest with dependencies: 300 commits/s, against 200 for the next best. "+
-			"With 8 reads, throughput is highest with dependencies: 30 commits/s, against 20 for the next best.",
-		page.Plots[0].Answer)
+		"With 2 reads and with 8 reads, throughput is highest with dependencies: 300 and 30 commits/s, "+
+			"against 200 and 20 for the next best (1.50 times as much).",
+		plotOf(t, page, "throughput-by-reads").Answer)
 	require.Regexp(t, `With dependencies, [^.]* take turns`, page.Plots[0].Notes[0])
 }

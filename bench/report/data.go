@@ -83,8 +83,8 @@ func newData(runs []sweep.Run) *data {
 	return d
 }
 
-// chooseCompared selects the backend, or else a cluster flag with two non-numeric values, or else the concurrency
-// mode if modePlots does not show it.
+// chooseCompared selects the backend, or else a cluster flag with two non-numeric values, or else two
+// concurrency modes, unless the contention varies too.
 func (d *data) chooseCompared() {
 	choice := func(a axis) bool {
 		_, err := strconv.ParseFloat(a.values[0], 64)
@@ -98,8 +98,10 @@ func (d *data) chooseCompared() {
 	} else if i := slices.IndexFunc(d.axes, choice); i >= 0 {
 		d.compared = d.axes[i].knob
 		slices.Reverse(d.axes[i].values) // leases before none
-	} else if _, plotted := d.firstAxis(knobTheta, knobWarehouses); !plotted && d.hasModes() {
-		d.compared = d.modeKnob
+	} else if _, plotted := d.firstAxis(knobTheta, knobWarehouses); !plotted {
+		if modes, _ := d.axis(d.modeKnob); len(modes.values) == 2 {
+			d.compared = d.modeKnob
+		}
 	}
 }
 

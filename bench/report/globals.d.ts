@@ -28,7 +28,7 @@ declare const d3: {
 };
 
 declare const Plot: Record<
-  "areaY" | "barY" | "cell" | "dot" | "lineY" | "ruleX" | "ruleY" | "text" | "tickY",
+  "areaY" | "barX" | "barY" | "cell" | "dot" | "lineY" | "ruleX" | "ruleY" | "text" | "tickY",
   <T>(data: T[], options?: Channels<T>) => object
 > & {
   plot(options: { x: Axis; y: Axis; [name: string]: unknown }): SVGElement;

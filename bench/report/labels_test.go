@@ -64,7 +64,7 @@ func TestLabelsAreWhole(t *testing.T) {
 	}
 	header, runs := threeModes(t) // its lines have their names at the ends
 	page, _ := pageOf(t, "modes.html", header, runs)
-	all.Plots = append(all.Plots, page.Plots[0])
+	all.Plots = append(all.Plots, page.Plots[:2]...)
 	for i := range all.Plots {
 		all.Plots[i].ID += fmt.Sprint("-", i)
 	}

@@ -115,50 +115,85 @@ func modeFigures() []modeFigure {
 	}}
 }
 
-// modePlots plots each figure against the knob that sets the contention, with a line for each mode.
+// modePlots starts with the throughput of all modes. It then plots each figure against the knob that sets the
+// contention or, without one, the other figures as bars.
 func (d *data) modePlots() (plots []Plot) {
-	across, ok := d.firstAxis(knobTheta, knobWarehouses)
-	if !ok || !d.hasModes() {
+	if !d.hasModes() {
 		return nil
 	}
+	leaders := d.modeBars(throughputFigure())
+	leaders.ID, leaders.Title = leadersID, "Which mode leads?"
+	plots = []Plot{leaders}
+	across, isContended := d.firstAxis(knobTheta, knobWarehouses)
+	for i, figure := range modeFigures() {
+		switch {
+		case len(d.having(figure.metric).points) == 0:
+		case isContended:
+			plots = append(plots, d.modeLines(figure, across))
+		case i > 0:
+			plots = append(plots, d.modeBars(figure))
+		}
+	}
+	return slices.DeleteFunc(plots, func(p Plot) bool { return len(p.Chart.Rows) == 0 })
+}
+
+// modePlot returns a plot with the data and the notes of a figure.
+func (d *data) modePlot(f modeFigure, v *view) Plot {
+	t := newTable(d, "runs", f.column, "low", "high")
+	for _, point := range d.having(f.metric).points {
+		t.add(point.Knobs, point.Runs, f.of(point))
+	}
+	notes := v.notes()
+	if f.metric.support != nil {
+		notes = append(d.noteTails(), notes...)
+	}
+	return Plot{Title: f.title, Notes: notes, CSV: t.String()}
+}
+
+// modeBars plots a figure with a bar for each mode, and a panel for each setting of the other knobs.
+func (d *data) modeBars(f modeFigure) Plot {
+	v := d.asPanels(panelsMax, d.modeKnob)
+	v.series, _ = d.axis(d.modeKnob)
+	plot := d.modePlot(f, &v)
+	plot.ID = f.id + "-by-mode"
+	plot.Chart = Chart{Kind: "modes", X: f.axis, Colors: d.seriesColors(&v)}
+	plot.Chart.Panels, plot.Chart.Series = v.names()
+	var runs []float64
+	for _, point := range d.having(f.metric).points {
+		runs = append(runs, float64(point.Runs))
+		if panel, series, shown := v.locate(point.Knobs); shown {
+			plot.Chart.Rows = append(plot.Chart.Rows, rowOf(panel, series, 0, f.of(point)))
+		}
+	}
+	plot.Notes = append(plot.Notes, fmt.Sprintf("A bar is the median of %s. Its line spans their minimum and maximum "+
+		"or, from six runs on, a 95 %% confidence interval. The text compares the runs of each round, with intervals "+
+		"that hold for all pairs of modes together.", count(span(runs, number), "run")))
+	a := d.answerLeaders(f, d.modeKnob, d.placesOfModes())
+	plot.Answer = a.String()
+	return plot
+}
+
+// modeLines plots a figure against a knob, with a line for each mode. Its answer says what the contention costs or,
+// for another figure than throughput, which mode is best under the most.
+func (d *data) modeLines(f modeFigure, across axis) Plot {
 	v := d.view(across.knob)
-	costs := ""
-	for _, figure := range modeFigures() {
-		known := d.having(figure.metric)
-		chart, lines := known.lineChart(&v, across.knob, figure.axis, figure.of)
-		if len(chart.Rows) == 0 {
-			continue
+	plot := d.modePlot(f, &v)
+	chart, lines := d.having(f.metric).lineChart(&v, across.knob, f.axis, f.of)
+	chart.YLog = chart.YLog && f.logarithmic
+	plot.ID, plot.Chart = f.id+"-by-"+across.knob, chart
+	if f.metric.lower {
+		var places []map[string]string
+		for _, panel := range ends(len(v.shown)) {
+			places = append(places, withKnob(v.shown[panel], across.knob, across.values[across.mostContended()]))
 		}
-		if costs == "" { // the points are the same for every figure
-			costs = d.answerCosts(across, lines)
-		}
-		chart.YLog = chart.YLog && figure.logarithmic
-		t := newTable(d, "runs", figure.column, "low", "high")
-		for _, point := range known.points {
-			t.add(point.Knobs, point.Runs, figure.of(point))
-		}
-		notes := v.notes()
-		if figure.metric.support != nil {
-			notes = append(d.noteTails(), notes...)
-		}
-		plots = append(plots, Plot{
-			ID: figure.id + "-by-" + across.knob, Title: figure.title, Answer: d.answerBest(figure, &v, across),
-			Chart: chart, Notes: notes, CSV: t.String(),
-		})
+		a := d.answerLeaders(f, d.modeKnob, places)
+		plot.Answer = a.String()
+		return plot
 	}
-	if len(plots) == 0 {
-		return nil
-	}
-	if costs != "" { // the page opens with one conclusion, and has the figures below the plot
-		plots[0].Notes = append(plots[0].Notes, plots[0].Answer)
-		plots[0].Answer = costs
-	}
-	d.addCrossovers(&plots[0], &v, across)
-	plots[0].Notes = slices.Concat(d.noteBands(), plots[0].Notes)
-	if across.knob == knobTheta {
-		plots[0].Notes = append(plots[0].Notes, d.noteHottest(across)...)
-	}
-	return plots
+	plot.Answer = cmp.Or(d.answerCosts(across, lines), "Too many runs are missing to tell.")
+	d.addCrossovers(&plot, &v, across)
+	plot.Notes = slices.Concat(d.noteBands(), plot.Notes, d.noteMeasuredHottest(across))
+	return plot
 }
 
 // having returns the data without the settings that have too few calls for a metric.
@@ -200,66 +235,4 @@ func (d *data) answerCosts(across axis, lines map[[2]int][]sweep.Point) string {
 			where, span(bounds(a.ratios, 100), formatPercent), with(base))
 	}
 	return a.String()
-}
-
-// answerBest compares the modes under the most contention, in the first and the last panel.
-func (d *data) answerBest(f modeFigure, v *view, across axis) string {
-	var a answer
-	panels := ends(len(v.shown))
-	for _, panel := range panels {
-		d.sayBest(&a, f, v, panel, across.knob, across.values[across.mostContended()], len(panels))
-	}
-	return a.String()
-}
-
-// sayBest names the best series at one value of a knob, if it beats all others, also those that are not drawn.
-// Otherwise it gives their verdicts.
-func (d *data) sayBest(a *answer, f modeFigure, v *view, panel int, knob, value string, rankings int) {
-	place, series := withKnob(v.shown[panel], knob, value), v.series.knob
-	points := slices.DeleteFunc(slices.Clone(d.points), func(p sweep.Point) bool {
-		return !includes(p.Knobs, place) || p.Throughput.Median == 0
-	})
-	if len(points) == 0 {
-		return
-	}
-	slices.SortStableFunc(points, func(p, q sweep.Point) int {
-		return d.rankOf(p.Knobs[series]) - d.rankOf(q.Knobs[series])
-	})
-	r := d.rank(f.metric, points, rankings)
-	where := strings.TrimSpace(with(v.name(place)) + with(describeValue(knob, value)))
-	if d.supportOf(f.metric, r.leader.Knobs).isMissing {
-		a.say("%s, there were too few calls for a %s.", where, f.metric.name)
-		return
-	}
-	a.restOn(r.ratios...)
-	figure := func(p sweep.Point) string {
-		if d.supportOf(f.metric, p.Knobs).isLowerBound {
-			return "at least " + number(f.of(p).Median)
-		}
-		return number(f.of(p).Median)
-	}
-	leader := valuesOf(series, r.leader)
-	if r.hasWinner() && len(r.worse) > 0 {
-		a.say("%s, %s with %s: %s%s, against %s for the next best.",
-			where, f.subject, leader, figure(r.leader), f.unit, figure(d.rank(f.metric, r.worse, 1).leader))
-	} else {
-		a.say("%s, the %s is %s%s with %s.", where, f.metric.name, figure(r.leader), f.unit, leader)
-		r.sayVerdicts(a, series)
-	}
-	if starves(r.leader) {
-		a.say("with %s, %s of the callers completed nothing.", leader, starvedShare(r.leader))
-	}
-}
-
-// sayVerdicts compares each value of a knob with the leader's.
-func (r ranking) sayVerdicts(a *answer, series string) {
-	if len(r.equal) > 0 {
-		a.say("it is %s with %s.", equalPhrase, valuesOf(series, r.equal...))
-	}
-	if len(r.worse) > 0 {
-		a.say("it is worse with %s.", valuesOf(series, r.worse...))
-	}
-	if len(r.open) > 0 {
-		a.say("the comparison with %s is inconclusive.", valuesOf(series, r.open...))
-	}
 }

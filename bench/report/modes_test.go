@@ -4,6 +4,7 @@ package report
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/measure/benchmode"
 )
 
 // threeModes is a sweep of both backends in every concurrency mode. The parts of its latencies lack 2 %.
@@ -52,12 +54,54 @@ func TestModes(t *testing.T) {
 	}
 }
 
-func TestModesAloneAreComparedByRatios(t *testing.T) {
-	header, runs := threeModes(t)
-	runs = slices.DeleteFunc(runs, func(run sweep.Run) bool { return run.Load.Theta > 0 || run.Cluster.Backend != "vr" })
-	page, _ := pageOf(t, "only-modes.html", header, runs)
-	require.Equal(t, "Plain OCC or queues?", page.Plots[0].Title)
-	require.Equal(t, "Queues or dependencies?", page.Plots[2].Title)
+func TestThePageStartsWithTheLeaderAndAllRates(t *testing.T) {
+	rates := map[string][]float64{}
+	for i, mode := range benchmode.Names(benchmode.All()) {
+		rates[mode] = []float64{100 * float64(i+1)}
+	}
+	header, runs := modeSweep(t, knobTheta, []string{"1.2"}, rates)
+	page, text := pageOf(t, "only-modes.html", header, runs)
+	const want = "Throughput is highest with default: 600 commits/s, against 500 for the next best " +
+		"(1.20 times as much)."
+	require.Equal(t, want, page.Plots[0].Answer)
+	require.Less(t, strings.Index(text, want), strings.Index(text, "SERIALIZABLE"))
+	said, _ := Leaders(header.Plan, runs)
+	require.Equal(t, want, said)
+
+	chart := page.Plots[0].Chart
+	require.Len(t, chart.Rows, len(rates))
+	for _, row := range chart.Rows {
+		mode := benchmode.All()[row.Series]
+		require.Equal(t, mode.Label, chart.Series[row.Series])
+		require.Equal(t, rates[mode.Name][0], row.Y)
+	}
+	require.Contains(t, page.Charts(), "p99-by-mode")
+	require.NotContains(t, page.Charts(), "ratios", "no section for each pair")
+}
+
+func TestSettingsWithTheSameLeadersShareASentence(t *testing.T) {
+	header, runs := modeSweep(t, knobTheta, []string{"0", "0.6", "0.9", "1.2", "1.5"}, map[string][]float64{
+		"occ": {900, 500, 200, 100, 50}, "dependencies": {900, 800, 600, 400, 300}, "wait-die": {900, 800, 300, 200, 1},
+	})
+	header.Plan.Axes = append(header.Plan.Axes,
+		sweep.Axis{Knob: knobConcurrency, Values: []string{"occ", "dependencies", "wait-die"}})
+	runs = slices.DeleteFunc(runs, func(run sweep.Run) bool { return run.Result.CommitsPerSecond == 1 })
+	page, _ := pageOf(t, "leaders.html", header, runs)
+	require.Equal(t, "At skew 0, there is no clear leader in throughput (equal within 10 %). "+
+		"At skew 0.6, dependencies and wait-die locking share the lead in throughput (equal within 10 %). "+
+		"At skew 0.9 and at skew 1.2, throughput is highest with dependencies: 600 and 400 commits/s, "+
+		"against 300 and 200 for the next best (2 times as much).",
+		page.Plots[0].Answer, "a mode is missing at skew 1.5")
+}
+
+func TestFiguresCoverTheRunsThatTheyName(t *testing.T) {
+	s := scaledSweep(t, knobTheta, []string{"occ"}, occTimes(1))
+	for _, run := range s.Runs {
+		run.Result.Series.Commits = []uint64{100, uint64(50 + 20*run.Repeat), 0}
+	}
+	text := sentences(t, s)
+	require.Contains(t, text, "In 12 runs, the throughput of the second half was between 70 % and 170 %")
+	require.NotContains(t, text, "hottest", "no run has measured it")
 }
 
 func TestEachSystemHasOneColor(t *testing.T) {

@@ -317,6 +317,26 @@
     bars: (chart, width) => stacks(chart, width, reasonColours),
     parts: (chart, width) => stacks(chart, width, partColours),
 
+    modes(chart, width) {
+      const left = Math.min(0.4 * width, 16 + widestOf(chart.series));
+      const names = wrapAll(chart.series, left - 12);
+      const height = (26 + names.extra) * chart.series.length;
+      const { at, options, titles } = layout(chart, width - left + 56, 260, height);
+      const place = { ...at, y: "series" };
+      const text = (/** @type {Row} */ d) => comma(d.y < 100 ? +d.y.toPrecision(3) : Math.round(d.y));
+      return Plot.plot({
+        ...options, width, marginLeft: left,
+        x: { label: chart.x, labelAnchor: "center", grid: true, ticks: 3, tickFormat: comma, insetRight: 48 },
+        y: { type: "band", domain: d3.range(chart.series.length), tickFormat: (i) => names.texts[i], label: null },
+        marks: [
+          Plot.barX(chart.rows, { ...place, x: "y", fill: (d) => colourOf(chart, d), fillOpacity: 0.7 }),
+          Plot.ruleY(chart.rows, { ...place, x1: "low", x2: "high", marker: "tick" }),
+          Plot.text(chart.rows, { ...place, x: "high", text, textAnchor: "start", dx: 6 }),
+          ...titles,
+        ],
+      });
+    },
+
     heat(chart, width) {
       const { at, options, titles, label } = layout(chart, width, 330, 34 * chart.yNames.length);
       const color = { type: "log", scheme: "viridis", domain: d3.extent(chart.rows, (d) => d.y) };

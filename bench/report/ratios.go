@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -30,11 +31,11 @@ func (d *data) ratioPlots() (plots []Plot) {
 		return nil
 	}
 	comparisons := sweep.Comparisons(d.runs, sweep.Axis{Knob: compared.knob, Values: compared.values})
+	if len(comparisons) > 0 && comparisons[0].Backends() { // omit two settings of one backend
+		comparisons = slices.DeleteFunc(comparisons, func(c sweep.Comparison) bool { return !c.Backends() })
+	}
 	for _, c := range comparisons {
-		if !c.Backends() && comparisons[0].Backends() { // two settings of one backend
-			continue
-		}
-		plot, ok := d.ratioPlot(c)
+		plot, ok := d.ratioPlot(c, len(comparisons))
 		if !ok {
 			continue
 		}
@@ -62,7 +63,8 @@ func termsOf(c sweep.Comparison, answer string) (title, qualified string) {
 		fmt.Sprintf("%s runs with %v, and %s with %v: this compares configurations, not protocols. %s", a, c.Terms[0], b, c.Terms[1], answer)
 }
 
-func (d *data) ratioPlot(c sweep.Comparison) (Plot, bool) {
+// ratioPlot plots one of so many comparisons.
+func (d *data) ratioPlot(c sweep.Comparison, comparisons int) (Plot, bool) {
 	names := [2]string{describeValue(c.Knob, c.Values[0]), describeValue(c.Knob, c.Values[1])}
 	title := fmt.Sprintf("%s or %s?", upper(names[0]), names[1])
 	if c.Knob == knobSweep {
@@ -83,11 +85,11 @@ func (d *data) ratioPlot(c sweep.Comparison) (Plot, bool) {
 	t := newTable(d, "metric", "pairs", "ratio", "low", "high", "better")
 	results := make([][]outcome, len(metrics))
 	for y, knobs := range settings {
-		where := d.describeWithout(knobs)
+		where := cmp.Or(d.describeWithout(d.compared, knobs), "all runs")
 		chart.YNames = append(chart.YNames, where)
 		for i, m := range metrics {
 			numerator := withKnob(knobs, c.Knob, c.Values[later])
-			e := d.judge(m, numerator, withKnob(knobs, c.Knob, c.Values[first]), len(settings))
+			e := d.judge(m, numerator, withKnob(knobs, c.Knob, c.Values[first]), comparisons*len(settings))
 			results[i] = append(results[i], outcome{where, e})
 			if e.Pairs == 0 {
 				continue // not measured
@@ -102,9 +104,21 @@ func (d *data) ratioPlot(c sweep.Comparison) (Plot, bool) {
 	}
 	return Plot{
 		ID: "ratios", Title: title, Chart: chart, CSV: t.String(),
-		Answer: answerRatios([2]string{names[later], names[first]}, metrics, results),
-		Notes:  []string{noteRatios(c.Knob, len(settings))},
+		Answer: answerRatios([2]string{names[later], names[first]}, metrics, results) + d.lowerBounds(c, names),
+		Notes:  []string{noteRatios(c.Knob, comparisons*len(settings))},
 	}, true
+}
+
+// lowerBounds has a sentence, with a leading space, for each side of a comparison whose p99 may be too low.
+func (d *data) lowerBounds(c sweep.Comparison, names [2]string) (text string) {
+	for side, value := range c.Values {
+		if slices.ContainsFunc(d.points, func(p sweep.Point) bool {
+			return p.Knobs[c.Knob] == value && p99Support(p.Sample).isLowerBound
+		}) {
+			text += fmt.Sprintf(" With %s, some runs give only a lower bound of the p99.", names[side])
+		}
+	}
+	return text
 }
 
 // laterOf returns the index of the value that comes later on the command line. As in the table of a sweep, it is
@@ -153,11 +167,9 @@ func drawnInterval(e ratio.Estimate) sweep.Interval {
 	return sweep.Interval{Median: e.Mean, Low: e.Low, High: e.High}
 }
 
-func (d *data) describeWithout(knobs map[string]string) string {
-	rest := &data{axes: slices.DeleteFunc(slices.Clone(d.axes), func(a axis) bool { return a.knob == d.compared })}
-	if len(rest.axes) == 0 {
-		return "all runs"
-	}
+// describeWithout is describe without one knob.
+func (d *data) describeWithout(knob string, knobs map[string]string) string {
+	rest := &data{axes: slices.DeleteFunc(slices.Clone(d.axes), func(a axis) bool { return a.knob == knob })}
 	return rest.describe(knobs)
 }
 
@@ -204,11 +216,11 @@ func largestLeads(names [2]string, results []outcome) (leads []string) {
 	return leads
 }
 
-func noteRatios(compared string, settings int) string {
+func noteRatios(compared string, ratios int) string {
 	note := "Dots are the geometric means of the rounds' ratios, and lines their 95 % confidence intervals."
-	if settings > 1 {
-		note += fmt.Sprintf(" The intervals are widened, so that they hold for all %d settings together. "+
-			"A range in the text covers them.", settings)
+	if ratios > 1 {
+		note += fmt.Sprintf(" The intervals are widened, so that they hold for all %d comparisons together. "+
+			"A range in the text covers them.", ratios)
 	}
 	if compared == knobSweep {
 		note += " The sweeps were not interleaved, so a change in the machine's speed also looks like a difference."

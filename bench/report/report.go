@@ -126,8 +126,12 @@ func (p Page) Write(w io.Writer) error {
 	}
 	content := struct {
 		Page
-		Waits [][]string
-	}{p, p.waits}
+		Waits         [][]string
+		Opening, Rest []Plot
+	}{Page: p, Waits: p.waits, Rest: p.Plots}
+	if len(p.Plots) > 0 && p.Plots[0].ID == leadersID {
+		content.Opening, content.Rest = p.Plots[:1], p.Plots[1:]
+	}
 	if err := page.Execute(w, content); err != nil {
 		return fmt.Errorf("report: %w", err)
 	}

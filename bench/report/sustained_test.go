@@ -38,7 +38,8 @@ func TestSustainedRuns(t *testing.T) {
 	}
 	page, _ := pageOf(t, "sustained.html", header, runs)
 	rate, memory := plotOf(t, page, "timeline"), plotOf(t, page, "memory")
-	require.Equal(t, "Compared with the first minute, throughput in the last minute is 100 % on VR (2,000 against 2,000 commits/s) and "+
+	require.Equal(t, "In the first round, compared with the first minute, throughput in the last minute is "+
+		"100 % on VR (2,000 against 2,000 commits/s) and "+
 		"50 % on Raft (1,000 against 2,000 commits/s).", rate.Answer)
 	require.InDelta(t, 2000, rate.Chart.Rows[0].Y, 1e-9)
 	require.Equal(t, "The largest node peaks at 1,398 MiB on Raft and 699 MiB on VR.", memory.Answer)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/viewline/viewline/bench/sweep"
@@ -29,7 +28,7 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 		plot.Notes = append(plot.Notes, d.noteMeasuredHottest(across)...)
 	case knobTheta:
 		plot.Title, plot.Answer = "What does contention cost?", d.answerTheta(across, &v, lines)
-		plot.Notes = append(plot.Notes, d.noteHottest(across)...)
+		plot.Notes = append(plot.Notes, d.noteMeasuredHottest(across)...)
 	default:
 		plot.Title, plot.Answer = "How far does it scale?", d.answerCallers(&v, lines)
 		plot.Notes = append(plot.Notes, d.mostCallers())
@@ -354,25 +353,4 @@ func (d *data) noteMeasuredHottest(across axis) []string {
 		parts = append(parts, span(shares, formatPercent)+" % of the operations"+where)
 	}
 	return []string{"The hottest key was in " + list(parts) + "."}
-}
-
-// noteHottest is noteMeasuredHottest or, for runs that did not measure it, the hottest key's share of the accesses at
-// the highest skew.
-func (d *data) noteHottest(across axis) []string {
-	if measured := d.noteMeasuredHottest(across); measured != nil || d.points[0].Setting.Load.YCSB != nil {
-		return measured
-	}
-	keys := d.points[0].Setting.Load.WithDefaults().Keys
-	theta, err := strconv.ParseFloat(across.values[len(across.values)-1], 64)
-	varies := slices.ContainsFunc(d.points, func(p sweep.Point) bool {
-		return p.Setting.Load.WithDefaults().Keys != keys
-	})
-	if varies || err != nil || keys < 2 || keys > 10_000_000 {
-		return nil
-	}
-	sum := 0.0
-	for rank := 1; rank <= keys; rank++ {
-		sum += math.Pow(float64(rank), -theta)
-	}
-	return []string{fmt.Sprintf("At skew %g, the hottest of %s keys gets %s %% of the accesses.", theta, number(float64(keys)), formatPercent(100/sum))}
 }

@@ -66,13 +66,15 @@ func (d *data) timeline() (Plot, bool) {
 	if len(chart.Events) == 0 && !long {
 		chart.Y = "% of the run's mean throughput"
 	}
-	plot := Plot{ID: "timeline", Title: "Is throughput steady?", Answer: steadiness(runs), Chart: chart, CSV: t.String()}
+	plot := Plot{
+		ID: "timeline", Title: "Is throughput steady?", Answer: steadiness(d.runs), Chart: chart, CSV: t.String(),
+	}
 	if len(chart.Events) > 0 {
 		plot.Title, plot.Answer = "What does a fault cost?", d.answerFaults()
 	} else if long {
 		plot.Answer = d.answerSustained(runs)
 	}
-	plot.Notes = append([]string{"The first run of each setting."}, v.notes()...)
+	plot.Notes = append([]string{"The plot shows the first run of each setting."}, v.notes()...)
 	return plot, len(chart.Rows) > 0
 }
 
@@ -106,7 +108,7 @@ func (d *data) answerSustained(runs []sweep.Run) string {
 		t := run.Result.Trend
 		parts = append(parts, fmt.Sprintf("%s%s (%s against %s commits/s)", percent(t.Ratio), with(d.describe(run.Knobs)), number(t.Last), number(t.First)))
 	}
-	return "Compared with the first minute, throughput in the last minute is " + list(parts) + "."
+	return "In the first round, compared with the first minute, throughput in the last minute is " + list(parts) + "."
 }
 
 func faulty(run sweep.Run) bool { return len(run.Result.Events) > 0 }
@@ -149,7 +151,8 @@ func steadiness(runs []sweep.Run) string {
 	if highest := percent(ratios[len(ratios)-1]); highest != share {
 		share = fmt.Sprintf("between %s and %s", share, highest)
 	}
-	return "No fault was injected. In the second half of a run, throughput was " + share + " of that in the first half."
+	return fmt.Sprintf("No fault was injected. In %s, the throughput of the second half was %s of that of the first.",
+		count(fmt.Sprint(len(ratios)), "run"), share)
 }
 
 func percent(ratio float64) string { return fmt.Sprintf("%.0f %%", 100*ratio) }

@@ -70,10 +70,9 @@ func TestAWinnerNeedsADifference(t *testing.T) {
 	}{
 		"noise": {
 			factors: []float64{0.7, 1.4, 0.8, 1.3, 1.02, 1.04},
-			want: `throughput is 1,030 commits/s with plain OCC. ` +
-				`The comparison with dependencies is inconclusive. About \d+ rounds would settle`,
+			want:    `no clear leader in throughput \(the order is inconclusive\). About \d+ rounds would settle`,
 		},
-		"equal": {factors: []float64{0.99, 1.03}, want: `It is equal within 10 % with dependencies.\n`},
+		"equal": {factors: []float64{0.99, 1.03}, want: `no clear leader in throughput \(equal within 10 %\).\n`},
 		"twice": {
 			factors: []float64{1.8, 2.2}, isWinner: true,
 			want: `(?s)is highest with plain OCC.*are rarest with plain OCC.*is lowest with plain OCC`,
@@ -81,7 +80,7 @@ func TestAWinnerNeedsADifference(t *testing.T) {
 		"one ratio": {factors: []float64{1.05, 1.3}, isWinner: true, want: `is highest with plain OCC`},
 		"the same among ten": {
 			modes:   []string{"queues", "no-wait", "wait-die"},
-			factors: []float64{1.05, 1.3}, want: `The comparison with queues, .* is inconclusive`,
+			factors: []float64{1.05, 1.3}, want: `no clear leader in throughput \(the order is inconclusive`,
 		},
 	} {
 		modes := append([]string{"dependencies", "occ"}, test.modes...)
@@ -102,7 +101,7 @@ func TestAWinnerBeatsEveryOtherMode(t *testing.T) {
 	})
 	text := sentences(t, s)
 	assert.NotRegexp(t, winnerPattern, text)
-	assert.Contains(t, text, "It is worse with queues. The comparison with plain OCC is inconclusive.")
+	assert.Contains(t, text, "plain OCC and dependencies share the lead in throughput (the order is inconclusive).")
 }
 
 func TestAModeWithoutAbortsCanWin(t *testing.T) {

@@ -3,12 +3,14 @@
 package report
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/sweep"
 )
 
 // withOCC returns a sweep in which the results of plain OCC are better by a factor, and then changed.
@@ -29,7 +31,8 @@ func TestStarvationIsShown(t *testing.T) {
 	})
 	page, html := pageOf(t, "starved.html", s.Header, s.Runs)
 	assert.Contains(t, html, "<td>75 %</td><td>2,000</td><td>5</td><td>≥12,000</td>")
-	assert.Contains(t, plotOf(t, page, "p99-by-theta").Answer, "With plain OCC, 75 % of the callers completed nothing.")
+	assert.Contains(t, plotOf(t, page, "p99-by-theta").Answer,
+		"With plain OCC at skew 2, 75 % of the callers completed nothing.")
 	assert.Contains(t, markdownOf(s), "| ≥12,000 | 0.75 |")
 	assert.Contains(t, csvOf(s), "2,occ,share starved,6,0.75,")
 
@@ -60,8 +63,13 @@ func TestALowerBoundCanLoseButNotWin(t *testing.T) {
 	cutOff := func(r *bench.Result) { r.Sample.P99IsLowerBound = true }
 	assert.Contains(t, sentences(t, withOCC(t, 0.5, cutOff)),
 		"p99 latency is lowest with dependencies: 10 ms, against at least 20 for the next best.")
-	assert.Contains(t, sentences(t, withOCC(t, 2, cutOff)), "the p99 latency is at least 5 ms with plain OCC. "+
-		"The comparison with dependencies is inconclusive. Some runs were too short for their calls; raise --duration.")
+	assert.Contains(t, sentences(t, withOCC(t, 2, cutOff)), "there is no clear leader in p99 latency "+
+		"(the order is inconclusive). Some runs were too short for their calls; raise --duration.")
+
+	oneSkew := withOCC(t, 0.018, cutOff)
+	oneSkew.Runs = slices.DeleteFunc(oneSkew.Runs, func(run sweep.Run) bool { return run.Knobs[knobTheta] == "1" })
+	assert.Regexp(t, `a ratio of 0.018 \(0.018 to 0.018\).* With plain OCC, some runs give only a lower bound`,
+		sentences(t, oneSkew))
 
 	assert.Contains(t, csvOf(withOCC(t, 0.5, cutOff)), "ratio of p99")
 	assert.NotContains(t, csvOf(withOCC(t, 2, cutOff)), "ratio of p99")

@@ -166,14 +166,19 @@ func (e Estimate) Mark() string {
 	return map[string]string{Equal: "=", Inconclusive: "?"}[e.Verdict]
 }
 
-// String returns the mean and its interval, as in "1.30 (1.21 to 1.40)", or "-" for no pairs.
+// String returns the mean and its interval, as in "1.30 (1.21 to 1.40)", or "-" for no pairs. A small ratio keeps
+// two significant digits.
 func (e Estimate) String() string {
+	digits := 2
+	if e.Mean > 0 {
+		digits = max(digits, 1-int(math.Floor(math.Log10(e.Mean))))
+	}
 	switch {
 	case e.Pairs == 0:
 		return "-"
 	case e.Pairs < PairsMin:
-		return fmt.Sprintf("%.2f", e.Mean)
+		return fmt.Sprintf("%.*f", digits, e.Mean)
 	default:
-		return fmt.Sprintf("%.2f (%.2f to %.2f)", e.Mean, e.Low, e.High)
+		return fmt.Sprintf("%.*f (%.*f to %.*f)", digits, e.Mean, digits, e.Low, digits, e.High)
 	}
 }

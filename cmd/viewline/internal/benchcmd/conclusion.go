@@ -3,11 +3,11 @@ package benchcmd
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
 
+	"github.com/viewline/viewline/bench/report"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/measure/ratio"
 )
@@ -26,16 +26,8 @@ func (b briefSweep) conclusion() string {
 		return fmt.Sprintf("%s\nThere are too few repeats for a verdict, which needs %d; raise --repeats or --budget.",
 			b.throughputRange(), ratio.PairsMin)
 	}
-	sentences := []string{largestDifference(ratios)}
-	estimates := throughputsOf(ratios)
-	for _, column := range b.columns {
-		if slices.Contains(flagsOf(column.axis.Knob), "concurrency") && len(ratios) > 1 {
-			fastest, leads := b.fastestModes(column.axis, len(ratios))
-			sentences = append(sentences, fastest...)
-			estimates = append(estimates, leads...)
-		}
-	}
-	sentences = append(sentences, remedy(estimates))
+	leaders, leads := report.Leaders(b.plan, b.runs)
+	sentences := []string{largestDifference(ratios), leaders, remedy(append(leads, throughputsOf(ratios)...))}
 	return strings.Join(slices.DeleteFunc(sentences, func(s string) bool { return s == "" }), "\n")
 }
 
@@ -90,63 +82,4 @@ func throughputsOf(ratios []sweep.Ratio) (estimates []ratio.Estimate) {
 		estimates = append(estimates, throughputOf(r))
 	}
 	return estimates
-}
-
-// fastestModes returns a sentence for each setting of the other knobs in which every mode was measured.
-func (b briefSweep) fastestModes(axis sweep.Axis, among int) (sentences []string, weakest []ratio.Estimate) {
-	for _, point := range b.points {
-		if point.Knobs[axis.Knob] != axis.Values[0] {
-			continue
-		}
-		others := maps.Clone(point.Knobs)
-		delete(others, axis.Knob)
-		runs := slices.DeleteFunc(slices.Clone(b.runs), func(run sweep.Run) bool {
-			knobs := maps.Clone(run.Knobs)
-			delete(knobs, axis.Knob)
-			return !maps.Equal(knobs, others)
-		})
-		if leads := leadsOf(axis, runs); leads != nil {
-			sentence, lead := fastestMode(leads, among)
-			sentences = append(sentences, sentence)
-			weakest = append(weakest, lead)
-		}
-	}
-	return sentences, weakest
-}
-
-// leadsOf returns the ratios of the leading value of an axis to each of the others. It returns nil if no value leads,
-// because runs are missing.
-func leadsOf(axis sweep.Axis, runs []sweep.Run) []sweep.Ratio {
-	for _, leader := range axis.Values {
-		var leads []sweep.Ratio
-		for _, other := range axis.Values {
-			if other != leader {
-				leads = append(leads, sweep.Ratios(runs, axis.Knob, leader, other)...)
-			}
-		}
-		isBehind := slices.ContainsFunc(leads, func(r sweep.Ratio) bool { return throughputOf(r).Mean < 1 })
-		if len(leads) == len(axis.Values)-1 && !isBehind {
-			return leads
-		}
-	}
-	return nil
-}
-
-// fastestMode describes the weakest of a mode's leads. The mode is fastest only if that one is a difference too.
-func fastestMode(leads []sweep.Ratio, among int) (string, ratio.Estimate) {
-	chosen := func(r sweep.Ratio) ratio.Estimate { return throughputOf(r).Among(among) }
-	r := slices.MaxFunc(leads, func(p, q sweep.Ratio) int {
-		a, b := chosen(p), chosen(q)
-		weakness := map[string]int{ratio.Equal: 1, ratio.Inconclusive: 2}
-		return cmp.Or(weakness[a.Verdict]-weakness[b.Verdict], a.Rounds-b.Rounds, cmp.Compare(b.Mean, a.Mean))
-	})
-	switch e, where := chosen(r), atKnobs(r.Others); e.Verdict {
-	case ratio.Differs:
-		return fmt.Sprintf("The fastest mode%s is %s, with %v times the throughput of the next, %s.",
-			where, r.First, e, r.Second), e
-	case ratio.Equal:
-		return fmt.Sprintf("The leading modes%s, %s and %s, are equal within 10 %%.", where, r.First, r.Second), e
-	default:
-		return fmt.Sprintf("Whether %s or %s is faster%s is inconclusive.", r.First, r.Second, where), e
-	}
 }

@@ -23,7 +23,9 @@ func modeRuns(rounds int, occ, queues, dependencies []float64) (sweep.Plan, []sw
 			if rates != nil {
 				runs = append(runs, sweep.Run{
 					Knobs: map[string]string{axis.Knob: axis.Values[i]}, Repeat: round + 1,
-					Result: &bench.Result{CommitsPerSecond: rates[round%len(rates)], Seconds: 1},
+					Result: &bench.Result{
+						CommitsPerSecond: rates[round%len(rates)], Seconds: 1, Verdict: bench.Serializable,
+					},
 				})
 			}
 		}
@@ -47,19 +49,22 @@ func TestConclusions(t *testing.T) {
 		want                 string
 	}{
 		"a winner": {6, []float64{90, 120}, []float64{300}, `^The largest difference: concurrency=dependencies has ` +
-			`3.00 \(3.00 to 3.00\) times the throughput of concurrency=occ.\nThe fastest mode is dependencies, with ` +
-			`2.89 \(2.3\d to 3.5\d\) times the throughput of the next, queues.\nTo settle .* needs about 32 rounds`},
-		"two leaders": {6, []float64{299, 302}, []float64{300}, `\nThe leading modes, queues and dependencies, are equal`},
+			`3.00 \(3.00 to 3.00\) times the throughput of concurrency=occ.\nThroughput is highest with ` +
+			`dependencies: 300 commits/s, against 105 for the next best \(2.3 to 3.6 times as much\).\n` +
+			`To settle .* needs about 32 rounds`},
+		"two leaders": {
+			6, []float64{299, 302}, []float64{300}, `\nQueues and dependencies share the lead in throughput \(equal`,
+		},
 		"a lead within the noise": {
-			6, []float64{200, 400}, []float64{300}, `\nWhether dependencies or queues is faster is inconclusive.\n.*about \d+`,
+			6, []float64{200, 400}, []float64{300}, `\nQueues and dependencies share .* inconclusive\).\n.*about \d+`,
 		},
 		"the second is steady, the third is not": {
-			6, []float64{290}, []float64{20, 900}, `\nWhether queues or dependencies is faster is inconclusive`,
+			6, []float64{290}, []float64{20, 900}, `\nQueues and dependencies share the lead .* is inconclusive`,
 		},
 		"equal":          {6, []float64{99, 101}, steady, `^The compared settings have equal throughput, within 10 %.\n`},
 		"noise":          {6, []float64{50, 200}, steady, `^No difference is established.\n`},
 		"chance":         {6, []float64{102, 130}, steady, `^No difference is established: among 2 ratios`},
-		"a missing mode": {6, nil, []float64{300}, `^The largest difference: [^\n]*$`},
+		"a missing mode": {6, nil, []float64{300}, `^The largest difference: .*\nToo many runs are missing.*$`},
 		"two rounds":     {2, steady, []float64{300}, `^The measured throughput ranges .*\nThere are too few repeats[^\n]*$`},
 	} {
 		conclusion := newBriefSweep(modeRuns(test.rounds, steady, test.queues, test.dependencies)).conclusion()

@@ -13,6 +13,7 @@ import (
 
 // briefSweep is the default output of a sweep: one narrow table, and its conclusion.
 type briefSweep struct {
+	plan    sweep.Plan
 	runs    []sweep.Run
 	names   []string
 	points  []sweep.Point
@@ -46,7 +47,7 @@ func ratioColumns(axes []sweep.Axis, runs []sweep.Run) (columns []ratioColumn) {
 }
 
 func newBriefSweep(plan sweep.Plan, runs []sweep.Run) briefSweep {
-	b := briefSweep{runs: runs, points: sweep.Summarise(runs), columns: ratioColumns(plan.Axes, runs)}
+	b := briefSweep{plan: plan, runs: runs, points: sweep.Summarise(runs), columns: ratioColumns(plan.Axes, runs)}
 	for _, axis := range slices.Backward(plan.Axes) { // into the order of the command line
 		position := func(p sweep.Point) int { return slices.Index(axis.Values, p.Knobs[axis.Knob]) }
 		slices.SortStableFunc(b.points, func(p, q sweep.Point) int { return position(p) - position(q) })
