@@ -54,6 +54,9 @@ type Machine struct {
 type Setting struct {
 	Cluster bench.OwnOptions `json:"cluster"`
 	Load    bench.Options    `json:"load"`
+	// ExpectsWaits is set if the backoffs of the sweep were chosen for throughput. Starved callers and unfinished calls
+	// are then among its results, and no reason for a Warning.
+	ExpectsWaits bool `json:"expects_waits,omitempty"`
 }
 
 // Plan is every combination of the axes' values, each measured Repeats times.

@@ -54,8 +54,8 @@ func doubts() []doubt {
 			func(r Run) bool { return !r.Result.Sample.SupportsP99() },
 			says(fmt.Sprintf("completed fewer than %d calls, too few for a p99: raise --duration", benchcli.CallsForP99)),
 		},
-		{func(r Run) bool { return r.Result.Starved > 0 }, describeStarvation},
-		{hasUnfinishedTail, describeUnfinishedTail},
+		{func(r Run) bool { return r.Result.Starved > 0 && !r.ExpectsWaits }, describeStarvation},
+		{func(r Run) bool { return hasUnfinishedTail(r) && !r.ExpectsWaits }, describeUnfinishedTail},
 		{
 			func(r Run) bool { return r.Result.Sample == nil && r.Load.WarmUp > 0 },
 			says("came from release 1.3 or earlier, whose latency omits the calls that began in the warm-up: " +

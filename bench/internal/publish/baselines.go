@@ -28,10 +28,6 @@ const (
 	usualLimit = 3 * time.Second
 )
 
-func baselineModes() []string {
-	return benchmode.Names(slices.DeleteFunc(benchmode.All(), func(m benchmode.Mode) bool { return !m.Baseline }))
-}
-
 // untuned returns the backoff of a clerk's default options. Only the baselines get another.
 func untuned() backoff { return backoff{time.Millisecond, 100 * time.Millisecond} }
 
@@ -40,7 +36,7 @@ func (m measurement) modes() []string {
 	if m.name == contention {
 		return contentionModes()
 	}
-	return append([]string{benchmode.Default}, baselineModes()...)
+	return append([]string{benchmode.Default}, benchmode.Baselines()...)
 }
 
 // skews returns the skews for each of which the baselines get their own backoff. It is "" if the flags set the skew.
@@ -67,7 +63,7 @@ func (m measurement) searchTime() (total time.Duration) {
 		warmUp, duration := m.lengths(b.limit)
 		total += warmUp + duration + m.overhead
 	}
-	return 2 * time.Duration(len(baselineModes())) * total
+	return 2 * time.Duration(len(benchmode.Baselines())) * total
 }
 
 // settingOf names the rows of a mode at a skew in a result file.
@@ -106,7 +102,7 @@ func (m measurement) search(measure sweepFunc) (searches, error) {
 func (m measurement) nextStage(all searches, skew string, number int) (next measurement, isNeeded bool) {
 	m.duration = min(m.duration, searchDuration)
 	var values []string
-	for _, mode := range baselineModes() {
+	for _, mode := range benchmode.Baselines() {
 		for _, b := range all[settingOf(mode, skew)].next() {
 			warmUp, duration := m.lengths(b.limit)
 			values = append(values, fmt.Sprintf("%s+%v+%v+%v+%v", mode, b.first, b.limit, warmUp, duration))

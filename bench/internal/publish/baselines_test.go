@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/base/buildinfo"
+	"github.com/viewline/viewline/internal/measure/benchmode"
 	"github.com/viewline/viewline/internal/measure/ratio"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
@@ -64,7 +65,7 @@ func inventedResult(load bench.Options) *bench.Result {
 		r.Starved, r.Sample.MaxIsLowerBound = 0.5, true
 	}
 	r.CommitsPerSecond = peakAt(peak)(backoff{load.Backoff, load.BackoffLimit})
-	if !slices.Contains(baselineModes(), string(load.Concurrency)) {
+	if !slices.Contains(benchmode.Baselines(), string(load.Concurrency)) {
 		r.CommitsPerSecond = 800
 	}
 	return r

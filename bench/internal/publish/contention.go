@@ -63,7 +63,7 @@ func wideReadsTable(f resultFile) string {
 		"mode", figureRate, runner.Versus(defaultMode, "mode"), figureP99, "backoff/limit", "starved %", figureMax,
 	}
 	var rows [][]string
-	for _, mode := range append(baselineModes(), defaultMode) {
+	for _, mode := range append(benchmode.Baselines(), defaultMode) {
 		r := f.rowsOf(mode, "")
 		versus := "-"
 		if mode != defaultMode {

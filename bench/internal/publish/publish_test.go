@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -34,18 +33,7 @@ func TestDocsHaveTheMeasuredFigures(t *testing.T) {
 	}
 }
 
-func TestReadmeSweepHasTheBackoffsOfItsPlot(t *testing.T) {
-	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
-	require.NoError(t, err)
-	match := regexp.MustCompile(`bench sweep .*--theta (\S+) --vary ` + regexp.QuoteMeta(backoffKnob) + `=([\wµ+,-]+)`).
-		FindStringSubmatch(string(readme))
-	require.NotNil(t, match, "the README's sweep sets no backoffs")
-	f := (&resultSet{root: root}).read(contention)
-	published := []string{f.defaultMode() + "/" + untuned().String()}
-	for _, mode := range baselineModes() {
-		published = append(published, mode+"/"+f.rowsOf(mode, match[1]).backoff())
-	}
-	require.ElementsMatch(t, published, strings.Split(strings.ReplaceAll(match[2], "+", "/"), ","))
+func TestUntunedModesHaveTheDefaultBackoff(t *testing.T) {
 	require.Equal(t, bench.Options{}.EffectiveBackoff(), untuned().first)
 }
 

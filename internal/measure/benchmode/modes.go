@@ -110,6 +110,11 @@ func Locking() []Mode {
 	return slices.DeleteFunc(All(), func(m Mode) bool { return !m.Clerk.UsesLocks() })
 }
 
+// Baselines returns the names of the modes whose backoff is searched.
+func Baselines() []string {
+	return Names(slices.DeleteFunc(All(), func(m Mode) bool { return !m.Baseline }))
+}
+
 // Names returns the name of each mode.
 func Names(modes []Mode) (names []string) {
 	for _, m := range modes {

@@ -104,7 +104,7 @@ func (a *app) benchCommand() *cobra.Command {
 	flags.BoolVar(&f.progress, "progress", false, "print a line to standard error every second (default: true if it is not a terminal)")
 	flags.StringVar(&f.format, "format", "", "stream each result in this format: jsonl or benchstat")
 	command.AddCommand(a.benchBackendsCommand())
-	command.AddCommand(a.benchSweepCommand(), a.benchReportCommand())
+	command.AddCommand(a.contentionCommand(&contention{}), a.benchSweepCommand(), a.benchReportCommand())
 	command.AddCommand(a.benchLoadCommand(), a.benchClientCommand(), a.benchMergeCommand(), a.benchUnloadCommand())
 	groupFlagsInHelp(command)
 	return command

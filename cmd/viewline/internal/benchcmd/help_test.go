@@ -26,7 +26,7 @@ func TestHelpShowsEveryFlagOnce(t *testing.T) {
 		require.ElementsMatch(t, defined, shown, command.Name())
 		all = append(all, defined...)
 
-		if slices.Contains([]string{"bench", "sweep", "client"}, command.Name()) {
+		if slices.Contains([]string{"bench", "contention", "sweep", "client"}, command.Name()) {
 			require.Contains(t, help, "\n\nWorkload Flags:\n")
 			require.Regexp(t, `\nOther Flags:\n  -h, --help\b.*\n(\n|$)`, help, "list the flag in flagGroups")
 		} else {

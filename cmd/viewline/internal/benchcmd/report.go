@@ -2,6 +2,7 @@ package benchcmd
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -148,22 +149,22 @@ func (a *app) benchReport(directories []string, to string) error {
 	return a.writePage(page, to)
 }
 
-// writePage writes a report to a file, and prints the file's name.
-func (a *app) writePage(page report.Page, to string) error {
+func savePage(page report.Page, to string) error {
 	file, err := os.Create(to)
 	if err != nil {
-		return cli.Usage(fmt.Errorf("%w; use --to FILE to write the report elsewhere", err))
+		return cli.Usage(fmt.Errorf("%w; use bench report --to FILE to write the report elsewhere", err))
 	}
-	err = page.Write(file)
-	if closed := file.Close(); err == nil {
-		err = closed
-	}
-	if err != nil {
+	return errors.Join(page.Write(file), file.Close())
+}
+
+// writePage writes a report to a file, and prints the file's name.
+func (a *app) writePage(page report.Page, to string) error {
+	if err := savePage(page, to); err != nil {
 		return err
 	}
 	if a.Output == "json" {
 		return a.WriteJSON(map[string]string{"page": to})
 	}
-	_, err = fmt.Fprintln(a.Out, to)
+	_, err := fmt.Fprintln(a.Out, to)
 	return err
 }

@@ -48,12 +48,16 @@ type sweepFlags struct {
 	repeats  int
 	retries  int // of a run on a busy host
 	quick    bool
-	discards bool             // the directory is temporary, so the sweep cannot resume
+	discards bool             // the command has chosen the directory, so repeating it would not resume
 	note     func(string)     // reports ignored properties of a YCSB file; may be nil
 	existing *existingCluster // nil: the sweep starts its clusters
 
 	alternate   string // as in sweep.Options
 	missedBytes uint64 // as in bench.Options, for the runs with faults
+
+	defaults map[string]string // replace those of some flags
+	// backoffs has the chosen values of backoffKnob, by sweep.KnobsOf. It is nil unless there was a search.
+	backoffs map[string]string
 }
 
 func (a *app) benchSweepCommand() *cobra.Command {
@@ -131,7 +135,7 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 		return err
 	}
 	f.intervals = func(runs []sweep.Run) []ratio.Estimate { return throughputEstimates(axes, runs) }
-	if f.spansShards(cmd.Flags().Changed) {
+	if f.quick && len(f.vary) == 0 && f.spansShards(cmd.Flags().Changed) {
 		fixed["spread"] = []string{"2"}
 	}
 	return a.measureSweep(cmd.Context(), f, fixed, axes, directory, func(header *sweep.Header, runs []sweep.Run) error {
@@ -294,14 +298,14 @@ func (f *sweepFlags) defaultVary(changed func(flag string) bool) (vary []string)
 	return vary
 }
 
-// spansShards reports whether the default load of --quick gets two shards per transaction. With one, commit
+// spansShards reports whether the load is the default one, and can have two shards per transaction. With one, commit
 // dependencies would make no difference.
 func (f *sweepFlags) spansShards(changed func(flag string) bool) bool {
 	shards := f.cluster.Shards
 	if f.existing != nil {
 		shards = f.existing.shards
 	}
-	return f.quick && len(f.vary) == 0 && shards > 1 &&
+	return shards > 1 &&
 		!slices.ContainsFunc([]string{"spread", "any-shards", "kind", "ycsb", "reads", "writes"}, changed)
 }
 
@@ -334,6 +338,11 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 	s := newSingleRun()
 	if f.quick {
 		s.Keys, s.Duration, s.WarmUp = quickKeys, quickDuration, quickWarmUp
+	}
+	setDefaults(s.flags, f.defaults)
+	if chosen, found := f.backoffs[sweep.KnobsOf(knobs)]; found {
+		knobs = maps.Clone(knobs)
+		knobs[backoffKnob] = chosen
 	}
 	flags := map[string][]string{}
 	maps.Copy(flags, fixed)
@@ -372,10 +381,20 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 	if len(s.Faults) > 0 {
 		s.MissedBytes = f.missedBytes
 	}
+	setting := sweep.Setting{Load: s.WithDefaults(), ExpectsWaits: f.backoffs != nil}
 	if f.existing == nil {
-		return sweep.Setting{Cluster: s.cluster, Load: s.WithDefaults()}, nil
+		setting.Cluster = s.cluster
 	}
-	return sweep.Setting{Load: s.WithDefaults()}, nil
+	return setting, nil
+}
+
+// setDefaults replaces the defaults of some flags with valid values. The flags do not count as given.
+func setDefaults(flags *pflag.FlagSet, defaults map[string]string) {
+	for name, value := range defaults {
+		flag := flags.Lookup(name)
+		_ = flag.Value.Set(value)
+		flag.DefValue = value
+	}
 }
 
 // measuredVersion identifies the binary by version and content hash, because development builds share a version.
@@ -388,12 +407,7 @@ func measuredVersion(binary string) (string, error) {
 // writeSweep prints the medians and ratios of a sweep.
 func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Run, wide bool) error {
 	if a.Output == "json" {
-		ratios, _ := comparedRatios(header.Plan, runs, firstOverLater)
-		return a.WriteJSON(map[string]any{
-			"machine": header.Machine, "plan": header.Plan, "points": sweep.Summarise(runs),
-			"ratios": slices.Concat(ratios...), "warning": sweep.Warning(runs),
-			"conclusion": newBriefSweep(header.Plan, runs).conclusion(),
-		})
+		return a.WriteJSON(sweepJSON(header, runs))
 	}
 	a.warn(sweep.Warning(runs))
 	write := a.writeBriefSweep
@@ -406,6 +420,15 @@ func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Ru
 	_, err := fmt.Fprintf(a.Out, "%s%sfor a report with plots: viewline bench report %s\n",
 		backoffNote(runs), lockingNote(runs), keytext.ShellQuote(directory))
 	return err
+}
+
+func sweepJSON(header *sweep.Header, runs []sweep.Run) map[string]any {
+	ratios, _ := comparedRatios(header.Plan, runs, firstOverLater)
+	return map[string]any{
+		"machine": header.Machine, "plan": header.Plan, "points": sweep.Summarise(runs),
+		"ratios": slices.Concat(ratios...), "warning": sweep.Warning(runs),
+		"conclusion": newBriefSweep(header.Plan, runs).conclusion(),
+	}
 }
 
 // direction is the index of the dividend in sweep.Comparison.Values.
