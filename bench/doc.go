@@ -1,8 +1,8 @@
 // Package bench measures and verifies transactions under contention. Every run is recorded and replayed in timestamp
 // order, and its figures count only with the verdict SERIALIZABLE.
 //
-// To measure your own transactions, implement [Workload]. Packages smallbank and tpcc do so, and examples/workload is a
-// complete program. To run from several processes, call [Load], [RunClient] in each, [Merge] and [Unload].
+// To measure your own transactions, implement [Workload]. Package cmd/viewline/benchmain turns it into a program, as
+// in examples/workload. To run from several processes, call [Load], [RunClient] in each, [Merge] and [Unload].
 //
 // By default the load is closed-loop: each caller starts its next operation when the previous one returns. Keys follow
 // a Zipf distribution of any skew.

@@ -2,7 +2,7 @@
 // Compare), as Markdown tables (Insert), or as CSV. Start reading at Of. Go computes each Plot, and page.js draws it in
 // the browser.
 //
-// This is an implementation package. Use it through `viewline bench`, or as examples/workload does.
+// This is an implementation package. Use it through `viewline bench` or package cmd/viewline/benchmain.
 package report
 
 import (

@@ -2,7 +2,7 @@
 // a directory so that it can resume. A knob is a flag of `viewline bench`, and an axis is a knob with the values to
 // measure. Start reading at Measure.
 //
-// This is an implementation package. Use it through `viewline bench`, or as examples/workload does.
+// This is an implementation package. Use it through `viewline bench` or package cmd/viewline/benchmain.
 //
 // The directory has one file, sweep.jsonl: a Header on the first line, and a Run on each further line.
 package sweep

@@ -1,27 +1,22 @@
-// Command workload benchmarks its own transaction, a ticket sale, on both backends, and writes results/report.html.
-// It needs viewline on the PATH.
+// Command workload compares the concurrency modes on its own transaction, a ticket sale. It has the flags of
+// `viewline bench contention`.
 package main
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
-	"log"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"strconv"
-	"time"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/report"
-	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/benchmain"
 )
 
-const seats = 10_000
+func main() { benchmain.Main("tickets", newTickets) }
+
+const seats = 1_000_000
 
 // tickets has one key for each show, with the number of its free seats.
 type tickets struct{ bench.Options }
@@ -38,11 +33,12 @@ func (t tickets) Load(put func(key string, value []byte) error) (err error) {
 	return err
 }
 
-// Next returns a sale, whose tally is the number of tickets.
+// Next returns a sale, whose tally is the number of tickets. A higher Theta makes the first shows more popular.
 func (t tickets) Next(_ int, random *rand.Rand) bench.Operation {
-	key, wanted := t.key(random.IntN(t.Keys)), 1+random.Int64N(4)
+	shows, _ := bench.NewZipf(random, uint64(t.Keys), t.Theta) // the options are valid
+	key, wanted := t.key(int(shows.Rank()-1)), 1+random.Int64N(4)
 	return bench.Operation{Name: "Sell", Update: func(ctx context.Context, tx *clerk.Txn) (int64, error) {
-		value, err := tx.Get(ctx, key)
+		value, err := tx.GetForUpdate(ctx, key) // the modes with locks need to know the writes in advance
 		if err != nil {
 			return 0, err
 		}
@@ -63,32 +59,4 @@ func (tickets) Check(data iter.Seq2[string, []byte]) (sold int64, _ error) {
 		sold += seats - free
 	}
 	return sold, nil
-}
-
-func measure(ctx context.Context, binary, directory string, repeats int, duration time.Duration) error {
-	header, runs, err := sweep.Measure(ctx, sweep.Options{
-		Binary: binary, Directory: directory, Repeats: repeats,
-		Axes: []sweep.Axis{{Knob: "backend", Values: []string{"vr", "raft"}}},
-		Setting: func(knobs map[string]string) (sweep.Setting, error) {
-			return sweep.Setting{
-				Cluster: bench.OwnOptions{Shards: 2, Backend: knobs["backend"], Together: true},
-				Load:    bench.Options{Kind: "tickets", Workload: newTickets, Keys: 20, Duration: duration},
-			}, nil
-		},
-	})
-	if err != nil {
-		return err
-	}
-	page, err := report.Of(header, runs)
-	if err != nil {
-		return err
-	}
-	var html bytes.Buffer
-	return errors.Join(page.Write(&html), os.WriteFile(filepath.Join(directory, report.FileName), html.Bytes(), 0o644))
-}
-
-func main() {
-	if err := measure(context.Background(), "viewline", "results", 6, 2*time.Second); err != nil {
-		log.Fatal(err)
-	}
 }

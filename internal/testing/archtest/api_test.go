@@ -23,6 +23,7 @@ var update = flag.Bool("update", false, "rewrite the lists of exported names in 
 // forApplications lists the packages that programs are meant to import, apart from recipes and examples.
 var forApplications = []string{
 	"bench", "clerk", "cluster", "cluster/clustertest", "keys", "manage", "table", "tree", "txn",
+	"cmd/viewline/benchmain",
 	"replication", "replication/register", "replication/replicationtest", "replication/sessions",
 	"replication/statehash", "replication/transport",
 	"replication/raft", "replication/raft/rafttest", "replication/raft/streams",
@@ -34,7 +35,7 @@ func publicPackages(t *testing.T) map[string]string {
 	comments := map[string]string{}
 	for _, file := range sourceFiles(t) {
 		pkg := path.Dir(file.path)
-		if file.syntax.Name.Name != "main" && !isInternal(pkg) && !withinAny(pkg, []string{"cmd", "bench/peers"}) {
+		if file.syntax.Name.Name != "main" && !isInternal(pkg) && !within(pkg, "bench/peers") && pkg != "cmd" {
 			comments[pkg] += file.syntax.Doc.Text()
 		}
 	}

@@ -28,7 +28,7 @@ var layers = [][]string{
 		"bench", "examples", "cluster/clustertest", "replication/replicationtest",
 		"internal/verify", "internal/measure", "internal/testing",
 	},
-	{"cmd"},
+	{"cmd", "examples/workload"},
 }
 
 // bans lists what the layers would allow but the design does not. They apply to indirect imports too.

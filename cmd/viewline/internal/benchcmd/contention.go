@@ -3,6 +3,7 @@ package benchcmd
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -62,11 +63,17 @@ func (a *app) contentionCommand(c *contention) *cobra.Command {
 			return a.benchContention(cmd, c, arguments)
 		},
 	}
+	absent := []string{"theta", "concurrency", "backoff", "backoff-limit"}
+	if c.Workload != nil { // these flags describe the built-in workloads
+		c.defaults["kind"] = string(c.Kind)
+		absent = append(absent, "kind", "ycsb", "warehouses", "reads", "writes", "write-fraction", "read-only-fraction",
+			"sequential", "bounded", "spread", "one-shard", "any-shards")
+	}
 	flags, single := command.Flags(), pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.addSingle(single)
 	setDefaults(single, c.defaults)
 	single.VisitAll(func(flag *pflag.Flag) {
-		if !slices.Contains([]string{"theta", "concurrency", "backoff", "backoff-limit"}, flag.Name) {
+		if !slices.Contains(absent, flag.Name) {
 			flags.AddFlag(flag)
 		}
 	})
@@ -75,6 +82,19 @@ func (a *app) contentionCommand(c *contention) *cobra.Command {
 		"number of rounds, each with one run per mode and skew")
 	c.addStopping(flags)
 	flags.BoolVar(&c.wide, "wide", false, "print all figures, with confidence intervals")
+	return command
+}
+
+// WorkloadCommand returns `viewline bench contention` as the root command of a program with its own workload.
+func WorkloadCommand(
+	shared *cli.App, kind bench.Kind, workload func(bench.Options) (bench.Workload, error),
+) *cobra.Command {
+	shared.ToolErrors = append(shared.ToolErrors, toolErrors())
+	c := &contention{}
+	c.Kind, c.Workload = kind, workload
+	command := (&app{shared}).contentionCommand(c)
+	command.Use, command.Example = filepath.Base(os.Args[0])+" [DIR]", ""
+	groupFlagsInHelp(command)
 	return command
 }
 
@@ -114,7 +134,7 @@ func (a *app) benchContention(cmd *cobra.Command, c *contention, arguments []str
 func (c *contention) plan(flags *pflag.FlagSet) error {
 	c.fixed = fixedFlags(flags)
 	delete(c.fixed, "theta")
-	if c.spansShards(flags.Changed) {
+	if c.Workload == nil && c.spansShards(flags.Changed) {
 		c.fixed["spread"] = []string{"2"}
 	}
 	base, err := c.setting(c.fixed, nil)

@@ -339,6 +339,7 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 	if f.quick {
 		s.Keys, s.Duration, s.WarmUp = quickKeys, quickDuration, quickWarmUp
 	}
+	s.Workload = f.Workload
 	setDefaults(s.flags, f.defaults)
 	if chosen, found := f.backoffs[sweep.KnobsOf(knobs)]; found {
 		knobs = maps.Clone(knobs)

@@ -15,6 +15,9 @@ import (
 func (f *benchFlags) applyStandardWorkload(changed func(flag string) bool) error {
 	unused := []string{"warehouses"}
 	switch {
+	case f.Workload != nil: // of WorkloadCommand
+		f.Warehouses = 0
+		return nil
 	case f.Kind == tpcc.Kind:
 		f.Workload, unused = tpcc.New, []string{"theta", "spread", "one-shard", "value-bytes"}
 	case f.Kind == smallbank.Kind:
