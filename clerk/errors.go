@@ -198,18 +198,23 @@ func (e *UnknownError) Is(target error) bool { return target == ErrOutcomeUnknow
 // Unwrap returns Cause. It omits Last, because the error of one request need not apply to the transaction.
 func (e *UnknownError) Unwrap() error { return e.Cause }
 
-// ConditionError means that a key did not have the value that Expect or CompareAndSet requires. The transaction had no
+// ConditionError means that a key did not have the value or the version that a call requires. The transaction had no
 // effect.
 type ConditionError struct {
 	OID string
 	// Found is the key's actual value. Its Bytes must not be modified.
 	Found Value
+	// Version is the key's actual version, if the key exists and the condition was on its version.
+	Version txn.Timestamp
 }
 
-// Error names the key and the start of its value.
+// Error names the key, and its version or the start of its value.
 func (e *ConditionError) Error() string {
 	if !e.Found.Present {
 		return fmt.Sprintf("%v: %s is absent", ErrCondition, keytext.Quote(e.OID))
+	}
+	if e.Version != 0 {
+		return fmt.Sprintf("%v: %s has version %d", ErrCondition, keytext.Quote(e.OID), uint64(e.Version))
 	}
 	return fmt.Sprintf("%v: %s is %.100q", ErrCondition, keytext.Quote(e.OID), e.Found.Bytes)
 }

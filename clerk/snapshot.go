@@ -297,13 +297,19 @@ func (c *Clerk) Get(ctx context.Context, oid string) ([]byte, error) {
 
 // GetMulti reads several keys from one snapshot, and retries with a new one if that becomes too old.
 func (c *Clerk) GetMulti(ctx context.Context, oids ...string) (values []Value, err error) {
+	err = c.readKeys(ctx, oids, func(s *Snapshot) (err error) {
+		values, err = s.GetMulti(ctx, oids...)
+		return err
+	})
+	return values, err
+}
+
+// readKeys is viewKeys, but retries with a new snapshot if one becomes too old.
+func (c *Clerk) readKeys(ctx context.Context, oids []string, read func(*Snapshot) error) error {
 	for {
-		err = c.viewKeys(ctx, oids, func(s *Snapshot) (err error) {
-			values, err = s.GetMulti(ctx, oids...)
-			return err
-		})
+		err := c.viewKeys(ctx, oids, read)
 		if !errors.Is(err, ErrSnapshotTooOld) || ctx.Err() != nil {
-			return values, err
+			return err
 		}
 	}
 }
