@@ -3,7 +3,7 @@
 // This package has only main, the command tree (root.go), and the tests that run whole command lines. Package internal/cli
 // has what all commands share: global flags, connections, output and exit codes. The commands are in:
 //
-//	internal/kvcmd      get, scan, watch, put, add, delete, txn, outcome, where, export, import, load, verify
+//	internal/kvcmd      get, scan, watch, put, add, delete, txn, lock, outcome, where, export, import, load, verify
 //	internal/admincmd   status, nodes, shard, plan, txns, hot, trace, member, transfer, upgrade, user, cert, backup,
 //	                    restore, revert, health
 //	internal/servercmd  start, init, node, coordinator, shardserver, gateway, force

@@ -64,7 +64,7 @@ such as --prefix, are marked "command line only" in the help of their commands.
 // groupByTask divides the commands into the sections of the help.
 func groupByTask(root *cobra.Command) {
 	for _, section := range []struct{ title, commands string }{
-		{"Read and write data:", "get put add delete scan watch txn shell import export revert"},
+		{"Read and write data:", "get put add delete scan watch txn shell lock import export revert"},
 		{"Run a cluster:", "start status health nodes shard plan user cert backup restore upgrade gateway"},
 		{"Troubleshoot:", "console trace txns hot where outcome transfer force"},
 		{"Place replicas manually:", "init node member"},

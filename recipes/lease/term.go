@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -54,6 +55,10 @@ func (c termContext) Err() error {
 // Token returns a fencing token, which is larger than that of every earlier term of the lease: the timestamp of the transaction that
 // began the term. Other systems that the holder changes can refuse requests with a smaller token than the largest they have seen.
 func (t *Term) Token() txn.Timestamp { return t.token }
+
+// Value returns the value that the lease's key has during this term, and in no other. A process without the Term can
+// guard its writes with that, as Guard does.
+func (t *Term) Value() []byte { return bytes.Clone(t.value) }
 
 // Guard makes a transaction commit only if the lease still belongs to this term. Otherwise Update or Commit returns a
 // *clerk.ConditionError for the lease's key. The guard does not conflict with the holder's other transactions. It adds

@@ -12,6 +12,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/viewline/viewline/internal/base/text/keytext"
 	"github.com/viewline/viewline/internal/base/text/textfile"
@@ -54,15 +55,25 @@ const (
 	Add    Verb = "add"
 	Append Verb = "append"
 	Delete Verb = "delete"
+	PutFor Verb = "put-for"
+
+	Expect        Verb = "expect"
+	ExpectAbsent  Verb = "expect-absent"
+	ExpectVersion Verb = "expect-version"
 )
+
+// IsCondition reports whether a verb makes the commit conditional.
+func (v Verb) IsCondition() bool { return v == Expect || v == ExpectAbsent || v == ExpectVersion }
 
 // arguments returns the number of required arguments of a verb, or 0 for an unknown verb.
 func (v Verb) arguments() int {
 	switch v {
-	case Get, Scan, Delete:
+	case Get, Scan, Delete, ExpectAbsent:
 		return 1
-	case Put, Add, Append:
+	case Put, Add, Append, Expect, ExpectVersion:
 		return 2
+	case PutFor:
+		return 3
 	default:
 		return 0
 	}
@@ -70,13 +81,15 @@ func (v Verb) arguments() int {
 
 // Step is one line of a script.
 type Step struct {
-	Line   int // from 1
-	Verb   Verb
-	OID    string      // the key, or the prefix of a scan
-	Tuple  bool        // OID was written as a tuple
-	Value  string      // for put and append
-	Number int64       // for add
-	Bounds *txn.Bounds // for add; nil if it has none
+	Line    int // from 1
+	Verb    Verb
+	OID     string        // the key, or the prefix of a scan
+	Tuple   bool          // OID was written as a tuple
+	Value   string        // for put, put-for, append and expect
+	Number  int64         // for add
+	Bounds  *txn.Bounds   // for add; nil if it has none
+	TTL     time.Duration // for put-for
+	Version txn.Timestamp // for expect-version
 }
 
 // Range returns the keys that a scan reads.
@@ -148,7 +161,8 @@ func parseStep(words []word) (Step, error) {
 	verb := Verb(strings.ToLower(words[0].text))
 	want := verb.arguments()
 	if want == 0 {
-		return Step{}, fmt.Errorf("%.40q is not get, scan, put, add, append or delete%s", words[0].text, encodingHint(words[0].text))
+		const verbs = "get, scan, put, put-for, add, append, delete, expect, expect-absent or expect-version"
+		return Step{}, fmt.Errorf("%.40q is not %s%s", words[0].text, verbs, encodingHint(words[0].text))
 	}
 	if verb == Add {
 		return parseAdd(words)
@@ -161,10 +175,36 @@ func parseStep(words []word) (Step, error) {
 		return Step{}, fmt.Errorf("%s takes %d %s, not %d%s", verb, want, noun, len(words)-1, quotingHint(words))
 	}
 	step := Step{Verb: verb, OID: words[1].text, Tuple: words[1].tuple}
-	if verb == Put || verb == Append {
+	var err error
+	switch verb {
+	case Put, Append, Expect:
 		step.Value = words[2].text
+	case PutFor:
+		step.Value = words[2].text
+		step.TTL, err = parseTTL(words[3].text)
+	case ExpectVersion:
+		step.Version, err = ParseVersion(words[2].text)
+	default:
 	}
-	return step, nil
+	return step, err
+}
+
+func parseTTL(text string) (time.Duration, error) {
+	ttl, err := time.ParseDuration(text)
+	if err != nil || ttl <= 0 {
+		return 0, fmt.Errorf("the TTL %.40q is not a positive duration, such as 500ms, 30s or 1h", text)
+	}
+	return ttl, nil
+}
+
+// ParseVersion parses the version that a condition requires. It refuses the highest number, which to the clerk means
+// no condition.
+func ParseVersion(text string) (txn.Timestamp, error) {
+	version, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || version == math.MaxUint64 {
+		return 0, fmt.Errorf("the version %.40q is neither that of an earlier read, nor 0 for an absent key", text)
+	}
+	return txn.Timestamp(version), nil
 }
 
 // NoBound is the word for a bound that is omitted.

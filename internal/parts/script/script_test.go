@@ -88,7 +88,7 @@ func TestParseRejectsInvalidScripts(t *testing.T) {
 		line       int
 		want       string
 	}{
-		{"an unknown verb", "get a\nfetch b", 2, `"fetch" is not get, scan, put, add, append or delete`},
+		{"an unknown verb", "get a\nfetch b", 2, `"fetch" is not get, scan, put, put-for, add, append, delete, expect`},
 		{"no number", "add a 1.5", 1, `"1.5" is not an integer`},
 		{"no number to add", "add a", 1, "add takes 2 to 4 arguments, not 1"},
 		{"three bounds", "add a 1 0 5 9", 1, "add takes 2 to 4 arguments, not 5"},

@@ -123,6 +123,9 @@ func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(
 
 // Report prints an error, if there is one, with its hint, and returns its exit code. command is as for Classify.
 func (a *App) Report(err error, command string) int {
+	if status, isChild := errors.AsType[ExitStatus](err); isChild {
+		return int(status)
+	}
 	code, hint := Classify(err, command, a.ToolErrors...)
 	if err != nil {
 		fmt.Fprintf(a.Err, "viewline: %s\n", enroll.Redact(a.KeyFormat.errorText(err))) // errors quote misplaced arguments

@@ -83,6 +83,7 @@ const (
 	ExitUnknown
 	ExitNotFound
 	ExitVerification
+	ExitCondition
 	ExitInterrupted = 130
 )
 
@@ -98,6 +99,7 @@ const ExitCodesHelp = `Exit codes:
   6    outcome unknown: the transaction may have committed
   7    not found
   8    verification failed
+  9    a condition failed, or a lease is held or lost
   130  interrupted`
 
 // usageError is an error in the command line.
@@ -196,7 +198,8 @@ func resultErrors() []errorClass {
 		{[]error{backup.ErrEarlier}, ExitNotFound, "list the backups with: viewline backup list LOCATION"},
 		{[]error{operator.ErrRestoreBlocked}, ExitUnavailable, "start the unreachable nodes, and retry"},
 		{[]error{operator.ErrRestoreNotEnded}, ExitUnavailable, "start the unreachable nodes, and retry: the data is restored, and they only need to be notified"},
-		{[]error{clerk.ErrCondition, clerk.ErrUnfit, clerk.ErrBounds}, ExitRefused, ""},
+		{[]error{clerk.ErrCondition}, ExitCondition, "nothing was written"},
+		{[]error{clerk.ErrUnfit, clerk.ErrBounds}, ExitRefused, ""},
 		{[]error{txn.ErrMemory}, ExitRefused, "nothing was written; delete keys, or raise --memory (memory in node.toml); viewline status shows which shard is full"},
 		{
 			[]error{txn.ErrDiskFull},

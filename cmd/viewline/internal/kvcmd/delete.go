@@ -32,6 +32,8 @@ const (
 
 const deleteHelp = `Delete keys in one transaction. Deleting a key that does not exist is not an error.
 
+` + conditionHelp + `
+
 The command prints nothing, except with -o json:
   {"committed": true, "timestamp": "...", "objects": [{"oid": ...}, ...]}
 
@@ -53,6 +55,7 @@ stops, and the exit code is 3. Each run needs a new directory.
 func (a *app) deleteCommand() *cobra.Command {
 	var prefix, all, dryRun bool
 	var saveTo string
+	var condition *conditionFlags
 	command := &cobra.Command{
 		Use: "delete KEY...", Short: "Delete keys atomically, or by prefix",
 		SuggestFor: []string{"rm", "remove", "unset"},
@@ -68,6 +71,9 @@ func (a *app) deleteCommand() *cobra.Command {
 			}
 			if cmd.Flags().Changed("save") && (saveTo == "" || !prefix) {
 				return cli.Usagef("--save requires --prefix, and a directory")
+			}
+			if prefix && condition.isSet() {
+				return cli.Usagef("--prefix takes no condition, because it may need several transactions")
 			}
 			if prefix {
 				a.WarnOfIgnoredVariables(cmd.Flags())
@@ -87,7 +93,7 @@ func (a *app) deleteCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.commitWrites(cmd.Context(), func(t *clerk.Txn) error {
+			return a.commitWrites(cmd.Context(), condition, func(t *clerk.Txn) error {
 				var err error
 				for _, oid := range oids {
 					err = errors.Join(err, t.Delete(oid))
@@ -96,6 +102,7 @@ func (a *app) deleteCommand() *cobra.Command {
 			}, oids...)
 		},
 	}
+	condition = a.addConditionFlags(command)
 	command.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that start with the argument")
 	command.Flags().BoolVar(&all, "all", false, "allow an empty prefix, which deletes every key")
 	command.Flags().BoolVar(&dryRun, "dry-run", false, "with --prefix, count the keys and delete nothing")

@@ -16,12 +16,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-func (a *app) getCommand() *cobra.Command {
-	var latest, raw bool
-	var from *snapshotFlags
-	command := &cobra.Command{
-		Use: "get KEY...", Short: "Read keys from one snapshot",
-		Long: `Read keys from one snapshot that includes every previously acknowledged write. The exit code is 7 if
+const getHelp = `Read keys from one snapshot that includes every previously acknowledged write. The exit code is 7 if
 a key does not exist.
 
 A single value is printed as stored, except that a newline is appended to text that lacks one. --raw
@@ -29,11 +24,20 @@ never appends anything. Several keys are printed as a table.
 
 ` + snapshotHelp + `
 
+` + versionsHelp + `
+
 With -o json, each entry has the fields oid (the key), present and, if the key exists, value_base64.
 A value that is valid UTF-8 is also in value. A key that is not valid UTF-8 is in oid_base64 instead
 of oid. A key that expires has expires (a timestamp) and expires_at (RFC 3339), except with --latest.
 
-` + keyFormatHelp,
+` + keyFormatHelp
+
+func (a *app) getCommand() *cobra.Command {
+	var latest, raw, versions bool
+	var from *snapshotFlags
+	command := &cobra.Command{
+		Use: "get KEY...", Short: "Read keys from one snapshot",
+		Long: getHelp,
 		Example: `  viewline get alice
   viewline get alice bob -o json
   viewline get alice --age 5s                 # from the nearest replica
@@ -59,56 +63,60 @@ of oid. A key that expires has expires (a timestamp) and expires_at (RFC 3339), 
 			if raw && (len(oids) > 1 || a.Output == "json") {
 				return cli.Usagef("--raw prints a single value: it cannot be used with several keys or with -o json")
 			}
+			if versions && (raw || latest) {
+				return cli.Usagef("--versions cannot be used with --raw or --latest")
+			}
 			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
-				values, expiries, err := readKeys(ctx, c, oids, from, latest)
-				if err != nil {
+				entries, timestamp, err := readKeys(ctx, c, oids, from, latest)
+				switch {
+				case err != nil:
 					return err
+				case versions || a.Output == "json" || len(oids) > 1:
+					err = a.writeEntries(entries, versions, timestamp)
+				default:
+					err = a.writeValue(entries[0].value, raw)
 				}
-				return errors.Join(a.writeValues(oids, values, expiries, raw), a.checkFound(oids, values))
+				return errors.Join(err, a.checkFound(entries))
 			})
 		},
 	}
 	command.Flags().BoolVar(&latest, "latest", false, "read one key from its shard's primary without a snapshot (linearizable)")
 	from = a.addSnapshotFlags(command)
+	addVersionsFlag(command, &versions)
 	command.Flags().BoolVar(&raw, "raw", false, "print only the bytes of the value, without a trailing newline")
 	return command
 }
 
-// readKeys returns the values of keys in the same order and, unless latest is set, their expiry.
-func readKeys(ctx context.Context, c *clerk.Clerk, oids []string, from *snapshotFlags, latest bool) ([]clerk.Value, map[string]txn.Timestamp, error) {
+// readKeys returns the entries of keys in the same order, and their timestamp. With latest, it returns only a value.
+func readKeys(
+	ctx context.Context, c *clerk.Clerk, oids []string, from *snapshotFlags, latest bool,
+) (entries []listEntry, timestamp txn.Timestamp, _ error) {
 	if latest {
 		value, err := c.GetLatest(ctx, oids[0])
 		if errors.Is(err, clerk.ErrNotFound) {
-			return []clerk.Value{{}}, nil, nil
+			return entriesOf(oids, nil), 0, nil
 		}
-		return []clerk.Value{{Present: true, Bytes: value}}, nil, err
+		return []listEntry{entryOf(clerk.Object{OID: oids[0], Value: value})}, 0, err
 	}
-	values, expiries := make([]clerk.Value, len(oids)), map[string]txn.Timestamp{}
 	for {
 		err := from.view(ctx, c, func(s *clerk.Snapshot) error {
 			found, err := s.Objects(ctx, oids...)
-			for i, oid := range oids {
-				object, present := found[oid]
-				values[i], expiries[oid] = clerk.Value{Present: present, Bytes: object.Value}, object.Expires
-			}
+			entries, timestamp = entriesOf(oids, found), s.Timestamp()
 			return err
 		})
 		// Only a current snapshot can be replaced by a newer one.
 		if !errors.Is(err, clerk.ErrSnapshotTooOld) || from.changed("at") || from.changed("age") || ctx.Err() != nil {
-			return values, expiries, err
+			return entries, timestamp, err
 		}
 	}
 }
 
-// writeValues prints a single value bare, so that scripts can use it directly, and several as a table.
-func (a *app) writeValues(oids []string, values []clerk.Value, expiries map[string]txn.Timestamp, raw bool) error {
-	if a.Output == "json" || len(oids) > 1 {
-		return a.writeEntries(oids, values, expiries)
-	}
-	if !values[0].Present {
+// writeValue prints a value bare, so that scripts can use it directly.
+func (a *app) writeValue(found clerk.Value, raw bool) error {
+	if !found.Present {
 		return nil
 	}
-	value := values[0].Bytes
+	value := found.Bytes
 	if !raw && !bytes.HasSuffix(value, []byte("\n")) && (isText(value) || cli.IsTerminal(a.Out)) {
 		value = append(slices.Clip(value), '\n')
 	}
@@ -124,11 +132,11 @@ func isText(value []byte) bool {
 	})
 }
 
-func (a *app) checkFound(oids []string, values []clerk.Value) error {
-	for i, value := range values {
-		if !value.Present {
-			a.HintIfEscaped(oids[i])
-			return fmt.Errorf("%w: %s", clerk.ErrNotFound, a.KeyFormat.Quote(oids[i]))
+func (a *app) checkFound(entries []listEntry) error {
+	for _, entry := range entries {
+		if !entry.value.Present {
+			a.HintIfEscaped(entry.oid)
+			return fmt.Errorf("%w: %s", clerk.ErrNotFound, a.KeyFormat.Quote(entry.oid))
 		}
 	}
 	return nil

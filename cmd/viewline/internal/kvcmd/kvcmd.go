@@ -1,5 +1,5 @@
-// Package kvcmd implements the commands that read and write keys: get, scan, watch, put, add, delete, txn, outcome,
-// where, export, import, load and verify. Each has a file of its name; this file has what they share.
+// Package kvcmd implements the commands that read and write keys: get, scan, watch, put, add, delete, txn, lock,
+// outcome, where, export, import, load and verify. Each has a file of its name; this file has what they share.
 package kvcmd
 
 import (
@@ -31,6 +31,7 @@ func Commands(shared *cli.App) []*cobra.Command {
 		a.addCommand(),
 		a.deleteCommand(),
 		a.txnCommand(),
+		a.lockCommand(),
 		a.outcomeCommand(),
 		a.whereCommand(),
 		a.exportCommand(),
@@ -63,11 +64,22 @@ func (a *app) entry(oid string, value clerk.Value) jsonEntry {
 	return o
 }
 
-// commitWrites runs a write transaction. It prints the result only with -o json; otherwise the exit code is the only
-// output.
-func (a *app) commitWrites(ctx context.Context, change func(*clerk.Txn) error, oids ...string) error {
+// commitWrites runs a write transaction under a condition. It prints the result only with -o json; otherwise the exit
+// code is the only output.
+func (a *app) commitWrites(
+	ctx context.Context, condition *conditionFlags, change func(*clerk.Txn) error, oids ...string,
+) error {
+	checks, err := condition.steps(oids...)
+	if err != nil {
+		return err
+	}
 	return a.WithClerk(ctx, func(ctx context.Context, c *clerk.Clerk) error {
-		committed, err := clerk.Do(ctx, c, func(t *clerk.Txn) (*clerk.Txn, error) { return t, change(t) })
+		committed, err := clerk.Do(ctx, c, func(t *clerk.Txn) (*clerk.Txn, error) {
+			if _, err := runScript(ctx, t, checks); err != nil {
+				return nil, err
+			}
+			return t, change(t)
+		})
 		if err != nil {
 			return err
 		}
@@ -127,6 +139,15 @@ also with -o json:
   ("order",12)    a tuple of package keys, with elements "text", b"bytes", 12, 1.5, float32(1.5),
                   true, false, nil, uuid(...) or (nested)
 Quote them for the shell: viewline get --key-format text '("order",12)'`
+
+const versionsHelp = `--versions adds the version of each key, which is the timestamp of its last write, and the timestamp
+of the read, which --at and watch --from accept. With -o json, the result is then
+{"entries": [...], "timestamp": "..."}.`
+
+func addVersionsFlag(command *cobra.Command, into *bool) {
+	command.Flags().BoolVar(into, "versions", false, "also print the versions of the keys, and the timestamp of the read")
+	cli.CommandLineOnly(command.Flags(), "versions")
+}
 
 // snapshotHelp is the help text for --at and --age.
 const snapshotHelp = `--at reads at an earlier time, such as 2027-01-31T12:00:00Z, or at a timestamp, such as one that

@@ -19,11 +19,34 @@ const (
 	listEntryBytes = 32
 )
 
+// versionDigits is the width of a timestamp until the year 2090.
+const versionDigits = 18
+
 // listEntry is a key of a list.
 type listEntry struct {
-	oid     string
-	value   clerk.Value
-	expires txn.Timestamp
+	oid      string
+	value    clerk.Value
+	expires  txn.Timestamp
+	version  txn.Timestamp
+	isFolder bool
+}
+
+// entryOf returns the entry of a key that exists.
+func entryOf(object clerk.Object) listEntry {
+	value := clerk.Value{Present: true, Bytes: object.Value}
+	return listEntry{oid: object.OID, value: value, expires: object.Expires, version: object.Version}
+}
+
+// entriesOf returns the entries of some keys, of which those in found exist.
+func entriesOf(oids []string, found map[string]clerk.Object) []listEntry {
+	entries := make([]listEntry, len(oids))
+	for i, oid := range oids {
+		entries[i].oid = oid
+		if object, isPresent := found[oid]; isPresent {
+			entries[i] = entryOf(object)
+		}
+	}
+	return entries
 }
 
 // listWriter prints keys and values as WriteTable or WriteJSON would, but in blocks of whole entries. So its memory
@@ -33,6 +56,10 @@ type listWriter struct {
 	out              io.Writer
 	format           cli.KeyFormat
 	isJSON, keysOnly bool
+	// withVersions adds the versions, and ends the list with its timestamp and any next page.
+	withVersions bool
+	timestamp    txn.Timestamp
+	nextPage     string
 
 	block      []listEntry
 	blockBytes int
@@ -45,11 +72,12 @@ func (a *app) newListWriter(out io.Writer, keysOnly bool) *listWriter {
 	return &listWriter{out: out, format: a.KeyFormat, isJSON: a.Output == "json", keysOnly: keysOnly, width: len("OID")}
 }
 
-// writeEntries prints keys and values. expiries has the keys that expire, and may be nil.
-func (a *app) writeEntries(oids []string, values []clerk.Value, expiries map[string]txn.Timestamp) error {
+// writeEntries prints keys and values. withVersions adds their versions, and the timestamp of their read.
+func (a *app) writeEntries(entries []listEntry, withVersions bool, timestamp txn.Timestamp) error {
 	list := a.newListWriter(a.Out, false)
-	for i, oid := range oids {
-		if err := list.add(listEntry{oid, values[i], expiries[oid]}); err != nil {
+	list.withVersions, list.timestamp = withVersions, timestamp
+	for _, entry := range entries {
+		if err := list.add(entry); err != nil {
 			return err
 		}
 	}
@@ -68,13 +96,30 @@ func (w *listWriter) add(entry listEntry) error {
 // finish prints the rest of a complete list.
 func (w *listWriter) finish() error {
 	switch {
+	case !w.isJSON && w.withVersions:
+		return w.writeBlock(fmt.Sprintf("as of timestamp %d\n", uint64(w.timestamp)))
 	case !w.isJSON:
 		return w.writeBlock("")
-	case w.printed+len(w.block) == 0:
-		return w.writeBlock("[]\n")
-	default:
-		return w.writeBlock("\n]\n")
 	}
+	ending := "\n]"
+	if w.printed+len(w.block) == 0 {
+		ending = w.opening() + "]"
+	}
+	if w.withVersions && w.nextPage != "" {
+		ending += `, "next": ` + strconv.Quote(w.nextPage)
+	}
+	if w.withVersions {
+		ending += fmt.Sprintf(`, "timestamp": "%d"}`, uint64(w.timestamp))
+	}
+	return w.writeBlock(ending + "\n")
+}
+
+// opening returns the JSON that precedes the first entry.
+func (w *listWriter) opening() string {
+	if w.withVersions {
+		return `{"entries": [`
+	}
+	return "["
 }
 
 // writeBlock prints the block, and then an ending.
@@ -97,25 +142,45 @@ func (w *listWriter) appendRows(to []byte) []byte {
 		entry.oid = w.format.Display(entry.oid)
 		w.width = max(w.width, cli.CellWidth(entry.oid))
 	}
-	switch {
-	case w.printed > 0:
-	case w.keysOnly:
-		to = append(to, "OID\n"...)
-	default:
-		to = append(w.appendPadded(to, "OID"), "VALUE\n"...)
+	if w.printed == 0 {
+		to = w.appendFirstCells(to, "OID", "VERSION")
+		if !w.keysOnly {
+			to = append(to, "VALUE"...)
+		}
+		to = append(to, '\n')
 	}
 	for _, entry := range w.block {
+		version := "-"
+		if w.withVersions && !entry.isFolder {
+			version = strconv.FormatUint(uint64(entry.version), 10)
+		}
+		to = w.appendFirstCells(to, entry.oid, version)
 		switch {
 		case w.keysOnly:
-			to = append(to, entry.oid...)
+		case entry.isFolder:
+			to = append(to, "(folder)"...)
 		case entry.value.Present:
-			to = appendQuoted(w.appendPadded(to, entry.oid), entry.value.Bytes)
+			to = appendQuoted(to, entry.value.Bytes)
 		default:
-			to = append(w.appendPadded(to, entry.oid), "(not found)"...)
+			to = append(to, "(not found)"...)
 		}
 		to = append(to, '\n')
 	}
 	return to
+}
+
+// appendFirstCells appends the part of a row that precedes the value.
+func (w *listWriter) appendFirstCells(to []byte, oid, version string) []byte {
+	switch {
+	case w.keysOnly && !w.withVersions:
+		return append(to, oid...)
+	case w.keysOnly:
+		return append(w.appendPadded(to, oid), version...)
+	case w.withVersions:
+		return fmt.Appendf(w.appendPadded(to, oid), "%-*s%s", versionDigits, version, cli.ColumnGap)
+	default:
+		return w.appendPadded(to, oid)
+	}
 }
 
 // appendPadded appends a cell of the first column, and the gap after it.
@@ -149,7 +214,7 @@ func appendQuoted(to, value []byte) []byte {
 func (w *listWriter) appendObjects(to []byte) []byte {
 	for i, entry := range w.block {
 		if w.printed+i == 0 {
-			to = append(to, "[\n  {"...)
+			to = append(to, w.opening()+"\n  {"...)
 		} else {
 			to = append(to, ",\n  {"...)
 		}
@@ -158,8 +223,13 @@ func (w *listWriter) appendObjects(to []byte) []byte {
 		} else {
 			to = strictjson.AppendBase64(append(to, "\n    \"oid_base64\": "...), key.OIDBase64)
 		}
-		if !w.keysOnly {
+		if entry.isFolder {
+			to = append(to, ",\n    \"folder\": true"...)
+		} else if !w.keysOnly {
 			to = appendValueFields(to, entry)
+		}
+		if w.withVersions && !entry.isFolder {
+			to = fmt.Appendf(to, ",\n    \"version\": \"%d\"", uint64(entry.version))
 		}
 		to = append(to, "\n  }"...)
 	}

@@ -14,16 +14,20 @@ import (
 
 func (a *app) putCommand() *cobra.Command {
 	var ttl time.Duration
+	var condition *conditionFlags
 	command := &cobra.Command{
 		Use: "put KEY VALUE|-", Short: "Set the value of a key",
-		SuggestFor: []string{"set", "write", "insert"},
+		SuggestFor: []string{"set", "write", "insert", "cas"},
 		Long: `Set the value of a key, overwriting any previous value. If VALUE is -, the value is all of standard
 input, including a trailing newline.
 
+` + conditionHelp + `
+
 The command prints nothing, except with -o json:
   {"committed": true, "timestamp": "...", "objects": [{"oid": ...}]}
-The timestamp can be passed to --at and --from of other commands.`,
+The timestamp is the key's new version, and can be passed to --at and --from of other commands.`,
 		Example: `  viewline put alice 100
+  viewline put alice 70 --if-value 100        # compare-and-set
   viewline put -- flags -v                    # use -- before text that starts with -
   viewline put lease/7 me --for 10s           # expires after 10 seconds
   viewline put picture - <picture.png
@@ -43,7 +47,7 @@ The timestamp can be passed to --at and --from of other commands.`,
 					return err
 				}
 			}
-			return a.commitWrites(cmd.Context(), func(t *clerk.Txn) error {
+			return a.commitWrites(cmd.Context(), condition, func(t *clerk.Txn) error {
 				if cmd.Flags().Changed("for") {
 					return t.PutFor(oids[0], value, ttl)
 				}
@@ -51,6 +55,7 @@ The timestamp can be passed to --at and --from of other commands.`,
 			}, oids...)
 		},
 	}
+	condition = a.addConditionFlags(command)
 	command.Flags().DurationVar(&ttl, "for", 0, "time to live (TTL) of the key (default: no expiry)")
 	cli.CommandLineOnly(command.Flags(), "for")
 	cli.Alias(command.Flags(), "for", "ttl")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 
 	"github.com/spf13/cobra"
 
@@ -11,17 +12,16 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 )
 
-func (a *app) scanCommand() *cobra.Command {
-	var options clerk.ScanOptions
-	var count bool
-	var prefix string
-	var from *snapshotFlags
-	command := &cobra.Command{
-		Use: "scan [PREFIX]", Short: "List the keys with a prefix, and their values",
-		SuggestFor: []string{"ls", "list", "keys", "range"},
-		Long: `List the keys that start with PREFIX and their values, in key order, from one snapshot that includes
+const scanHelp = `List the keys that start with PREFIX and their values, in key order, from one snapshot that includes
 every previously acknowledged write. Without a prefix, it lists all keys. An empty result is not an
 error.
+
+--start and --end select a range, in which --start is the lower key also with --reverse. With
+--delimiter, a subfolder is listed once instead of its keys; in JSON it has "folder": true.
+
+If more keys follow the --limit, standard error has the flags for the next page: --page for the
+position, and --at for the same snapshot. Keep the other arguments. With --versions and -o json, they
+are the fields next and timestamp.
 
 A long list is printed as it arrives, so the first column of its table may widen. What a slow reader
 has not taken waits in $TMPDIR, and does not count against --timeout. After an error, the list may be
@@ -29,12 +29,26 @@ incomplete; its JSON is then invalid.
 
 ` + snapshotHelp + `
 
+` + versionsHelp + `
+
 With -o json, the entries have the same fields as in viewline get; with --keys-only, only the key.
 With --count, the result is {"count": N}.
 
-` + keyFormatHelp,
+` + keyFormatHelp
+
+func (a *app) scanCommand() *cobra.Command {
+	var count, versions bool
+	var selected *selectionFlags
+	var prefix string
+	var from *snapshotFlags
+	command := &cobra.Command{
+		Use: "scan [PREFIX]", Short: "List the keys with a prefix, and their values",
+		SuggestFor: []string{"ls", "list", "keys", "range"},
+		Long:       scanHelp,
 		Example: `  viewline scan user/
   viewline scan user/ --limit 10 --reverse     # the last ten
+  viewline scan --start user/a --end user/n    # a range
+  viewline scan files/ --delimiter /           # one level of a hierarchy
   viewline scan user/ --age 5s                 # from the nearest replicas
   viewline scan --key-format text '("order")'  # tuples whose first element is "order"
   viewline scan --keys-only --key-format text -o json | jq -r '.[].oid'`,
@@ -50,15 +64,17 @@ With --count, the result is {"count": N}.
 				}
 				prefix = arguments[0]
 			}
-			within, err := a.KeyFormat.ParsePrefix(prefix)
-			if err != nil {
-				return err
+			keys, err := selected.parse(a.KeyFormat, prefix)
+			var found int
+			switch {
+			case err != nil:
+			case count && versions:
+				err = cli.Usagef("--count cannot be used with --versions")
+			case count:
+				found, err = a.writeCount(cmd.Context(), from, keys)
+			default:
+				found, err = a.writeScan(cmd.Context(), from, keys, versions)
 			}
-			write := a.writeScan
-			if count {
-				write = a.writeCount
-			}
-			found, err := write(cmd.Context(), from, within, options)
 			if err == nil && found == 0 {
 				a.HintIfEscaped(prefix)
 			}
@@ -66,38 +82,61 @@ With --count, the result is {"count": N}.
 		},
 	}
 	from = a.addSnapshotFlags(command)
-	command.Flags().IntVar(&options.Limit, "limit", 0, "maximum number of keys to list (0: no limit)")
-	command.Flags().BoolVar(&options.Reverse, "reverse", false, "list in descending key order")
-	command.Flags().BoolVar(&options.KeysOnly, "keys-only", false, "list keys without their values")
+	selected = addSelectionFlags(command)
+	addVersionsFlag(command, &versions)
 	command.Flags().BoolVar(&count, "count", false, "print only the number of keys, up to --limit")
 	command.Flags().StringVar(&prefix, "prefix", "", "the same as the argument PREFIX")
-	cli.CommandLineOnly(command.Flags(), "limit", "reverse", "keys-only", "count", "prefix")
+	cli.CommandLineOnly(command.Flags(), "count", "prefix")
 	return command
 }
 
 // writeScan prints the keys in a range, and returns their number. --timeout limits only the reading.
-func (a *app) writeScan(
-	ctx context.Context, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions,
-) (int, error) {
+func (a *app) writeScan(ctx context.Context, from *snapshotFlags, keys selection, versions bool) (int, error) {
 	out := cli.NewSpooledWriter(ctx, a.Out)
-	list := a.newListWriter(out, options.KeysOnly)
+	list := a.newListWriter(out, keys.options.KeysOnly)
+	list.withVersions = versions
 	err := a.inSnapshot(ctx, from, func(ctx context.Context, s *clerk.Snapshot) error {
-		for object, err := range s.Scan(ctx, within, options) {
-			if err == nil {
-				err = list.add(listEntry{object.OID, clerk.Value{Present: true, Bytes: object.Value}, object.Expires})
-			}
-			if err != nil {
-				return err
-			}
-		}
-		return nil
+		return addPage(ctx, list, s, keys)
 	})
 	if err == nil {
 		err = list.finish()
 	} else if list.printed > 0 {
 		err = fmt.Errorf("the output is incomplete: %w", out.Explain(err))
 	}
-	return list.printed, cli.Interrupted(ctx, cmp.Or(err, out.Close()), cli.NoHint)
+	if err = cmp.Or(err, out.Close()); err == nil && list.nextPage != "" && (!versions || !list.isJSON) {
+		fmt.Fprintf(a.Err, "more keys follow; for the next page, pass --page=%s --at=%d\n",
+			list.nextPage, uint64(list.timestamp))
+	}
+	return list.printed, cli.Interrupted(ctx, err, cli.NoHint)
+}
+
+// addPage adds the selected keys to a list. It reads one more than the limit, to learn whether another page follows.
+func addPage(ctx context.Context, list *listWriter, s *clerk.Snapshot, keys selection) error {
+	limit := keys.options.Limit
+	if limit > 0 && limit < math.MaxInt {
+		keys.options.Limit++
+	}
+	if list.withVersions && list.keysOnly { // KeysOnly would omit the versions too
+		keys.options.KeysOnly, keys.options.ChangedSince = false, math.MaxUint64
+	}
+	list.timestamp = s.Timestamp()
+	count, last := 0, ""
+	for object, err := range keys.objects(ctx, s) {
+		if err != nil {
+			return err
+		}
+		if count == limit && limit > 0 {
+			list.nextPage = pageAfter(last)
+			break
+		}
+		entry := entryOf(object)
+		entry.isFolder = keys.folder.Subfolder(object.OID) != ""
+		if err := list.add(entry); err != nil {
+			return err
+		}
+		count, last = count+1, object.OID
+	}
+	return nil
 }
 
 // inSnapshot connects, and calls read with the selected snapshot.
@@ -110,16 +149,15 @@ func (a *app) inSnapshot(
 }
 
 // writeCount prints and returns the number of keys in a range.
-func (a *app) writeCount(
-	ctx context.Context, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions,
-) (int, error) {
+func (a *app) writeCount(ctx context.Context, from *snapshotFlags, keys selection) (int, error) {
 	count := 0
 	err := a.inSnapshot(ctx, from, func(ctx context.Context, s *clerk.Snapshot) (err error) {
-		if options.Limit == 0 {
-			count, err = s.Count(ctx, within)
+		if keys.options.Limit == 0 && keys.folder.Delimiter == "" {
+			count, err = s.Count(ctx, keys.within)
 			return err
 		}
-		for _, err = range s.Scan(ctx, within, clerk.ScanOptions{KeysOnly: true, Limit: options.Limit}) {
+		keys.options.KeysOnly = true
+		for _, err = range keys.objects(ctx, s) {
 			count++
 		}
 		return err

@@ -12,12 +12,12 @@ import (
 
 // RunStep runs one step in a transaction. It returns a function that prints what the step has read, as txn does.
 func RunStep(ctx context.Context, shared *cli.App, t *clerk.Txn, step script.Step) (write func() error, err error) {
-	oids, values, err := runScript(ctx, t, []script.Step{step})
+	entries, err := runScript(ctx, t, []script.Step{step})
 	return func() error {
 		if step.Verb != script.Get && step.Verb != script.Scan {
 			return nil
 		}
-		return (&app{shared}).writeEntries(oids, values, nil)
+		return (&app{shared}).writeEntries(entries, false, 0)
 	}, err
 }
 

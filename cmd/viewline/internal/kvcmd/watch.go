@@ -25,7 +25,7 @@ line has the key and its new value, (deleted) or (expired). The prefix "" matche
 printed to standard error every 10 seconds.
 
 After an interrupt (exit code 130), the last line gives the --from value that resumes without a gap.
---from also accepts a time, a commit timestamp as viewline put -o json prints it, or a program's
+--from also accepts a time, the timestamp of a write or of a read with --versions, or a program's
 Snapshot.Timestamp. The exit code is 3 if the shards no longer have the changes since then; see
 history in docs/reference/CONFIGURATION.md.
 
@@ -36,8 +36,8 @@ the commit timestamp, and mark, the resolved timestamp to pass to --from.`,
   viewline watch job/ -o json | jq -r 'select(.present) | .oid'
 
   # list the existing keys, then stream later changes without a gap:
-  now=$(viewline put list/begun yes -o json | jq -r .timestamp)
-  viewline scan job/ --at $now && viewline watch job/ --from $now`,
+  viewline scan job/ --versions -o json >jobs.json
+  viewline watch job/ --from $(jq -r .timestamp jobs.json)`,
 		Args: func(_ *cobra.Command, arguments []string) error {
 			if len(arguments)+len(keys) == 0 {
 				return cli.Usagef("nothing to watch: pass a prefix, \"\" for all keys, or --key KEY")

@@ -12,9 +12,13 @@ func keyVerbs() []verb {
 		{"get KEY", "print a key and its value", (*session).step},
 		{"scan PREFIX", `print the keys with a prefix, if at most 250,000; "" matches all`, (*session).step},
 		{"put KEY VALUE", "write a key", (*session).step},
+		{"put-for KEY VALUE TTL", "write a key that expires, for example after 30s", (*session).step},
 		{"add KEY NUMBER [LOWER [UPPER]]", "add atomically, within bounds; - is no bound", (*session).step},
 		{"append KEY VALUE", "append to a value atomically", (*session).step},
 		{"delete KEY", "delete a key", (*session).step},
+		{"expect KEY VALUE", "after begin: commit only if the key had this value", (*session).step},
+		{"expect-absent KEY", "after begin: commit only if the key was absent", (*session).step},
+		{"expect-version KEY VERSION", "after begin: commit only if the key had this version", (*session).step},
 		{"watch PREFIX", "print the changes to the keys with a prefix, until Ctrl-C", (*session).watchKeys},
 	}
 }

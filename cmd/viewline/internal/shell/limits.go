@@ -41,6 +41,9 @@ func (s *transactionSize) add(step script.Step) error {
 	if !known {
 		s.bytes += len(step.OID)
 	}
+	if step.Verb.IsCondition() {
+		step = script.Step{Verb: script.Get, OID: step.OID} // it counts at least as much
+	}
 	after := len(step.Value)
 	if step.Verb == script.Get || step.Verb == script.Append {
 		after += before

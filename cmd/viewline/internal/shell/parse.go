@@ -119,7 +119,7 @@ func (st *statement) transition(open bool) (bool, error) {
 	switch name := st.name(); {
 	case open && (name == "begin" || name == "watch"):
 		return open, errors.New(name + " is not allowed in a transaction: commit or abort first")
-	case !open && (name == "commit" || name == "abort"):
+	case !open && (name == "commit" || name == "abort" || st.step.Verb.IsCondition()):
 		return open, errors.New(name + " without begin")
 	case name == "begin" || name == "commit" || name == "abort":
 		return !open, nil

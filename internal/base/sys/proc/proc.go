@@ -180,6 +180,14 @@ func sendAll(pids []int, signal syscall.Signal) (err error) {
 // Resume sends SIGCONT.
 func (p *Process) Resume() error { return p.Signal(sigContinue) }
 
+// KillGroup kills the child's process group, also if the child has exited. In that case call it at once: the group's
+// number may be reused when its last process is gone.
+func (p *Process) KillGroup() {
+	if p.Running() || runtime.GOOS != "windows" { // which signals only the child
+		_ = send(p.pid, syscall.SIGKILL) // it fails if no process is left
+	}
+}
+
 // Close kills the child unless it has exited, waits for it, and closes Stdout. It can be called more than once.
 func (p *Process) Close() error {
 	if err := p.Signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) {

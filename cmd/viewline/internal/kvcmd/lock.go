@@ -1,0 +1,190 @@
+package kvcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/internal/base/sys/proc"
+	"github.com/viewline/viewline/recipes/lease"
+)
+
+const (
+	// A term ends a tenth of the TTL before its lease. A command has 1/graceShare of the TTL to stop by itself.
+	graceShare = 20
+	// signalExitBase is what shells add to the number of the signal that has ended a command.
+	signalExitBase = 128
+)
+
+var (
+	errLockBusy = cli.NewError(cli.ExitCondition, "the lease is held", "the command was not run; try again later")
+	errLockLost = cli.NewError(cli.ExitCondition, "the command has lost its lease",
+		"it may have done some or all of its work; check the cluster with viewline status, or pass a longer --ttl")
+)
+
+const lockHelp = `Wait for the lease at the key NAME, run COMMAND, and release the lease when that exits. Callers get
+the lease in their order of arrival, also in package recipes/lease. It is renewed while the command
+runs, and expires --ttl after a crash. The exit code is that of the command.
+
+If the lease is lost, the command's process group gets SIGTERM, and SIGKILL before another caller can
+get the lease. The exit code is then 9, as it is when --wait has passed. An interrupt also sends
+SIGTERM, but the lease is held until the command exits. The command cannot read from a terminal.
+
+A paused holder may outlive its lease, so fence the command's writes with these variables:
+  VIEWLINE_LOCK_KEY, VIEWLINE_LOCK_VALUE   pass them to --if-key and --if-value
+  VIEWLINE_LOCK_TOKEN                      for other systems; it is higher for each new holder`
+
+// lockJob is a call of viewline lock.
+type lockJob struct {
+	*app
+	options lease.Options
+	wait    time.Duration
+	isTimed bool // --wait is set
+}
+
+func (a *app) lockCommand() *cobra.Command {
+	j := lockJob{app: a}
+	command := &cobra.Command{
+		Use: "lock NAME -- COMMAND [ARGUMENT...]", Short: "Run a command while holding a lease",
+		SuggestFor: []string{"elect", "lease", "mutex", "flock"},
+		Long:       lockHelp,
+		Example: `  viewline lock nightly -- ./report.sh
+  viewline lock nightly --wait 0 -- ./report.sh   # unless it is running already
+  viewline lock job -- sh -c 'viewline put done yes --if-key job --if-value "$VIEWLINE_LOCK_VALUE"'`,
+		Args: func(cmd *cobra.Command, arguments []string) error {
+			if cmd.ArgsLenAtDash() != 1 || len(arguments) < 2 {
+				return cli.Usagef("pass the name of the lease, then --, and then the command")
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			a.WarnOfIgnoredVariables(cmd.Flags())
+			if j.options.Lasts < lease.LastsMin || j.wait < 0 {
+				return cli.Usagef("--ttl must be at least %v, and --wait must not be negative", lease.LastsMin)
+			}
+			j.isTimed = cmd.Flags().Changed("wait")
+			return j.run(cmd.Context(), arguments[0], arguments[1:])
+		},
+	}
+	flags := command.Flags()
+	flags.DurationVar(&j.options.Lasts, "ttl", lease.DefaultLasts, "how long others wait after the holder crashes")
+	flags.DurationVar(&j.wait, "wait", 0, "give up if the lease is still held after this time (default: never)")
+	flags.StringVar(&j.options.Owner, "owner", "", "the holder's name in the lease's value (default: HOST/PID)")
+	cli.CommandLineOnly(flags, "ttl", "wait", "owner")
+	return command
+}
+
+func (j lockJob) run(ctx context.Context, name string, words []string) error {
+	oids, err := j.KeyFormat.ParseKeys(name)
+	if err != nil {
+		return err
+	}
+	if _, err := exec.LookPath(words[0]); err != nil {
+		return cli.Usage(err)
+	}
+	c, err := j.Dial(ctx)
+	if err != nil {
+		return cli.Interrupted(ctx, err, "the command was not run")
+	}
+	defer func() { _ = c.Close() }() // a release that is still pending ends with the TTL
+	term, err := j.acquire(ctx, c, oids[0])
+	if err != nil {
+		return cli.Interrupted(ctx, err, "the command was not run")
+	}
+	defer j.release(ctx, term)
+	command := exec.Command(words[0], words[1:]...)
+	command.Env = append(os.Environ(), "VIEWLINE_LOCK_KEY="+name, "VIEWLINE_LOCK_VALUE="+string(term.Value()),
+		fmt.Sprintf("VIEWLINE_LOCK_TOKEN=%d", uint64(term.Token())))
+	return j.supervise(ctx, command, term.Context())
+}
+
+func (j lockJob) acquire(ctx context.Context, c *clerk.Clerk, oid string) (*lease.Term, error) {
+	l, err := lease.New(c, oid, j.options)
+	if err != nil {
+		return nil, err
+	}
+	// The first attempt tells a lease that is held from a cluster that does not respond.
+	bounded, cancel := j.WithTimeout(ctx)
+	defer cancel()
+	term, err := l.TryAcquire(bounded)
+	if !errors.Is(err, lease.ErrHeld) {
+		return term, err
+	}
+	waiting := ctx
+	if j.isTimed {
+		waiting, cancel = context.WithTimeout(ctx, j.wait)
+		defer cancel()
+	}
+	j.Notice.Start("waiting for the lease")
+	defer j.Notice.Stop()
+	term, err = l.Acquire(waiting)
+	if err != nil && waiting.Err() != nil && ctx.Err() == nil {
+		return nil, errLockBusy
+	}
+	return term, err
+}
+
+// release only warns of a failure, because the command's result counts.
+func (j lockJob) release(ctx context.Context, term *lease.Term) {
+	if term.Context().Err() != nil {
+		return
+	}
+	ctx, cancel := j.WithTimeout(context.WithoutCancel(ctx))
+	defer cancel()
+	if err := term.Release(ctx); err != nil {
+		fmt.Fprintf(j.Err, "warning: the lease was not released, and ends within %v: %v\n", j.options.Lasts, err)
+	}
+}
+
+// supervise runs a command until it exits, or until the context held ends. It leaves no process of its group behind.
+func (j lockJob) supervise(ctx context.Context, command *exec.Cmd, held context.Context) error {
+	grace := j.options.Lasts / graceShare
+	j.ConnectStreams(command)
+	command.WaitDelay = grace
+	child, err := proc.Start(command, proc.Options{})
+	if err != nil {
+		return cli.Usage(err)
+	}
+	defer child.KillGroup()
+	terminate := func() {
+		if child.Signal(syscall.SIGTERM) != nil { // Windows has no such signal
+			child.KillGroup()
+		}
+	}
+	defer context.AfterFunc(ctx, terminate)()
+	select {
+	case <-child.Exited():
+	case <-held.Done():
+	}
+	if held.Err() == nil {
+		return exitStatusOf(command.ProcessState)
+	}
+	terminate()
+	select {
+	case <-child.Exited():
+	case <-time.After(grace):
+	}
+	child.KillGroup()
+	<-child.Exited()
+	return fmt.Errorf("%w: %s", errLockLost, ctxerr.Cause(held).Error())
+}
+
+// exitStatusOf returns the error that passes on the exit code of a command.
+func exitStatusOf(state *os.ProcessState) error {
+	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return cli.ExitStatus(signalExitBase + int(status.Signal()))
+	}
+	if state.Success() {
+		return nil
+	}
+	return cli.ExitStatus(state.ExitCode())
+}

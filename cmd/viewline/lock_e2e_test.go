@@ -1,0 +1,140 @@
+//go:build e2e && unix
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/base/sys/proc"
+	"github.com/viewline/viewline/internal/testing/testutil"
+)
+
+// scripts runs shell scripts in one directory. In them, $V is the command, which connects to a fleet.
+type scripts struct {
+	*fleet
+	directory string
+}
+
+func (s scripts) begin(text string) *proc.Process {
+	binary, err := os.Executable()
+	require.NoError(s, err)
+	command := exec.Command("sh", "-c", text)
+	command.Dir, command.Stderr = s.directory, s.Output()
+	command.Env = append(os.Environ(), "V="+binary, "VIEWLINE_TIMEOUT="+testutil.Timeout.String(),
+		"VIEWLINE_COORDINATORS="+strings.Join(s.Coordinators(), ","))
+	child, err := proc.Start(command, proc.Options{})
+	require.NoError(s, err)
+	s.Cleanup(func() { require.NoError(s, child.Close()) })
+	return child
+}
+
+func (s scripts) requireExit(code int, child *proc.Process) {
+	s.Helper()
+	testutil.Eventually(s, "the script exits", func() bool { return !child.Running() })
+	if code == 0 {
+		require.NoError(s, child.Wait())
+		return
+	}
+	var exit *exec.ExitError
+	require.ErrorAs(s, child.Wait(), &exit)
+	require.Equal(s, code, exit.ExitCode())
+}
+
+// await returns the content of a file, once that has a whole line.
+func (s scripts) await(name string) string {
+	s.Helper()
+	var content []byte
+	testutil.Eventually(s, name+" is written", func() bool {
+		content, _ = os.ReadFile(filepath.Join(s.directory, name))
+		return strings.HasSuffix(string(content), "\n")
+	})
+	return string(content)
+}
+
+func TestLockRunsACommand(t *testing.T) {
+	s := scripts{newFleet(t, "vr"), t.TempDir()}
+	s.requireExit(42, s.begin(`echo input | $V lock job -- sh -c 'cat; echo $VIEWLINE_LOCK_TOKEN >first; exit 42' >out`))
+	require.Equal(t, "input\n", s.await("out"))
+	s.requireExit(128+int(syscall.SIGKILL), s.begin(`$V lock job --wait 0 -- sh -c 'kill -9 $$'`))
+
+	// An interrupt keeps the lease until the command has finished.
+	holder := s.begin(`exec $V lock job --ttl 1h -- sh -c '
+		trap "echo >interrupted" TERM; echo $VIEWLINE_LOCK_TOKEN >second; until [ -e finish ]; do sleep 0.05; done; exit 7'`)
+	require.Greater(t, s.await("second"), s.await("first"))
+	require.NoError(t, holder.Signal(syscall.SIGINT))
+	s.await("interrupted")
+	s.requireExit(cli.ExitCondition, s.begin(`$V lock job --wait 100ms -- touch unwanted`))
+	require.NoFileExists(t, filepath.Join(s.directory, "unwanted"))
+	s.requireExit(0, s.begin(`touch finish`))
+	s.requireExit(7, holder)
+
+	// After a loss, no process of the command is left to keep the pipe open, although they ignore SIGTERM.
+	holder = s.begin(`{ $V lock job --wait 0 --ttl 5s -- sh -c 'trap "" TERM; sleep 9999 & echo >running; wait'
+		echo $? >code; } | cat`)
+	s.await("running")
+	s.run("delete", "job")
+	s.requireExit(0, holder)
+	require.Equal(t, fmt.Sprintln(cli.ExitCondition), s.await("code"))
+}
+
+// Each write of a counter also adds to a tally, which cannot lose an increment.
+const (
+	incrementByValue = `n=$($V get plain) && printf 'put plain %d\nadd plain-tally 1\n' $((n + 1)) |
+		$V txn --if-key plain --if-value $n 2>/dev/null`
+	// The argument is a fault, which happens between the read and the write.
+	incrementUnderLock = `n=$($V get locked) && eval "$1" && printf 'put locked %d\nadd locked-tally 1\n' $((n + 1)) |
+		$V txn --if-key "$VIEWLINE_LOCK_KEY" --if-value "$VIEWLINE_LOCK_VALUE"`
+	// pauseHolder waits until another holder has written the counter.
+	pauseHolder = `kill -STOP $PPID; trap 'echo $? >paused; kill -CONT $PPID' EXIT
+		while [ "$($V get locked)" = $n ]; do sleep 0.1; done`
+)
+
+func TestShellLoopsLoseNoIncrement(t *testing.T) {
+	for _, backend := range []string{"vr", "raft"} {
+		t.Run(backend, func(t *testing.T) { testShellLoopsLoseNoIncrement(t, backend) })
+	}
+}
+
+func testShellLoopsLoseNoIncrement(t *testing.T, backend string) {
+	s := scripts{newFleet(t, backend), t.TempDir()}
+	s.grow(3)
+	s.run("put", "plain", "0")
+	s.run("put", "locked", "0")
+	t.Setenv("INCREMENT", incrementUnderLock)
+	t.Setenv("PAUSE", pauseHolder)
+	const lock = `$V lock counter --ttl 3s -- sh -c "$INCREMENT" sh `
+	var loops []*proc.Process
+	for range 8 {
+		for _, increment := range []string{incrementByValue, lock + "true"} {
+			loops = append(loops, s.begin(`until [ -e stop ]; do `+increment+`; sleep 0.2; done`))
+		}
+	}
+	faults := s.begin(`until [ -e killed ]; do ` + lock + `'touch killed; kill -9 $PPID'; done
+		until [ -e paused ]; do ` + lock + `"$PAUSE"; done`)
+	for _, node := range s.List() {
+		require.NoError(t, node.Kill())
+		for _, counter := range []string{"plain", "locked"} {
+			before := s.run("get", counter)
+			testutil.Eventually(t, counter+" advances", func() bool { return s.run("get", counter) != before })
+		}
+		s.start(node)
+		s.settle(node)
+	}
+	s.requireExit(0, faults)
+	require.Equal(t, fmt.Sprintln(cli.ExitCondition), s.await("paused"), "the paused holder's write is fenced")
+	s.requireExit(0, s.begin(`touch stop`))
+	for _, loop := range loops {
+		s.requireExit(0, loop)
+	}
+	require.Equal(t, s.run("get", "plain-tally"), s.run("get", "plain"))
+	require.Equal(t, s.run("get", "locked-tally"), s.run("get", "locked"))
+}
