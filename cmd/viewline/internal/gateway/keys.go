@@ -6,12 +6,16 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/parts/script"
 	"github.com/viewline/viewline/txn"
 )
+
+const versionHeader = "Viewline-Version"
 
 // key returns the key in the path or in the query.
 func (c *call) key() (string, error) {
@@ -32,10 +36,11 @@ func (c *call) getKey() error {
 	}
 	ctx, cancel := c.withTimeout()
 	defer cancel()
-	value, err := c.clerk.Get(ctx, key)
+	object, err := c.clerk.GetObject(ctx, key)
 	if err != nil {
 		return err
 	}
+	value := object.Value
 	if err := c.reserve(len(value)); err != nil {
 		return err
 	}
@@ -44,6 +49,7 @@ func (c *call) getKey() error {
 		return conditionError(key, clerk.Value{Present: true, Bytes: value}, fault)
 	}
 	c.w.Header().Set("ETag", tag)
+	c.w.Header().Set(versionHeader, strconv.FormatUint(uint64(object.Version), 10))
 	if conditions.noneMatchFault(tag) != "" {
 		return c.send(http.StatusNotModified, "", nil)
 	}
@@ -90,6 +96,13 @@ func (c *call) writeKey(value []byte, ttl duration, write func(tx *clerk.Txn, ke
 	}
 	conditions := c.preconditions()
 	identity := []string{c.r.Method, key, time.Duration(ttl).String(), conditions.match, conditions.noneMatch}
+	version := clerk.AnyVersion
+	if c.query.Has("version") {
+		if version, err = script.ParseVersion(c.query.Get("version")); err != nil {
+			return 0, errorf(codeInvalid, "%v", err)
+		}
+		identity = append(identity, c.query.Get("version"))
+	}
 	ctx, cancel := c.withTimeout()
 	defer cancel()
 	return c.execute(ctx, identity, value, func(ctx context.Context, tx *clerk.Txn) error {
@@ -97,6 +110,9 @@ func (c *call) writeKey(value []byte, ttl duration, write func(tx *clerk.Txn, ke
 			if err := conditions.check(ctx, tx, key); err != nil {
 				return err
 			}
+		}
+		if err := tx.ExpectVersion(ctx, key, version); err != nil {
+			return err
 		}
 		return write(tx, key)
 	})
