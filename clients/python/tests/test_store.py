@@ -32,6 +32,20 @@ class APITest(StoreTest):
             self.assertEqual(next(watch).changes, (Change(self.key, "é".encode()),))
             self.assertEqual(next(watch).changes, (Change(self.key, None, expired=True),))
 
+    def test_versions_in_single_calls(self):
+        first = self.db.put(self.key, "same", version=0)
+        self.assertEqual(self.db.get_item(self.key).version, first)
+        second = self.db.put(self.key, "same")
+        for outdated in (0, first):
+            with self.assertRaisesRegex(viewline.ConditionFailedError, f"has version {second}") as caught:
+                self.db.put(self.key, "lost", version=outdated)
+            self.assertEqual((caught.exception.key, caught.exception.value), (self.key, b"same"))
+            self.assertRaises(viewline.ConditionFailedError, self.db.pop, self.key, version=outdated)
+        third = self.db.put(self.key, "new", version=second)
+        self.assertEqual(self.db.pop(self.key, version=third), viewline.Item(b"new", third, None, None))
+        self.assertIsNone(self.db.pop(self.key))
+        self.assertRaisesRegex(viewline.ConditionFailedError, "is absent", self.db.pop, self.key, version=third)
+
     def test_commit_validates_the_version_and_the_expiry(self):
         def delete_if_it_expires(tx):
             runs.append(tx.get_item(self.key))

@@ -25,7 +25,7 @@ from ._errors import (
     from_code,
 )
 from ._hot_keys import HotKeys
-from ._read import Reader, Scan, Snapshot, Source, read_keys, read_range
+from ._read import Item, Reader, Scan, Snapshot, Source, read_keys, read_range
 from ._signals import reraise_from_handler
 from ._transaction import Transaction
 from ._transport import Transport, attempts, default_context
@@ -172,13 +172,34 @@ class Client(Reader):
             return False
         return True
 
-    def put(self, key: str | bytes, value: str | bytes, *, ttl: float | timedelta | None = None) -> None:
-        """Set a key's value. With a ttl, the key expires after that many seconds."""
-        self.transact(Transaction.put, key, value, ttl=ttl)
+    def put(
+        self,
+        key: str | bytes,
+        value: str | bytes,
+        *,
+        ttl: float | timedelta | None = None,
+        version: int | None = None,
+    ) -> int:
+        """Set a key's value, and return its new version. With a ttl, the key expires after that many seconds.
+
+        With a version, raise ConditionFailedError unless the key has it; 0 requires the key to be absent.
+        """
+
+        def write(tx: Transaction) -> Transaction:
+            if version is not None:
+                tx.expect_version(key, version)
+            tx.put(key, value, ttl=ttl)
+            return tx
+
+        return cast(int, self.transact(write).timestamp)
 
     def delete(self, key: str | bytes) -> None:
         """Delete a key, if it exists."""
         self.transact(Transaction.delete, key)
+
+    def pop(self, key: str | bytes, *, version: int | None = None) -> Item | None:
+        """Delete a key and return what it had, or None if it was absent. A version is a condition, as for put."""
+        return self.transact(Transaction._pop, key, version)
 
     def add(self, key: str | bytes, number: int, *, lower: int | None = None, upper: int | None = None) -> None:
         """Add to a 64-bit integer in decimal text. An absent key counts as 0. Transaction.add describes the bounds."""

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from ._encoding import JSON, Range, decode, decode_optional, encode, to_bytes
 from ._errors import ConditionFailedError, DataError, OperationFailedError, OutOfBoundsError
-from ._read import Reader, Scan, Source, read_keys, read_range
+from ._read import Item, Reader, Scan, Source, read_keys, read_range
 from ._signals import reraise_from_handler
 
 _INT64 = range(-(1 << 63), 1 << 63)
@@ -63,6 +63,12 @@ def _ttl_field(ttl: float | timedelta | None) -> JSON:
     if not 0 < seconds < math.inf:
         raise ValueError("ttl must be positive and finite")
     return {"ttl": f"{math.ceil(seconds * 1000)}ms"}
+
+
+def _check_version(key: bytes, item: Item | None, version: int) -> None:
+    if operator.index(version) != (item.version if item else 0):
+        state = f"has version {item.version}" if item else "is absent"
+        raise ConditionFailedError(f"condition failed: {key!r} {state}")._about(key, item.value if item else None)
 
 
 class Transaction(Reader):
@@ -135,6 +141,21 @@ class Transaction(Reader):
         self._check_active()
         encoded = None if value is None else encode(to_bytes(value))
         self._request["expect"].append({"key": encode(to_bytes(key)), "value": encoded})
+
+    def expect_version(self, key: str | bytes, version: int) -> None:
+        """Raise ConditionFailedError unless the key has this version; 0 requires it to be absent.
+
+        This reads the key with get_item, so call it before the transaction writes the key.
+        """
+        _check_version(to_bytes(key), self.get_item(key), version)
+
+    def _pop(self, key: str | bytes, version: int | None) -> Item | None:
+        item = self.get_item(key)
+        if version is not None:
+            _check_version(to_bytes(key), item, version)
+        if item:
+            self.delete(key)
+        return item
 
     def _write_value(self, op: str, key: str | bytes, value: str | bytes, ttl: float | timedelta | None) -> None:
         value = to_bytes(value)
