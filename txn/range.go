@@ -25,13 +25,13 @@ func Prefix(prefix string) Range {
 // Successor returns the smallest key after oid. It may be one byte longer than OIDBytesMax.
 func Successor(oid string) string { return oid + "\x00" }
 
-// ErrRange matches the error for an empty range.
-var ErrRange = errors.New("txn: the range is empty")
+// ErrRange matches the error for a range whose From is not below its To.
+var ErrRange = errors.New("txn: From must be below To, also in a reverse scan")
 
-// Check returns an ErrRange if the range is empty, or a *LimitError if one of its bounds is too long.
+// Check returns an ErrRange unless From is below To, or a *LimitError if one of the bounds is too long.
 func (r Range) Check() error {
 	if r.To != "" && r.From >= r.To {
-		return fmt.Errorf("%w: it begins at %.100q and ends before %.100q", ErrRange, r.From, r.To)
+		return fmt.Errorf("%w: the range begins at %.100q and ends before %.100q", ErrRange, r.From, r.To)
 	}
 	if longest := max(len(r.From), len(r.To)); longest > OIDBytesMax+1 {
 		return &LimitError{Name: "end of a range in bytes", Limit: OIDBytesMax + 1, Actual: uint64(longest)}

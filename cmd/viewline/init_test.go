@@ -20,8 +20,8 @@ func TestInitCommand(t *testing.T) {
 	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 	first := execute(t, "", "init", path)
 	require.Equal(t, cli.ExitOK, first.code, first.err)
-	require.Contains(t, first.out, "viewline coordinator --config "+filepath.Join(filepath.Dir(path), "viewline-data", "coordinator-1", "node.toml"))
-	require.Contains(t, first.out, "viewline shardserver --config")
+	require.Contains(t, first.out, "viewline node --config "+filepath.Join(filepath.Dir(path), "viewline-data", "coordinator-1", "node.toml"))
+	require.Regexp(t, `viewline node --config \S*shard-1-1`, first.out)
 	require.True(t, strings.HasSuffix(first.out, "\n  export VIEWLINE_COORDINATORS=127.0.0.1:7000\n  viewline status\n"), first.out)
 	second := execute(t, "", "init", path)
 	require.Equal(t, cli.ExitOK, second.code)
@@ -106,7 +106,7 @@ func TestInitForSeveralMachines(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, []byte(strings.ReplaceAll(layout, "HOST", host)), 0o600))
 		got := execute(t, "", "init", file)
 		require.Zero(t, got.code, got.err)
-		for _, command := range []string{"viewline coordinator", "viewline shardserver", "viewline status"} {
+		for _, command := range []string{"viewline node", "viewline status"} {
 			require.Equal(t, insecure, strings.Contains(got.out, command+" --insecure"), got.out)
 		}
 		require.Equal(t, insecure, strings.Contains(got.out, "not encrypted"))

@@ -92,7 +92,7 @@ func joinByCommand(t *testing.T, c *cluster.Cluster) (address string) {
 	got := execute(t, "", line...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Regexp(t, `^created shard-1-4 of cluster [0-9a-f]{32}; start it in its own terminal or service:\n`+
-		`  viewline shardserver --config `+directory+`/node.toml\nThen make it a member:\n  viewline member add --group 1 `+address+
+		`  viewline node --config `+directory+`/node.toml\nThen make it a member:\n  viewline member add --group 1 `+address+
 		`\nor, to replace replica N:\n  viewline member replace --group 1 N `+address+`\n$`, got.out)
 	got = execute(t, "", line...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)

@@ -65,7 +65,7 @@ func TestReplicasInOneProcess(t *testing.T) {
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	file := func(name string) string { return filepath.Join(layout.Directory, name, cluster.NodeFile) }
 	require.Contains(t, got.out, "\n  viewline node --config "+file("coordinator-1")+" --config "+file("shard-1-1")+
-		"\n  viewline shardserver --config "+file("shard-2-1")+"\n")
+		"\n  viewline node --config "+file("shard-2-1")+"\n")
 	t.Setenv("VIEWLINE_COORDINATORS", first)
 	startCommand(t, commandIn(t, got.out)...)
 	stop := startCommand(t, "shardserver", "--config", file("shard-2-1"))
@@ -92,12 +92,12 @@ func TestReplicasInOneProcess(t *testing.T) {
 
 	third, directory := freeAddress(t), t.TempDir() // a new node with replicas of two groups, which does not run yet
 	one, two := filepath.Join(directory, "one"), filepath.Join(directory, "two")
-	require.Contains(t, execute(t, "", "init", "--join", "1", "--address", third, "--directory", one).out, "  viewline shardserver --config "+one)
+	require.Contains(t, execute(t, "", "init", "--join", "1", "--address", third, "--directory", one).out, "  viewline node --config "+one)
 	together = "\n  viewline node --config " + filepath.Join(one, cluster.NodeFile) + " --config " + filepath.Join(two, cluster.NodeFile) + "\n"
 	line := []string{"init", "--join", "2", "--address", third, "--directory", two}
 	require.Contains(t, execute(t, "", line...).out, "start it with all of them:"+together)
 	require.Contains(t, execute(t, "", line...).out, "nothing was changed. Its node:"+together)
-	require.Equal(t, "OID  VALUE\na    \"1\"\nb    \"1\"\nc    \"1\"\n", execute(t, "", "get", "a", "b", "c").out)
+	require.Equal(t, "KEY  VALUE\na    \"1\"\nb    \"1\"\nc    \"1\"\n", execute(t, "", "get", "a", "b", "c").out)
 }
 
 // TestNodeCommandDrains runs a node through its command, until it is told to stop.

@@ -87,6 +87,56 @@ func TestUsageErrors(t *testing.T) {
 	require.Contains(t, got.err, "line 1")
 }
 
+func TestErrorsLeadToTheRightCommand(t *testing.T) {
+	config := filepath.Join(t.TempDir(), "bad.toml")
+	require.NoError(t, os.WriteFile(config, []byte("colour = 1\n"), 0o600))
+	requireUsageErrors(t, []usageCase{
+		{"snapshot save x.db", "did you mean backup or restore?"},
+		{"snapshot save x.db --endpoints a:1", "did you mean backup or restore?"},
+		{"help snapshot", "did you mean backup or restore?"},
+		{"decommission", "did you mean nodes drain or nodes remove?"},
+		{"EXCLUDE a:1", "did you mean nodes drain or nodes remove?"},
+		{"dump", "did you mean export or backup?"},
+		{"auth enable", "did you mean user?"},
+		{"cert create-ca", "did you mean cert authority?"},
+		{"member dump", "unknown command \"dump\"\n"},
+		{"cas", "did you mean put --if-value?"},
+		{"elect", "did you mean lock?"},
+		{"lamp", "unknown command \"lamp\"\n"},
+		{"sacn", "did you mean scan?"},
+		{"del a", "did you mean delete?"},
+		{"trensfar", "did you mean transfer?"},
+		{"get a --endpoints a:1", "unknown flag: --endpoints; did you mean --coordinators?"},
+		{"put a b --rev 1", "unknown flag: --rev\n"},
+		{"node status", "see: viewline nodes --help"},
+		{"health", "viewline status"},
+		{"health a:1", "viewline status"},
+		{"load " + config, "viewline import FILE"},
+		{"verify s3://bucket/backups", "viewline backup verify LOCATION"},
+		{"start --listen 127.0.0.1:0 --placement range --dir " + t.TempDir(), "see: viewline start --help"},
+		{"node " + config, "describes node.toml"},
+		{"init " + config, "see: viewline init --help"},
+	})
+}
+
+func TestSuggestionsNameCommandsThatExist(t *testing.T) {
+	for _, word := range strings.Fields(`cas lease incr clearrange getrangekeys begin sql dump snapshot undo auth serve
+		endpoint configure exclude maintenance quit move-leader locate hotrange workload nodes/ls member/promote
+		member/update user/get user/delete user/passwd user/grant-role user/revoke-role cert/create-ca
+		cert/create-node cert/create-client cert/list`) {
+		_, suggested, found := strings.Cut(execute(t, "", strings.Split(word, "/")...).err, "did you mean ")
+		require.True(t, found, word)
+		suggested, _, _ = strings.Cut(suggested, "?")
+		for line := range strings.SplitSeq(suggested, " or ") {
+			path, flag, hasFlag := strings.Cut(line, " --")
+			command, rest, err := commandTree(t).Find(strings.Fields(path))
+			require.NoError(t, err, line)
+			require.Empty(t, rest, line)
+			require.True(t, !hasFlag || command.Flag(flag) != nil, line)
+		}
+	}
+}
+
 func TestUnreadableInputIsAUsageError(t *testing.T) {
 	directory, err := os.Open(t.TempDir())
 	require.NoError(t, err)

@@ -158,5 +158,17 @@ func withPath(path string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s: %w", path, err)
+	return &FileError{path, err}
 }
+
+// FileError is an error in a configuration file, as opposed to one in flags or options.
+type FileError struct {
+	path string
+	err  error
+}
+
+// Error implements error.
+func (e *FileError) Error() string { return e.path + ": " + e.err.Error() }
+
+// Unwrap returns the cause.
+func (e *FileError) Unwrap() error { return e.err }

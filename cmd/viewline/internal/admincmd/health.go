@@ -16,9 +16,11 @@ import (
 // healthBytesMax limits the part of a failed check's response that is printed.
 const healthBytesMax = 4096
 
+const hintClusterHealth = "to check a whole cluster, which needs no URL: viewline status"
+
 func (a *app) healthCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "health URL", Short: "Run the health check of a node or a gateway",
+		Use: "health URL", Short: "Request the health URL of one node or gateway (for a cluster, see status)",
 		Long: `Request a health check, where curl is not installed. The exit code is 0 if the status is 200.
 Otherwise it is 2, and the command prints the reason.
 
@@ -27,7 +29,12 @@ Otherwise it is 2, and the command prints the reason.
 
 The command sends no credentials. It does not verify the server's certificate, because a node that
 is waiting to join has no valid one.`,
-		Args: cobra.ExactArgs(1),
+		Args: func(cmd *cobra.Command, urls []string) error {
+			if len(urls) == 0 {
+				return cli.WithHint(cli.Usagef("the URL is missing; usage: %s", cmd.UseLine()), hintClusterHealth)
+			}
+			return cobra.ExactArgs(1)(cmd, urls)
+		},
 		RunE: func(cmd *cobra.Command, urls []string) error {
 			return cli.InterruptedRequest(cmd.Context(), a.checkHealth(cmd.Context(), urls[0]))
 		},
@@ -39,7 +46,7 @@ func (a *app) checkHealth(ctx context.Context, url string) error {
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil || request.URL.Host == "" || request.URL.Scheme != "http" && request.URL.Scheme != "https" {
-		return cli.Usagef("%q is not a URL such as https://127.0.0.1:9101/readyz", url)
+		return cli.WithHint(cli.Usagef("%q is not a URL such as https://127.0.0.1:9101/readyz", url), hintClusterHealth)
 	}
 	// A bare transport uses no proxy, and follows no redirect.
 	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}

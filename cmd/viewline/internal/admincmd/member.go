@@ -25,7 +25,7 @@ func (a *app) memberCommand() *cobra.Command {
 To add a replica, or to replace one with a new machine:
 
   viewline init --join 1 --address HOST:PORT         # on the new machine: creates its directory
-  viewline shardserver --config shard-1-4/node.toml  # catches up as a learner
+  viewline node shard-1-4                            # catches up as a learner
   viewline member add --group 1 HOST:PORT            # or: member replace --group 1 3 HOST:PORT
 
 Each command applies all of its changes atomically, once the new replicas have caught up. A change
@@ -42,8 +42,9 @@ A member whose address has changed keeps its data. Update every occurrence of th
 node.toml, start it, and replace it with itself: member replace --group 1 3 NEWHOST:PORT. If all
 nodes have moved at once, update every node.toml, start all nodes, and do this for one replica of
 each group, the coordinator first. If a group's membership has changed before, start its nodes with
-the others' new addresses in --peer 1=HOST:PORT,2=HOST:PORT, and replace all of its replicas. None
-of this is needed if HOST is a name and only its IP address changes.`,
+the others' new addresses in --peer 1=HOST:PORT,2=HOST:PORT, and replace all of its replicas. Only
+viewline coordinator and viewline shardserver, which run one replica each, have that flag. None of
+this is needed if HOST is a name and only its IP address changes.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}

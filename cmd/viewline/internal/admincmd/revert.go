@@ -95,7 +95,6 @@ func (a *app) revertCommand() *cobra.Command {
 	j := &revertJob{app: a}
 	command := &cobra.Command{
 		Use: "revert [PREFIX]", Short: "Return keys to an earlier time", Long: revertHelp,
-		SuggestFor: []string{"undo", "undelete", "rollback", "flashback"},
 		Example: `  viewline revert user/ --age 90s --save fix   # preview, and keep the old values
   viewline revert --resume fix --apply         # write them, or finish after an interruption
   viewline revert --undo fix --apply

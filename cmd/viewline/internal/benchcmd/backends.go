@@ -72,8 +72,7 @@ func (a *app) benchBackendsCommand() *cobra.Command {
 		Example: `  viewline bench backends
   viewline bench backends results --replicas 5
   viewline bench backends results --precision 2% --budget 20m`,
-		SuggestFor: []string{"replication"},
-		Args:       cobra.MaximumNArgs(1),
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			defer a.CancelOnClosedOutput(cmd)()
 			switch {

@@ -189,7 +189,12 @@ func resultErrors() []errorClass {
 		{[]error{clerk.ErrRangeBusy}, ExitRefused, "stop the writers of the prefix, and retry"},
 		{[]error{revert.ErrPartial}, ExitRefused, "pass --exact=false and omit --replan, or begin a new revert"},
 		{[]error{revert.ErrTooSlow}, ExitRefused, "nothing was changed; stop the writers, or --skip their keys"},
-		{[]error{listing.ErrNoTree}, ExitNotFound, "load it first, with the same --name and --tree: viewline load DIR"},
+		{
+			[]error{listing.ErrNoTree},
+			ExitNotFound,
+			"load it first, with the same --name and --tree: viewline load DIR; " +
+				"to check a backup instead: viewline backup verify LOCATION",
+		},
 		{[]error{clerk.ErrNotFound, tree.ErrNotFound, tree.ErrNoParent}, ExitNotFound, ""},
 		{[]error{clerk.ErrUnauthenticated}, ExitRefused, "pass a valid --identity or --token; a new token takes effect within 10 seconds"},
 		{[]error{clerk.ErrDenied, operator.ErrDenied}, ExitRefused, "ask a cluster administrator for access; a new grant takes effect within 10 seconds"},
@@ -329,12 +334,7 @@ func inputErrors() []errorClass {
 			ExitUsage,
 			"pass the coordinator's addresses: --coordinators HOST:PORT,...",
 		},
-		{
-			[]error{config.ErrConfig},
-			ExitUsage,
-			"docs/reference/CONFIGURATION.md describes node.toml; " +
-				"for the format of a cluster file, see: viewline init --help",
-		},
+		{[]error{config.ErrConfig}, ExitUsage, ""},
 		{[]error{keytext.ErrSyntax}, ExitUsage, "for the syntax of --key-format text, see: viewline get --help"},
 		{[]error{clerk.ErrFutureTimestamp}, ExitUsage, ""},
 		{
@@ -367,7 +367,10 @@ func inputErrors() []errorClass {
 }
 
 // hintFor returns the hint for an error of the class. An overload has the exit code of its outcome, but its own remedy.
-func (c errorClass) hintFor(err error) string {
+func (c errorClass) hintFor(err error, command string) string {
+	if slices.Contains(c.errors, config.ErrConfig) {
+		return configHint(err, command)
+	}
 	if (c.code == ExitUnavailable || c.code == ExitAborted) && errors.Is(err, clerk.ErrOverloaded) {
 		switch text := err.Error(); { // the protocol has one code for all of these
 		case strings.Contains(text, "the disk is full"):
@@ -381,6 +384,15 @@ func (c errorClass) hintFor(err error) string {
 		return untrustedNodeHint(err)
 	}
 	return c.hint
+}
+
+// configHint returns the hint for a config.ErrConfig. Flags pass through the same validation as files.
+func configHint(err error, command string) string {
+	if !errors.As(err, new(*config.FileError)) {
+		return "see: " + command + " --help"
+	}
+	return "docs/reference/CONFIGURATION.md describes node.toml; " +
+		"for the format of a cluster file, see: viewline init --help"
 }
 
 // isTooLargeForShard reports whether a transaction has aborted at a limit that a retry would exceed again.
@@ -467,7 +479,7 @@ func classify(err error, command string, tools ...ToolErrors) (code int, hint st
 	for _, class := range errorClasses(tools) {
 		for _, target := range class.errors {
 			if errors.Is(err, target) {
-				return class.code, class.hintFor(err)
+				return class.code, class.hintFor(err, command)
 			}
 		}
 	}

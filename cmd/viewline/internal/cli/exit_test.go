@@ -50,7 +50,7 @@ func TestClassify(t *testing.T) {
 	}{
 		{nil, ExitOK, ""},
 		{Usagef("bad"), ExitUsage, "viewline get --help"},
-		{cluster.ErrConfig, ExitUsage, "init --help"},
+		{cluster.ErrConfig, ExitUsage, "see: viewline get --help"},
 		{clerk.ErrUnavailable, ExitUnavailable, "viewline status"},
 		{context.DeadlineExceeded, ExitUnavailable, "--timeout"},
 		{&txn.LimitError{}, ExitRefused, "1 MiB"},

@@ -14,31 +14,13 @@ import (
 	"github.com/viewline/viewline/internal/base/text/keytext"
 )
 
-// RejectUnknownCommand returns an error for an unknown command, with suggestions.
-func RejectUnknownCommand(parent *cobra.Command, arguments []string) error {
-	if len(arguments) == 0 {
-		return nil
-	}
-	// Only the closest commands are suggested. Those that list the word in SuggestFor match at distance 0.
-	for distance := range min(suggestionDistanceMax+1, len(arguments[0])) {
-		parent.SuggestionsMinimumDistance = distance
-		if matches := parent.SuggestionsFor(arguments[0]); len(matches) > 0 {
-			return Usagef("unknown command %q; did you mean %s?", arguments[0], strings.Join(matches, " or "))
-		}
-	}
-	return Usagef("unknown command %q", arguments[0])
-}
-
-// suggestionDistanceMax is the largest edit distance between an unknown command and a suggestion.
-const suggestionDistanceMax = 2
-
 // wrapArgumentErrors marks errors about the arguments of all subcommands as usage errors.
 func wrapArgumentErrors(root *cobra.Command) {
 	for _, command := range root.Commands() {
 		wrapArgumentErrors(command)
 		check := command.Args
 		switch {
-		case command.HasSubCommands() && command.Use == command.Name(): // it takes no arguments of its own
+		case takesOnlyCommands(command):
 			command.Args = RejectUnknownCommand
 			if !command.Runnable() {
 				command.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
@@ -53,6 +35,11 @@ func wrapArgumentErrors(root *cobra.Command) {
 			}
 		}
 	}
+}
+
+// takesOnlyCommands reports whether a command has subcommands, and no arguments of its own.
+func takesOnlyCommands(command *cobra.Command) bool {
+	return command.HasSubCommands() && command.Use == command.Name()
 }
 
 func helpCommand() *cobra.Command {
@@ -124,8 +111,8 @@ func takesValue(cmd *cobra.Command, word string) bool {
 // FlagError turns a flag parsing error into a usage error. If the command takes free-form arguments, the unknown flag
 // may be one of them, and the error suggests using --.
 func (a *App) FlagError(cmd *cobra.Command, err error) error {
-	if words := cmd.Flags().Args(); len(words) > 0 && cmd.HasSubCommands() && cmd.Use == cmd.Name() {
-		return RejectUnknownCommand(cmd, words) // the flag belongs to a command that does not exist
+	if words := cmd.Flags().Args(); takesOnlyCommands(cmd) && len(words) > 0 {
+		return RejectUnknownCommand(cmd, words) // the flag belongs to that command
 	}
 	var invalid *pflag.InvalidValueError
 	if errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration" {
@@ -133,8 +120,14 @@ func (a *App) FlagError(cmd *cobra.Command, err error) error {
 	}
 	err = ExplainFlagError(err)
 	var unknown *pflag.NotExistError
+	if !errors.As(err, &unknown) {
+		return usageError{err}
+	}
+	if own := cmd.Flag(flagInsteadOf(unknown.GetSpecifiedName())); own != nil {
+		return Usagef("%w; did you mean --%s?", err, own.Name)
+	}
 	argumentKind, freeForm := freeFormArgument(cmd)
-	if !freeForm || !errors.As(err, &unknown) {
+	if !freeForm {
 		return usageError{err}
 	}
 	if unknown.GetSpecifiedShortnames() == "" && unicode.IsLetter(rune(unknown.GetSpecifiedName()[0])) {

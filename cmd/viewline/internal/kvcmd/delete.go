@@ -58,8 +58,7 @@ func (a *app) deleteCommand() *cobra.Command {
 	var condition *conditionFlags
 	command := &cobra.Command{
 		Use: "delete KEY...", Short: "Delete keys atomically, or by prefix",
-		SuggestFor: []string{"rm", "remove", "unset"},
-		Long:       deleteHelp,
+		Long: deleteHelp,
 		Example: `  viewline delete alice bob
   viewline delete --prefix session/ --dry-run
   viewline delete --prefix session/ --save sessions

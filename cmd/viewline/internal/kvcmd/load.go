@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -22,7 +23,7 @@ const hintResumeLoad = "rerun the command to resume; stored entries are kept"
 func (a *app) loadCommand() *cobra.Command {
 	var place listingFlags
 	command := &cobra.Command{
-		Use: "load [DIR]", Short: "Store the listing of a directory tree",
+		Use: "load [DIR]", Short: "Store the listing of a directory tree (to load keys, see import)",
 		Long: `Store the listing of a directory tree: every directory, file and symbolic link, with the size, mode
 and SHA-256 of each file. File contents are hashed but not stored, so this is not a backup; the
 listing is for viewline verify.
@@ -85,6 +86,19 @@ func (j *treeJob) checkOrigin(ctx context.Context) error {
 		"pass another --name to keep both, or to replace it: --name "+keytext.ShellQuote(j.name))
 }
 
+// explainNoDirectory names the command that the user has probably meant, if the argument is no directory.
+func explainNoDirectory(cmd *cobra.Command, path string, err error) error {
+	info, failed := os.Stat(path)
+	switch {
+	case errors.Is(failed, os.ErrPermission), failed == nil && info.IsDir():
+		return err
+	case cmd.Name() == "load":
+		return cli.WithHint(err, "pass a directory; to write the keys of a file instead: viewline import FILE")
+	default:
+		return cli.WithHint(err, "pass a directory; to check a backup instead: viewline backup verify LOCATION")
+	}
+}
+
 // treeJob is a load or a verification in progress.
 type treeJob struct {
 	directory, name string
@@ -113,7 +127,7 @@ func (a *app) withTree(cmd *cobra.Command, arguments []string, place listingFlag
 		return err
 	}
 	if job.source, err = listing.Open(job.directory); err != nil {
-		return err
+		return explainNoDirectory(cmd, job.directory, err)
 	}
 	job.name = cmp.Or(place.name, filepath.Base(job.directory))
 	if _, err = listing.NewMirror(nil, job.tree, job.name); err != nil { // a bad name needs no connection

@@ -55,8 +55,7 @@ func (a *app) lockCommand() *cobra.Command {
 	j := lockJob{app: a}
 	command := &cobra.Command{
 		Use: "lock NAME -- COMMAND [ARGUMENT...]", Short: "Run a command while holding a lease",
-		SuggestFor: []string{"elect", "lease", "mutex", "flock"},
-		Long:       lockHelp,
+		Long: lockHelp,
 		Example: `  viewline lock nightly -- ./report.sh
   viewline lock nightly --wait 0 -- ./report.sh   # unless it is running already
   viewline lock job -- sh -c 'viewline put done yes --if-key job --if-value "$VIEWLINE_LOCK_VALUE"'`,

@@ -17,7 +17,6 @@ func (a *app) putCommand() *cobra.Command {
 	var condition *conditionFlags
 	command := &cobra.Command{
 		Use: "put KEY VALUE|-", Short: "Set the value of a key",
-		SuggestFor: []string{"set", "write", "insert", "cas"},
 		Long: `Set the value of a key, overwriting any previous value. If VALUE is -, the value is all of standard
 input, including a trailing newline.
 

@@ -43,8 +43,7 @@ func (a *app) scanCommand() *cobra.Command {
 	var from *snapshotFlags
 	command := &cobra.Command{
 		Use: "scan [PREFIX]", Short: "List the keys with a prefix, and their values",
-		SuggestFor: []string{"ls", "list", "keys", "range"},
-		Long:       scanHelp,
+		Long: scanHelp,
 		Example: `  viewline scan user/
   viewline scan user/ --limit 10 --reverse     # the last ten
   viewline scan --start user/a --end user/n    # a range

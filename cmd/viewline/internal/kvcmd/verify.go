@@ -13,10 +13,11 @@ import (
 func (a *app) verifyCommand() *cobra.Command {
 	var place listingFlags
 	command := &cobra.Command{
-		Use: "verify [DIR]", Short: "Compare a directory tree with its stored listing",
+		Use: "verify [DIR]", Short: "Compare a directory tree with the listing that load has stored",
 		Long: `Compare a directory tree with the listing that viewline load stored: every entry, size, mode,
 SHA-256 and link target. The exit code is 8 if anything differs. Nothing is written. Pass the
-same --name and --tree as to viewline load.
+same --name and --tree as to viewline load. To check a cluster or a backup instead, use viewline
+status or viewline backup verify.
 
 The listing is read from one snapshot, or from several consecutive snapshots if the comparison takes
 longer than the history. The result is therefore exact only if the listing does not change

@@ -297,7 +297,7 @@ func (a *app) writeJoined(result *provision.JoinResult) error {
 	if err != nil {
 		return err
 	}
-	command := runCommand(insecure, result.Group, files...)
+	command := runCommand(insecure, files...)
 	if result.Changed && (result.Shares || len(files) > 1) {
 		message = fmt.Sprintf("created %s of cluster %s. It shares a process with the other replicas at %s: stop that process if it is running, and start it with all of them:\n",
 			name, result.Cluster, result.Address)

@@ -106,6 +106,9 @@ admin, sessions_max) must be equal in all files, or be set in only one.
 ` + nodeHelp,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, arguments []string) (err error) {
+			if err := rejectMissingPaths(arguments); err != nil {
+				return err
+			}
 			if f.configs, err = a.nodeFiles(append(f.configs, arguments...)); err != nil {
 				return err
 			}
@@ -120,6 +123,17 @@ admin, sessions_max) must be equal in all files, or be set in only one.
 	flags.StringSliceVar(&f.configs, "config", nil, "node.toml of a replica; repeatable (VIEWLINE_CONFIG, comma-separated)")
 	f.add(flags)
 	return command
+}
+
+// rejectMissingPaths explains the arguments of `viewline node` to users who expect subcommands, such as status.
+func rejectMissingPaths(paths []string) error {
+	for _, path := range paths {
+		if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
+			return cli.WithHint(cli.Usagef("node runs the replicas in a directory, but %q does not exist", path),
+				"to list, drain or remove the nodes of a cluster, see: viewline nodes --help")
+		}
+	}
+	return nil
 }
 
 // add registers the flags that node, coordinator and shardserver share.
@@ -175,7 +189,8 @@ func (a *app) runNode(ctx context.Context, f *nodeFlags, files []string, configs
 		if configs[0].TLS == nil {
 			insecure, _ = insecureFlag(configs[0].Address())
 		}
-		return cli.WithHint(err, "replicas that share an address must run in one process: stop the other process, then run: "+runCommand(insecure, configs[0].Group, all...))
+		return cli.WithHint(err, "replicas that share an address must run in one process: "+
+			"stop the other process, then run: "+runCommand(insecure, all...))
 	}
 	return err
 }

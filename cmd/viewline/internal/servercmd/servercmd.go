@@ -42,7 +42,7 @@ func (a *app) runCommands(processes []*config.Process) (text string) {
 		if cfg.TLS != nil {
 			insecure = ""
 		}
-		command := runCommand(insecure, cfg.Group, process.Files...)
+		command := runCommand(insecure, process.Files...)
 		if host, _, _ := net.SplitHostPort(cfg.Address()); remote {
 			text += fmt.Sprintf("  %s    # on %s\n", command, keytext.ShellQuote(host))
 		} else {
@@ -52,14 +52,9 @@ func (a *app) runCommands(processes []*config.Process) (text string) {
 	return text
 }
 
-// runCommand returns the command line that runs the replicas of these node files in one process. group is the group of
-// the first file.
-func runCommand(insecure string, group uint32, files ...string) string {
-	verb := "node"
-	if len(files) == 1 {
-		verb = replicaVerb(group)
-	}
-	command := "viewline " + verb + insecure
+// runCommand returns the command line that runs the replicas of these node files in one process.
+func runCommand(insecure string, files ...string) string {
+	command := "viewline node" + insecure
 	for _, file := range files {
 		command += " --config " + keytext.ShellQuote(file)
 	}
