@@ -1,6 +1,8 @@
 package trace
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"strings"
 	"unicode/utf8"
 
@@ -12,11 +14,13 @@ import (
 
 const (
 	// keysMax limits each list of keys or ranges in an event.
-	keysMax     = 8
-	keyBytesMax = 128
+	keysMax      = 8
+	keyBytesMax  = 128
+	keyHashBytes = 6
 )
 
-// Key returns a key as printable text. A key of more than 128 bytes is cut, and ends with an ellipsis.
+// Key returns a key as printable text. A key of more than 128 bytes is cut, and ends with an ellipsis and a hash of
+// the whole key, so that keys with the same beginning have different texts.
 func Key[T ~string | ~[]byte](key T) string {
 	if len(key) <= keyBytesMax {
 		return keytext.Format(string(key))
@@ -25,7 +29,8 @@ func Key[T ~string | ~[]byte](key T) string {
 	for end > keyBytesMax-utf8.UTFMax && !utf8.RuneStart(key[end]) {
 		end--
 	}
-	return keytext.Format(string(key[:end])) + "…"
+	hash := sha256.Sum256([]byte(key))
+	return keytext.Format(string(key[:end])) + "…" + hex.EncodeToString(hash[:keyHashBytes])
 }
 
 func keyTexts(keys [][]byte) (texts []string) {

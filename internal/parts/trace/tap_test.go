@@ -217,7 +217,10 @@ func TestEventsHaveNoSecrets(t *testing.T) {
 
 func TestKeysArePrintableAndCut(t *testing.T) {
 	require.Equal(t, `"a\x1b\xff"`, Key("a\x1b\xff"))
-	require.Equal(t, strings.Repeat("a", 127)+"…", Key(strings.Repeat("a", 127)+"éé"))
+	long := strings.Repeat("a", 127) + "éé"
+	require.Regexp(t, `^a{127}…[0-9a-f]{12}$`, Key(long))
+	require.Equal(t, Key(long), Key([]byte(long)))
+	require.NotEqual(t, Key(long+"1"), Key(long+"2"))
 	require.Equal(t, strings.Repeat("a", 128), Key(strings.Repeat("a", 128)))
 }
 

@@ -72,6 +72,26 @@ async function command(page, clerk, ...lines) {
   await settle(page);
 }
 
+/** Opens a live console whose stream consists of these lines. */
+async function openStream(page, lines) {
+  const body = lines.map((line) => `${JSON.stringify(line)}\n`).join("");
+  await page.route("**/api/session", (route) => route.fulfill({ json: { source: "live", title: "", version: "1" } }));
+  await page.route("**/api/events", (route) => route.fulfill({ body }));
+  await page.goto(playground.url);
+}
+
+/** Writes a recording of requests to commit, each given as [shard, transaction, fields]. */
+function recordCommits(name, commits) {
+  const lines = commits.map(([group, txn, fields], time) => {
+    const attempt = { txn, number: 1, timestamp: "1" };
+    const request = { type: "commit_one_phase", micros: 0, attempt, participants: [group], ...fields };
+    request.verdict ??= { status: "committed" };
+    return `${JSON.stringify({ kind: "request", time, group, replica: 1, request })}\n`;
+  });
+  writeFileSync(join(directory, name), lines.join(""));
+  return join(directory, name);
+}
+
 for (const backend of ["vr", "raft"]) {
   pageTest(`the demo on ${backend} shows aborts and a failover`, async (page, open) => {
     await open("demo", "--console", "--backend", backend);
@@ -197,10 +217,7 @@ pageTest("the poll and the trace agree on undecided transactions, and an older n
   const point = { time, commits: 0, aborts: 0, mean_wait_micros: 3e6 };
   const summary = { ...point, health: "whole", sentence: "", nodes, groups: [] };
   const lines = [proposed("lost", 9e6), proposed("new", 1000), { kind: "summary", summary, series: [point] }];
-  const body = lines.map((line) => `${JSON.stringify(line)}\n`).join("");
-  await page.route("**/api/session", (route) => route.fulfill({ json: { source: "live", title: "", version: "1" } }));
-  await page.route("**/api/events", (route) => route.fulfill({ body }));
-  await page.goto(playground.url);
+  await openStream(page, lines);
   await see(page, ".headline", "SlowTransactions wait up to 3 s for a hot key.");
   await see(region(page, "Nodes"), "tr", "old––––");
   await click(page, "Transactions");
@@ -211,12 +228,124 @@ pageTest("the poll and the trace agree on undecided transactions, and an older n
 pageTest("refused calls show as an overload", async (page) => {
   const point = { time: 1.8e15, commits: 0, aborts: 0, refused: 40 };
   const summary = { ...point, health: "whole", sentence: "", nodes: [], groups: [] };
-  const body = `${JSON.stringify({ kind: "summary", summary, series: [point] })}\n`;
-  await page.route("**/api/session", (route) => route.fulfill({ json: { source: "live", title: "", version: "1" } }));
-  await page.route("**/api/events", (route) => route.fulfill({ body }));
-  await page.goto(playground.url);
+  await openStream(page, [{ kind: "summary", summary, series: [point] }]);
   await see(page, ".headline", "OverloadedUp to 40 calls per second are refused");
   await see(region(page, "Longest wait"), ".hint", "40/s refused");
+});
+
+pageTest("a past verdict stays, or is not known", async (page) => {
+  const at = (second) => 1.8e15 + second * 1e6;
+  const state = { changed: "current", status: "normal", epoch: 0, view: 0, primary: 1, op: 0, commit: 0 };
+  const point = (second) => ({ time: at(second), commits: 0, aborts: 0, health: second % 100 < 12 ? "down" : "whole" });
+  const nodes = [{ address: "a:1", reachable: false, memory_bytes: 0, memory_max_bytes: 0 }];
+  // The console starts at 0 s and the page at 50 s. The console itself hangs from 150 to 170 s.
+  const seconds = Array.from({ length: 600 }, (_, i) => i).filter((second) => second < 150 || second >= 170);
+  const polls = seconds.map((second) => ({
+    kind: "summary", series: [point(second)],
+    summary: second >= 50 ? { ...point(second), nodes, groups: [] } : undefined,
+  }));
+  await openStream(page, [{ kind: "replica", time: at(-50), group: 1, replica: 1, state }, ...polls]);
+  await see(page, "h1", "Healthy");
+  for (const [second, verdict, hasNodes] of [
+    [105, "Unavailable", true], [120, "Healthy", true], [5, "Unavailable", false], [160, "Not known", false],
+    [-10, "Not known", false],
+  ]) {
+    await page.evaluate(`scrubTo(${at(second)}); drawNow()`);
+    assert.equal(await textOf(page, "h1"), verdict, `at ${second} s`);
+    assert.equal(await region(page, "Nodes").count(), Number(hasNodes), `at ${second} s`);
+    if (!hasNodes) assert.match(await region(page, "Groups").textContent(), /As last tracedShard 1Not known/);
+  }
+});
+
+pageTest("a live store counts all keys of a transaction, and keeps long keys apart", async (page, open) => {
+  await open("start", "--console", "--listen", "127.0.0.1:0", "--dir", join(directory, "counts"));
+  const address = await region(page, "Nodes").locator("code").textContent();
+  const txn = (lines) => {
+    writeFileSync(join(directory, "counts.txt"), lines.join("\n"));
+    return run("txn", join(directory, "counts.txt"), "--coordinators", address);
+  };
+  await see(region(page, "Recent events"), "button", "is the primary"); // the trace is open
+  await click(page, "Transactions");
+  await see(page, ".headline", /No transactions were traced.*Tracing starts when the page opens/);
+  await txn(Array.from({ length: 100 }, (_, i) => `put big/${String(i).padStart(3, "0")} 1`));
+  await see(page, ".headline", "wrote big/000, big/001, big/002 and 97 more.");
+  await see(region(page, "Latest"), "code", "big/000, big/001 and 98 more");
+  await see(page, ".sequence", "writes big/000, big/001 and 98 more");
+  await txn(["scan big/", "put total 100"]);
+  await see(page, ".headline", "scanned big/ to big0 and wrote total.");
+
+  await txn(Array.from({ length: 8 }, (_, i) => `put ${"long".repeat(32)}${i} 1`));
+  for (const value of ["1", "2"]) await run("put", "really  hot", value, "--coordinators", address);
+  await click(page, "Keys");
+  await see(page, ".headline", /really +hot.*2 writes/);
+  assert.equal(await page.locator("h1").innerText(), 'Most requests: "really  hot"');
+  assert.equal(await page.locator(".heat code", { hasText: "really" }).innerText(), '"really  hot"');
+  await see(page, ".notice", "Reads and writes that are not counted: 92.");
+
+  await click(page, "Pause");
+  const position = await textOf(page, ".now");
+  await page.reload();
+  await see(page, "h1", "Most requests");
+  assert.equal(await textOf(page, '[data-mode="paused"] .now'), position);
+});
+
+pageTest("long keys that an older node has cut are not added up", async (page, open) => {
+  const keys = [...Array(3).fill(`${"long".repeat(32)}…`), "short…", "short…"];
+  await open("console", recordCommits("cut.jsonl", keys.map((key, i) => [1, `c-${i}-1`, { writes: [key] }])));
+  await click(page, "Keys");
+  await see(page, "h1", "Most requests: short…");
+  await see(page, ".notice", "Reads and writes that are not counted: 3.");
+});
+
+pageTest("the parts and retries of a transaction are shown together", async (page, open) => {
+  const verdict = { status: "refused", reason: "stale read", keys: ["y"] };
+  await open("console", recordCommits("parts.jsonl", [
+    [1, "c-1-1", { claim: "7", reads: ["x"] }], [2, "c-1-2", { claim: "7", reads: ["y"], verdict }],
+    [1, "c-2-1", { claim: "7", participants: [1, 2], writes: ["x"], write_count: 9 }],
+  ]));
+  await click(page, "Transactions");
+  await see(page, "h1", "T1 aborted (retried as T2)");
+  await page.getByRole("button", { name: /^T2, attempt/ }).click();
+  await see(page, ".headline", "T2 committed (retry of T1)T2 wrote x and 8 more. Its keys on shard 2 were not traced.");
+  await see(region(page, "Latest"), "code", "x and at least 8 more");
+});
+
+pageTest("the playground links the parts and retries of a transaction", async (page) => {
+  await page.goto(playground.url);
+  await takeLesson(page, 5);
+  await see(page, ".headline", "T2 committedT2 read x, y.");
+  assert.equal(await region(page, "Latest").locator(".txn").count(), 2);
+  await takeLesson(page, 7);
+  await see(page, "h1", "T5 aborted (retry of T3)");
+  assert.equal(await region(page, "Latest").locator(".txn", { hasText: /retr/ }).count(), 2);
+});
+
+pageTest("the playground survives Back, a reload, a refused command and a new tab", async (page) => {
+  await page.goto(playground.url);
+  for (const screen of ["Transactions", "Keys"]) {
+    await click(page, screen);
+    await settle(page);
+  }
+  await command(page, "A", "put x 1", "fly away");
+  assert.equal(await page.getByLabel("Command for clerk A").inputValue(), "fly away");
+  await page.goBack();
+  await see(page, "h1", "T1 committed");
+
+  await page.getByRole("slider", { name: "Time" }).fill("250");
+  const position = await textOf(page, ".now");
+  await page.reload();
+  assert.equal(await textOf(page, ".now"), position);
+  await page.goBack();
+  await see(page, 'nav [aria-current="page"]', "Group");
+  await click(page, "End");
+
+  const { page: other } = await newPage(browser);
+  try {
+    await other.goto(page.url());
+    await see(other, ".transcript", "put x 1 OK");
+  } finally {
+    await other.close();
+  }
 });
 
 pageTest("a wrong secret is refused, and the right one then works", async (page) => {

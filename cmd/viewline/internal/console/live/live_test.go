@@ -73,6 +73,7 @@ func TestSourceFollowsAFailover(t *testing.T) {
 		got = collect(t, s, trace.Filter{Groups: []uint32{1}}, time.Second)
 		require.Equal(t, operator.Reduced, got.Summary.Health)
 		require.GreaterOrEqual(t, len(got.Series), 8, "the history comes first")
+		require.Equal(t, operator.Healthy, got.Series[0].Health, "with the verdicts of that time")
 		lost := got.Summary.Groups[1].Replicas[primary-1]
 		require.Equal(t, "primary", lost.Role, "its last known state")
 		node := got.Summary.Nodes[slices.IndexFunc(got.Summary.Nodes, func(n Node) bool { return n.Address == lost.Address })]

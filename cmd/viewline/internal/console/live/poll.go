@@ -102,6 +102,7 @@ func (p *poller) pollUndecided(ctx context.Context, replicas []operator.Replica,
 	for _, t := range txns[:min(len(txns), undecidedMax)] {
 		described := UndecidedTxn{ID: t.ID, Shard: t.Shard, AgeSeconds: t.Age.Seconds(), Participants: t.Participants, WaitsFor: t.WaitsFor}
 		described.Txn, _, _ = strings.Cut(t.ID, ".")
+		described.Writes = t.Writes
 		for _, key := range t.OIDs {
 			described.Keys = append(described.Keys, trace.Key(key))
 		}

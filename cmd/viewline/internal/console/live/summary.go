@@ -13,11 +13,9 @@ import (
 // Summary is the state of a cluster at one poll. It is immutable.
 type Summary struct {
 	Point
-	Health   operator.Health `json:"health"`
-	Sentence string          `json:"sentence"`
-	Warnings []string        `json:"warnings,omitempty"`
-	Nodes    []Node          `json:"nodes"`  // by address
-	Groups   []Group         `json:"groups"` // by id
+	Warnings []string `json:"warnings,omitempty"`
+	Nodes    []Node   `json:"nodes"`  // by address
+	Groups   []Group  `json:"groups"` // by id
 	// Undecided are the oldest undecided transactions, one for each shard that has prepared it. UndecidedCount includes the others.
 	Undecided      []UndecidedTxn `json:"undecided,omitempty"`
 	UndecidedCount uint64         `json:"undecided_count"`
@@ -44,6 +42,9 @@ type PanelError struct {
 // Point is one element of the time series.
 type Point struct {
 	Time int64 `json:"time"` // microseconds since the Unix epoch, on this machine's clock
+	// Health and Sentence are the verdict. The series has it for the time before a page opened.
+	Health   operator.Health `json:"health"`
+	Sentence string          `json:"sentence"`
 	// Commits and Aborts are per second, summed over the shards, so a transaction counts at each participant. Aborts include
 	// rejections, and have the reasons of trace.Verdict.
 	Commits        float64            `json:"commits"`
@@ -149,7 +150,8 @@ type UndecidedTxn struct {
 	Shard        uint32   `json:"shard"`
 	AgeSeconds   float64  `json:"age_seconds"`
 	Participants []uint32 `json:"participants"`
-	Keys         []string `json:"keys,omitempty"`
+	Keys         []string `json:"keys,omitempty"`      // the first ones that it writes
+	Writes       uint32   `json:"writes,omitempty"`    // the number of all
 	WaitsFor     []uint32 `json:"waits_for,omitempty"` // empty: its client
 }
 
@@ -179,7 +181,7 @@ type summarizer struct {
 func (sum *summarizer) summarize(replicas []operator.Replica, now time.Time) *Summary {
 	assessment := operator.Assess(replicas)
 	s := &Summary{
-		Point: Point{Time: now.UnixMicro()}, Health: assessment.Health, Sentence: assessment.Sentence,
+		Point:    Point{Time: now.UnixMicro(), Health: assessment.Health, Sentence: assessment.Sentence},
 		Warnings: operator.Warnings(replicas, assessment, now),
 	}
 	known, nodes := make(map[replicaID]observation, len(replicas)), map[string]*Node{}

@@ -23,11 +23,12 @@
  * @typedef {{key?: string, micros: number, blocked?: boolean}} Wait
  * @typedef {{type: string, caller?: string, micros: number, attempt?: AttemptID, attempts?: AttemptID[], participants?: number[],
  *   claim?: string, timestamp?: string, heartbeat?: boolean, reads?: string[], writes?: string[], error?: string, verdict?: Verdict,
- *   wait?: Wait}} TracedRequest
+ *   read_count?: number, write_count?: number, ranges?: {from?: string, to?: string}[], wait?: Wait}} TracedRequest
  * @typedef {{type: string, text: string}} Fault
  * @typedef {{kind: string, time: number, node?: string, seq?: number, dropped?: number, sample?: number, group: number,
  *   replica?: number, state?: ReplicaState, message?: Message, entry?: Entry, request?: TracedRequest, fault?: Fault,
- *   id: number, peer?: TraceEvent}} TraceEvent The page adds id, and peer, which is the other end of a message.
+ *   id: number, peer?: TraceEvent, call?: string}} TraceEvent The page adds id, peer, which is the other end of a
+ *   message, and call, which is the playground's command that sent a request.
  */
 
 /**
@@ -36,6 +37,7 @@
  * @typedef {{time: number, commits: number, aborts: number, aborts_by_reason?: Record<string, number>,
  *   latency?: {p50_micros: number, p99_micros: number}, memory_bytes?: number, viewChanges?: number,
  *   longest_wait?: ShardWait, mean_wait_micros?: number, waiting?: number, refused?: number,
+ *   health?: string, sentence?: string,
  *   disk?: {bytes: number, cache_hits: number, cache_misses: number, writes_slowed: number}}} Point
  * @typedef {{replica: number, address: string, reachable: boolean, role?: string, status?: string, reason?: string, view: number,
  *   op: number, commit: number, checkpoint: number, lag: number, fault?: string}} Replica
@@ -44,7 +46,8 @@
  * @typedef {{address: string, reachable: boolean, error?: string, age_seconds: number | null, version?: string,
  *   cpu_cores?: number, resident_bytes?: number, disk_free_bytes?: number, disk_total_bytes?: number,
  *   memory_bytes: number, memory_max_bytes: number, bytes?: number, disk_bytes?: number}} ClusterNode
- * @typedef {{txn: string, id?: string, shard: number, age_seconds: number, keys?: string[], waits_for?: number[]}} UndecidedTxn
+ * @typedef {{txn: string, id?: string, shard: number, age_seconds: number, keys?: string[], writes?: number,
+ *   waits_for?: number[]}} UndecidedTxn
  * @typedef {{address: string, zone: string, health: string, draining: boolean, displaced: boolean, removed: boolean,
  *   held_until?: string, problem?: string}} JoinedNode
  * @typedef {{nodes?: JoinedNode[], steps?: {group: number, goal: string, state: string, detail: string}[], stage?: string,

@@ -22,10 +22,18 @@ function plural(count, noun) {
   return `${formatNumber(count)} ${noun}${count === 1 ? "" : "s"}`;
 }
 
-/** Joins the first items, and counts the others. @param {Iterable<string | number>} items */
-function formatList(items, most = 3) {
+/** Joins the first items, and counts the others. If the items are a sample, total is the number of all.
+ * @param {Iterable<string | number>} items */
+function formatList(items, most = 3, total = 0, isLowerBound = false) {
   const all = [...items];
-  return all.slice(0, most).join(", ") + (all.length > most ? ` and ${all.length - most} more` : "");
+  const shown = all.slice(0, most);
+  const more = Math.max(all.length, total) - shown.length;
+  return shown.join(", ") + (more > 0 ? ` and ${isLowerBound ? "at least " : ""}${formatNumber(more)} more` : "");
+}
+
+/** @param {{from?: string, to?: string}} range */
+function formatRange({ from, to }) {
+  return from || to ? `${from ?? "the first key"} to ${to ?? "the end"}` : "all keys";
 }
 
 const NUMBER_FORMAT = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });

@@ -16,7 +16,11 @@ function takeSecret() {
   if (secret === null) return;
   sessionStorage.setItem("secret", encodeURIComponent(secret)); // a header must be ASCII
   fragment.delete("secret");
-  history.replaceState(null, "", `#${fragment}`);
+  history.replaceState(history.state, "", `#${fragment}`);
+}
+
+function storedSecret() {
+  return decodeURIComponent(sessionStorage.getItem("secret") ?? "");
 }
 
 /** Sends a GET, or a POST if there is a body. @param {string} path @param {{body?: object, signal?: AbortSignal}} options */

@@ -65,8 +65,10 @@ class Model {
   groups = new Map();
   /** The group of each node, or of one of its replicas. @type {Map<string, number>} */
   nodeGroups = new Map();
-  /** @type {Map<string, Txn>} */
+  /** By txnKey. @type {Map<string, Txn>} */
   txns = new Map();
+  /** The id of the latest transaction of each call. @type {Map<string, string>} */
+  calls = new Map();
   /** Reads that wait for the commit request with the same claim. @type {Map<string, TraceEvent[]>} */
   claims = new Map();
   /** Faults, and the changes that an operator would want to know of. @type {TraceEvent[]} */
@@ -86,6 +88,11 @@ class Model {
       replicas: new Map(), stopped: new Map(), partitions: new Map(), proposed: new Map(), applied: new Map(), lastMessage: new Map(),
       disconnected: new Set(), recent: [], heartbeats: [], threshold: 0,
     }));
+  }
+
+  /** @param {string} [id] */
+  txn(id = "") {
+    return this.txns.get(txnKey(id));
   }
 
   /** @param {number} time */

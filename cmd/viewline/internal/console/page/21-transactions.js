@@ -5,6 +5,7 @@ const LATENCIES_MAX = 32; // of one tick
 /** A poll knows of every prepared transaction that began this long before it. */
 const POLL_MARGIN = 2 * SECOND;
 const POLLED_UNDECIDED_MAX = 100; // live.undecidedMax
+const TRACED_KEYS_MAX = 8; // trace.keysMax
 
 /** The reasons after which a clerk may retry with a new timestamp; see txn.Reason.Retimeable. */
 const RETIMEABLE = new Set(["too old", "needs newer timestamp", "read by later", "other lead", "limit"]);
@@ -26,15 +27,57 @@ const STATUS_RANKS = new Map([["proposed", 1], ["waiting", 2], ["prepared", 3], 
  * @property {number[]} participants
  * @property {Set<string>} reads
  * @property {Set<string>} writes
+ * @property {Set<string>} ranges
+ * @property {Map<number, TracedRequest>} parts its commit request to each shard, which counts all keys
+ * @property {boolean} [isSplit] it only reads, and each shard validates its part alone
+ * @property {string} [retryOf]
+ * @property {string} [retriedAs]
  * @property {Map<number, Attempt>} attempts
  * @property {TraceEvent[]} steps its requests
  * @property {boolean} [outcomeMissing] see markMissingOutcomes
  */
 
+/** Removes the home shard from an id. The parts of a read-only transaction differ only in that. @param {string} id */
+function txnKey(id) {
+  return id.replace(/-\d+$/, "");
+}
+
 /** @param {Model} model @param {AttemptID} id @param {number} time */
 function ensureTxn(model, id, time) {
-  const create = () => ({ id: id.txn, time, participants: [], reads: new Set(), writes: new Set(), attempts: new Map(), steps: [] });
-  return ensure(model.txns, id.txn, create, TXNS_MAX);
+  const create = () => ({
+    id: id.txn, time, participants: [], reads: new Set(), writes: new Set(), ranges: new Set(), parts: new Map(),
+    attempts: new Map(), steps: [],
+  });
+  const txn = ensure(model.txns, txnKey(id.txn), create, TXNS_MAX);
+  txn.isSplit ||= txn.id !== id.txn;
+  return txn;
+}
+
+/** Records a commit request. A clerk retries a commit or a function as a new transaction of the same call.
+ * @param {Model} model @param {Txn} txn @param {TraceEvent} e @param {TracedRequest} request */
+function addPart(model, txn, e, request) {
+  const call = e.call ?? request.claim;
+  if (call && txn.parts.size === 0) {
+    const previous = model.txn(model.calls.get(call));
+    if (previous && hasFailed(previous)) [previous.retriedAs, txn.retryOf] = [txn.id, previous.id];
+    model.calls.delete(call);
+    ensure(model.calls, call, () => txn.id, TXNS_MAX);
+  }
+  txn.parts.set(e.group, request);
+  for (const range of request.ranges ?? []) txn.ranges.add(formatRange(range));
+  txn.participants = txn.isSplit ? [...txn.parts.keys()].sort((a, b) => a - b) : (request.participants ?? []);
+}
+
+/** Returns the numbers of keys at the shards whose commit requests were traced. Ranges are not counted in events.
+ * @param {Txn} txn */
+function countsOf(txn) {
+  const parts = [...txn.parts.values()];
+  return {
+    reads: parts.reduce((sum, part) => sum + (part.read_count ?? 0), 0),
+    writes: parts.reduce((sum, part) => sum + (part.write_count ?? 0), 0),
+    mayLackRanges: parts.some((part) => part.ranges?.length === TRACED_KEYS_MAX),
+    untraced: txn.participants.filter((shard) => !txn.parts.has(shard)),
+  };
 }
 
 /** An attempt without a timestamp is ordered after those seen so far. @param {Model} model @param {AttemptID} id @param {number} time */
@@ -87,7 +130,8 @@ function addStep(txn, e) {
  * repetitions are merged. @param {TraceEvent[]} reads @param {TraceEvent} e */
 function addRead(reads, e) {
   /** @param {TraceEvent} read */
-  const subject = ({ group, replica, request }) => JSON.stringify([group, replica, request?.reads, request?.error]);
+  const subject = ({ group, replica, request }) =>
+    JSON.stringify([group, replica, request?.reads, request?.ranges, request?.error]);
   const index = reads.findLastIndex((read) => subject(read) === subject(e));
   const [earlier, wait] = [reads[index]?.request?.wait, e.request?.wait];
   if (index < 0 || (wait && earlier && !earlier.blocked)) pushBounded(reads, e, 8);
@@ -111,9 +155,10 @@ function applyRequest(model, e, request) {
     const tick = model.tick(e.time);
     tick.longestWait = longestWait([tick.longestWait, { ...wait, shard: e.group }]);
   }
-  for (const ended of request.attempts ?? []) addStep(model.txns.get(ended.txn), e);
+  for (const ended of request.attempts ?? []) addStep(model.txn(ended.txn), e);
   if (!attempt || (claim && attempt.number === 0)) {
-    if (claim && (request.reads || wait)) addRead(ensure(model.claims, claim, () => [], TXNS_MAX), e);
+    const isRead = request.reads || request.ranges || wait;
+    if (claim && isRead) addRead(ensure(model.claims, claim, () => [], TXNS_MAX), e);
     return;
   }
   const txn = ensureTxn(model, attempt, e.time);
@@ -125,7 +170,7 @@ function applyRequest(model, e, request) {
   else model.claims.delete(claim ?? "");
   for (const key of request.reads ?? []) txn.reads.add(key);
   for (const key of request.writes ?? []) txn.writes.add(key);
-  txn.participants = participants ?? txn.participants;
+  if (participants) addPart(model, txn, e, request);
   if (!verdict) return;
   applyVerdict(model, e, attempt, verdict);
   if (participants && !isRejected(verdict.status)) pushBounded(model.tick(e.time).micros, request.micros, LATENCIES_MAX);
@@ -133,11 +178,12 @@ function applyRequest(model, e, request) {
 
 /** Returns committed, aborted, rejected (the clerk may retry), undecided, or unknown (no outcome was traced). @param {Txn} txn */
 function outcomeOf(txn) {
-  const attempts = [...txn.attempts.values()];
+  // One shard's "committed" decides a transaction, unless that is split.
+  const attempts = [...txn.attempts.values()].filter((a) => !txn.isSplit || ![...a.statuses.values()].some(isRejected));
   /** @param {Attempt} a */
   const preparedByAll = (a) => txn.participants.length > 0 && txn.participants.every((shard) => a.statuses.get(shard) === "prepared");
   if (attempts.some((a) => preparedByAll(a) || [...a.statuses.values()].includes("committed"))) return "committed";
-  const last = attempts.at(-1);
+  const last = [...txn.attempts.values()].at(-1);
   const statuses = [...(last?.statuses.values() ?? [])];
   if (statuses.includes("aborted") || last?.rejections.some((r) => !RETIMEABLE.has(r.reason))) return "aborted";
   if (statuses.includes("refused")) return "rejected";
@@ -157,7 +203,7 @@ function hasFailed(txn) {
 
 /** Returns the attempt that caused a rejection, if the shard has named it. @param {Model} model @param {Rejection | undefined} rejection */
 function conflictOf(model, rejection) {
-  return rejection?.other && model.txns.get(rejection.other.txn)?.attempts.get(rejection.other.number);
+  return rejection?.other && model.txn(rejection.other.txn)?.attempts.get(rejection.other.number);
 }
 
 /** Sampling can omit an outcome. Such a transaction is not undecided if a later, complete poll does not list it.
@@ -175,8 +221,7 @@ function undecidedTxns(model, now) {
   return [...model.txns.values()].filter((txn) => outcomeOf(txn) === "undecided").flatMap((txn) => {
     const statuses = [...txn.attempts.values()].at(-1)?.statuses ?? new Map();
     const missing = txn.participants.filter((shard) => statuses.get(shard) !== "prepared");
-    const keys = [...new Set([...txn.reads, ...txn.writes])];
     return [...statuses.keys()]
-      .map((shard) => ({ txn: txn.id, shard, age_seconds: (now - txn.time) / SECOND, keys, waits_for: missing }));
+      .map((shard) => ({ txn: txn.id, shard, age_seconds: (now - txn.time) / SECOND, waits_for: missing }));
   });
 }

@@ -2,8 +2,9 @@
 
 const LIVE_EVENTS_MAX = 100_000;
 const CHANGES_MAX = 2000; // that outlive the other events
-const SUMMARIES_MAX = 120;
-const SERIES_MAX = 600;
+const POLLS_MAX = 600; // ten minutes
+/** A poll says nothing about a time that is this much later. */
+const POLL_VALID_FOR = 3 * SECOND;
 const NAMES_MAX = 200_000;
 const UNPAIRED_MAX = 4000;
 
@@ -20,6 +21,13 @@ function trimEvents(events) {
 /** @param {TraceEvent} a @param {TraceEvent} b */
 function byTime(a, b) {
   return a.time - b.time || a.id - b.id;
+}
+
+/** Returns the poll that covers a time. The newest one holds until the next arrives.
+ * @template {Point} T @param {T[]} polls @param {number} time @returns {T | undefined} */
+function pollAt(polls, time) {
+  const poll = polls.findLast((p) => p.time <= time);
+  return poll && (poll === polls.at(-1) || time - poll.time <= POLL_VALID_FOR) ? poll : undefined;
 }
 
 class Timeline {
@@ -67,7 +75,7 @@ class Timeline {
 
   /** Returns the short name of a transaction. Names count transactions in order of appearance. @param {string} id */
   txnName(id) {
-    return ensure(this.#names, id, () => `T${++this.#lastName}`, NAMES_MAX);
+    return ensure(this.#names, txnKey(id), () => `T${++this.#lastName}`, NAMES_MAX);
   }
 
   /** Returns an event of the transaction or snapshot with an id or a timestamp, which has no @. @param {string} name */
@@ -84,8 +92,8 @@ class Timeline {
     for (const line of lines) {
       if (line.kind === "summary") {
         this.dropped += line.dropped ?? 0;
-        if (line.summary) pushBounded(this.incoming.summaries, line.summary, SUMMARIES_MAX);
-        for (const point of line.series ?? []) pushBounded(this.incoming.series, point, SERIES_MAX);
+        if (line.summary) pushBounded(this.incoming.summaries, line.summary, POLLS_MAX);
+        for (const point of line.series ?? []) pushBounded(this.incoming.series, point, POLLS_MAX);
       } else if (this.#admit(/** @type {TraceEvent} */ (line))) {
         this.incoming.events.push(/** @type {TraceEvent} */ (line));
       }
@@ -99,8 +107,8 @@ class Timeline {
     this.incoming = { events: [], summaries: [], series: [] };
     for (const e of [...this.events.slice(this.count), ...events.sort(byTime)]) this.model.apply(e);
     this.events = trimEvents(this.events.concat(events));
-    this.summaries = this.summaries.concat(summaries).slice(-SUMMARIES_MAX);
-    this.series = this.series.concat(series).slice(-SERIES_MAX);
+    this.summaries = this.summaries.concat(summaries).slice(-POLLS_MAX);
+    this.series = this.series.concat(series).slice(-POLLS_MAX);
     this.#sorted &&= events.length === 0;
     this.#measure();
     this.count = this.events.length;
@@ -148,7 +156,8 @@ class Timeline {
 
   /** Finds the bounds and marks. A real cluster also reports changes from long before the trace, which do not count. */
   #measure() {
-    const first = this.events.find((e) => !e.state && !e.fault) ?? this.summaries.at(0) ?? this.events.at(0);
+    const firsts = [this.events.find((e) => !e.state && !e.fault) ?? [], this.summaries.slice(0, 1)].flat();
+    const first = firsts.sort((a, b) => a.time - b.time).at(0) ?? this.events.at(0);
     this.start = first && isWallClock(first.time) ? first.time : 0;
     this.end = this.events.reduce((end, e) => Math.max(end, e.time), this.summaries.at(-1)?.time ?? 0);
     this.marks = this.events.filter((e) => e.fault || (isChange(e) && e.state?.status === "normal" && e.state.primary === e.replica));

@@ -4,6 +4,7 @@ const HEALTH_ORDER = ["down", "waiting", "reduced", "whole"];
 const WAIT_WINDOW = 5 * SECOND;
 const HEAT_ROWS_MIN = 6;
 const HEAT_ROWS_MAX = 24;
+const CUT_KEY_BYTES_MIN = 124; // see trace.Key
 
 /** Describes a group from its events. polled adds which replicas respond. @param {number} id @param {GroupModel} model @param {Group} [polled] @returns {Group} */
 function describeGroup(id, model, polled) {
@@ -86,8 +87,8 @@ function deriveSeries({ model, start, end, now }) {
 }
 
 /** Returns the series up to the position. @param {Frame} frame */
-function seriesOf({ timeline, summary, now }) {
-  return summary ? timeline.series.filter((point) => point.time <= now) : deriveSeries(timeline);
+function seriesOf({ timeline, now }) {
+  return isLive() ? timeline.series.filter((point) => point.time <= now) : deriveSeries(timeline);
 }
 
 /** Returns the longest wait of a point. If it was not traced, the mean is a lower bound. @param {Point} point */
@@ -117,14 +118,24 @@ function recentWait(frame) {
  * @typedef {Record<KeyMetric, number> & {key: string, shard: number, columns: Map<number, number>}} KeyTraffic
  */
 
-/** Counts the requests for each key up to the position, and those of one metric by column of time.
+/** Reports whether a text may stand for several keys. Up to 1.4.0, nodes cut a long key without adding a hash.
+ * @param {string} key */
+function isAmbiguous(key) {
+  return key.endsWith("…") && new TextEncoder().encode(key).length > CUT_KEY_BYTES_MIN;
+}
+
+/** Counts the requests for each key up to the position, and those of one metric by column of time. unnamed counts the
+ * uses of keys that the events do not identify.
  * @param {Timeline} timeline @param {KeyMetric} metric @param {number} columns */
 function countKeys({ events, count, start, end }, metric, columns) {
   /** @type {Map<string, KeyTraffic>} */
   const keys = new Map();
-  /** @param {TraceEvent} e @param {KeyMetric} counter @param {string[] | undefined} names */
-  const add = (e, counter, names) => {
-    for (const key of names ?? []) {
+  let unnamed = 0;
+  /** @param {TraceEvent} e @param {KeyMetric} counter @param {string[]} [names] */
+  const add = (e, counter, names = [], total = names.length) => {
+    const named = names.filter((key) => !isAmbiguous(key));
+    if (counter !== "conflicts") unnamed += total - named.length;
+    for (const key of named) {
       const traffic = ensure(keys, key, () => ({ key, shard: e.group, reads: 0, writes: 0, conflicts: 0, columns: new Map() }));
       const column = clamp(Math.floor(((e.time - start) / (end - start || 1)) * columns), 0, columns - 1);
       traffic[counter]++;
@@ -134,11 +145,12 @@ function countKeys({ events, count, start, end }, metric, columns) {
   for (let i = 0; i < count; i++) {
     const { request } = events[i];
     if (!request || request.error || request.wait?.blocked) continue;
-    if (!request.participants) add(events[i], "reads", request.reads); // a commit request repeats the reads
-    add(events[i], "writes", request.writes);
+    // A commit request repeats the reads.
+    if (!request.participants) add(events[i], "reads", request.reads, request.read_count);
+    add(events[i], "writes", request.writes, request.write_count);
     if (isRejected(request.verdict?.status)) add(events[i], "conflicts", request.verdict?.keys);
   }
-  return [...keys.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+  return { keys: [...keys.values()].sort((a, b) => (a.key < b.key ? -1 : 1)), unnamed };
 }
 
 /** Groups sorted keys by the longest prefix whose rows fit. If those are too few, it keeps the busiest rows of a longer one.

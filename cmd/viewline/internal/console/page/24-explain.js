@@ -52,7 +52,7 @@ function formatStatus(status) {
 
 /** Says why a shard rejected a transaction. @param {string} txn its name @param {{reason?: string, keys?: string[], other?: AttemptID}} why @param {TxnNamer} name */
 function explainRejection(txn, { reason, keys, other }, name) {
-  const key = keys?.length ? formatList(keys, 2) : "a range of keys";
+  const key = keys?.length ? formatList(keys, 2, 0, keys.length === TRACED_KEYS_MAX) : "a range of keys";
   const it = (keys?.length ?? 0) > 1 ? "them" : "it";
   const rival = other ? name(other.txn) : "another transaction";
   if (reason === "conflict with prepared" && keys?.length && !other) return `${txn} needs ${key}, but another transaction has reserved ${it}.`;
@@ -78,21 +78,50 @@ function describeWait({ micros, key, blocked }) {
   return `waited ${blocked ? "at least " : ""}${formatDuration(micros)} ${key ? `for ${key}` : "in a queue"}`;
 }
 
+/** Says what a transaction has read, scanned and written. @param {Txn} txn @param {string} self its name */
+function describeKeys(txn, self) {
+  const { reads, writes, mayLackRanges, untraced } = countsOf(txn);
+  const uses = [
+    txn.reads.size > 0 && `read ${formatList(txn.reads, 3, reads)}`,
+    txn.ranges.size > 0 && `scanned ${formatList(txn.ranges, 3, 0, mayLackRanges)}`,
+    txn.writes.size > 0 && `wrote ${formatList(txn.writes, 3, writes)}`,
+  ].filter(Boolean);
+  if (uses.length === 0) return "Its keys were not traced.";
+  const gap = untraced.length > 0 ? ` Its keys on ${formatList(untraced.map(groupName))} were not traced.` : "";
+  return `${self} ${uses.join(" and ")}.${gap}`;
+}
+
+/** Lists a transaction's keys and ranges. Untraced reads and writes may be of the same keys. @param {Txn} txn */
+function listKeys(txn, most = 3) {
+  const { reads, writes, mayLackRanges, untraced } = countsOf(txn);
+  const keys = new Set([...txn.writes, ...txn.reads]);
+  const mayOverlap = reads > 0 && writes > 0 && (reads > txn.reads.size || writes > txn.writes.size);
+  const total = Math.max(keys.size, reads, writes) + txn.ranges.size;
+  return formatList([...keys, ...txn.ranges], most, total, mayOverlap || mayLackRanges || untraced.length > 0);
+}
+
+/** @param {Txn} txn @param {TxnNamer} name */
+function describeRetries({ retryOf, retriedAs }, name) {
+  const links = [retryOf && `retry of ${name(retryOf)}`, retriedAs && `retried as ${name(retriedAs)}`].filter(Boolean);
+  return links.length > 0 ? ` (${links.join(", ")})` : "";
+}
+
 /** Returns a headline, a sentence and a detail for a transaction. @param {Txn} txn @param {TxnNamer} name */
 function explainTxn(txn, name) {
   const [self, outcome, cause] = [name(txn.id), outcomeOf(txn), causeOf(txn)];
   if (outcome === "committed") {
-    const keys = [txn.reads.size > 0 && `read ${formatList(txn.reads)}`, txn.writes.size > 0 && `wrote ${formatList(txn.writes)}`].filter(Boolean);
-    const detail = txn.participants.length > 1 ? `All its shards prepared it: ${formatList(txn.participants, 8)}.` : "";
+    const how = txn.isSplit ? "It wrote nothing, so each shard validated it alone" : "All its shards prepared it";
+    const detail = txn.participants.length > 1 ? `${how}: ${formatList(txn.participants, 8)}.` : "";
     const retry = cause ? ` It was retried after a rejection: ${cause.reason}.` : "";
     const wait = longestWaitOf(txn);
-    const used = keys.length > 0 ? `${self} ${keys.join(" and ")}.` : "Its keys were not traced.";
+    const used = describeKeys(txn, self);
     const sentence = wait ? `${used} It ${describeWait(wait)}.` : used;
     return { title: `${self} committed`, sentence, detail: detail + retry };
   }
   if (outcome === "unknown") return { title: `${self} has no known outcome`, sentence: "Its outcome was not traced up to this time.", detail: "" };
   if (outcome === "undecided") return { title: `${self} is undecided`, sentence: "It commits once every participant has replicated it and voted yes.", detail: "" };
-  const title = outcome === "aborted" ? `${self} aborted` : `${self} was rejected, and may be retried`;
+  const prospect = txn.retriedAs ? "" : ", and may be retried";
+  const title = outcome === "aborted" ? `${self} aborted` : `${self} was rejected${prospect}`;
   if (!cause) return { title, sentence: "The request that shows the reason was not traced, so there is no arrow.", detail: "" };
   let arrow = "It named no other transaction, so there is no arrow.";
   if (cause.other) arrow = `The arrow points to ${name(cause.other.txn)}.`;
@@ -136,7 +165,7 @@ function describeEntry(entry, name) {
 function explainRequest(e, r, name) {
   const [shard, txn] = [groupTitle(e.group), r.attempt && name(r.attempt.txn)];
   if (txn && r.participants && r.verdict && isRejected(r.verdict.status)) return `${shard} rejects ${txn}. ${explainRejection(txn, r.verdict, name)}`;
-  const subject = txn ? ` of ${txn}` : r.reads ? ` of ${formatList(r.reads)}` : "";
+  const subject = txn ? ` of ${txn}` : r.reads ? ` of ${formatList(r.reads, 3, r.read_count)}` : "";
   const result = r.error ? `the error ${r.error}` : formatStatus(r.verdict?.status);
   const waited = r.wait ? ` The transaction ${describeWait(r.wait)}.` : "";
   return `${shard} answers ${formatType(r.type)}${subject} from ${r.caller || "a client"} after ${formatDuration(r.micros)}${result ? `: ${result}` : ""}.${waited}`;

@@ -11,6 +11,8 @@ const ui = {
   /** "live" follows the end of a live stream. @type {"live" | "playing" | "paused"} */
   mode: "paused",
   speed: 1,
+  /** The position before a reload, until the page has the events to return to it. @type {number | undefined} */
+  resumeAt: undefined,
   heartbeats: false,
   screen: "cluster",
   group: 1,
@@ -34,16 +36,21 @@ const ui = {
 };
 
 /**
- * What one redraw shows.
- * @typedef {{timeline: Timeline, model: Model, now: number, summary?: Summary, groups: Group[], name: TxnNamer}} Frame
+ * What one redraw shows. The server keeps the points of earlier polls, but only the page keeps their summaries.
+ * @typedef {{timeline: Timeline, model: Model, now: number, point?: Point, summary?: Summary, groups: Group[],
+ *   name: TxnNamer}} Frame
  * @returns {Frame}
  */
 function currentFrame() {
   const { timeline } = ui;
   const { model, now } = timeline;
-  const summary = timeline.summaries.findLast((s) => s.time <= now);
+  const [point, received] = [pollAt(timeline.series, now), pollAt(timeline.summaries, now)];
+  const summary = received && received.time >= (point?.time ?? 0) ? received : undefined;
   if (summary) markMissingOutcomes(model, summary);
-  return { timeline, model, now, summary, groups: describeGroups(model, summary), name: (id) => timeline.txnName(id) };
+  let groups = describeGroups(model, summary);
+  // The events of a live cluster do not show a node that hangs.
+  if (isLive() && !summary) groups = groups.map((group) => ({ ...group, health: "unknown" }));
+  return { timeline, model, now, point: summary ?? point, summary, groups, name: (id) => timeline.txnName(id) };
 }
 
 function isLive() {
@@ -84,6 +91,14 @@ function scrubTo(time) {
   ui.timeline.seek(time);
 }
 
+/** Returns to the position at which the page was paused before a reload. */
+function resumePosition() {
+  if (ui.resumeAt === undefined) return;
+  if (isLive()) ui.timeline.catchUp();
+  scrubTo(ui.resumeAt);
+  ui.resumeAt = undefined;
+}
+
 /** @param {TraceEvent} event */
 function jumpTo(event) {
   setMode("paused");
@@ -119,7 +134,7 @@ function selectEvent(event) {
 function selectTxn(id) {
   setMode("paused");
   ui.txn = id;
-  const commits = ui.timeline.model.txns.get(id)?.steps.filter((e) => e.request?.participants) ?? [];
+  const commits = ui.timeline.model.txn(id)?.steps.filter((e) => e.request?.participants) ?? [];
   ui.event = commits.findLast((e) => isRejected(e.request?.verdict?.status)) ?? commits.at(-1);
   showScreen("transactions");
 }

@@ -51,8 +51,10 @@ async function readCluster(signal) {
     if (ui.connectionError) redraw();
     ui.connectionError = "";
     if (ui.timeline === timeline || (following && ui.mode !== "live")) continue;
+    if (ui.resumeAt !== undefined && timeline.incoming.summaries.length < 2) continue; // the history ends at the second
     [ui.timeline, following] = [timeline, true];
     setMode("live");
+    resumePosition();
     redraw();
   }
 }

@@ -34,11 +34,23 @@ function enqueue(task) {
   });
 }
 
+/** Marks each commit request with its command, because a retry of a commit has a new id. A clerk runs one command at
+ * a time, and does not give up an id before a shard has answered it. @param {Playback} playback */
+function markCalls({ events, clerks }) {
+  for (const e of events.filter(({ request }) => request?.participants)) {
+    const clerk = clerks.find(({ name }) => e.request?.caller === `clerk ${name}`);
+    const index = clerk?.transcript.findIndex(({ ended = Infinity }) => ended >= e.time) ?? -1;
+    const command = clerk?.transcript[index]?.command;
+    if (command && !/^increment/i.test(command)) e.call = `${clerk?.name} ${index}`; // increment makes several calls
+  }
+}
+
 /** Runs a script, and plays it from a time. A script that the server refuses changes nothing. @param {Script} script */
 async function runScript(script, from = script.until) {
   /** @type {Playback} */
   const result = await fetchJSON("play", script);
   Object.assign(play, { script, result, present: result, requested: result.until });
+  markCalls(result);
   ui.timeline = Timeline.of(result.events, result.until);
   ui.txn = "";
   const animated = from < result.until && !matchMedia("(prefers-reduced-motion: reduce)").matches;
@@ -51,12 +63,19 @@ function scriptUntil(until) {
   return { ...play.script, actions: play.script.actions.filter((action) => (action.at ?? 0) <= until), until };
 }
 
-/** Performs actions and lets time pass. At a paused position, this discards what followed it. @param {Action[]} actions */
-function act(actions, duration = play.runFor) {
-  enqueue(() => {
+/** Performs actions and lets time pass. At a paused position, this discards what followed it.
+ * @param {Action[]} actions */
+function act(actions, duration = play.runFor, onRefused = () => {}) {
+  enqueue(async () => {
     const at = ui.mode === "paused" ? ui.timeline.now : play.script.until;
     const script = scriptUntil(at);
-    return runScript({ ...script, actions: [...script.actions, ...actions.map((action) => ({ ...action, at }))], until: at + duration }, at);
+    const all = [...script.actions, ...actions.map((action) => ({ ...action, at }))];
+    try {
+      await runScript({ ...script, actions: all, until: at + duration }, at);
+    } catch (error) {
+      onRefused();
+      throw error;
+    }
   });
 }
 
@@ -109,8 +128,10 @@ async function openPlayground(fragment, version) {
   if (!play.result) await runScript(play.script);
 }
 
-/** Returns the playground's part of the URL. @returns {Record<string, string>} */
+/** Returns the playground's part of the URL. It includes the secret, which guards no data here, so that the URL opens
+ * in another tab. @returns {Record<string, string>} */
 function playFragment() {
   if (!play.result) return {};
-  return { ...(play.lesson && { lesson: play.lesson.id, step: String(play.step) }), version: ui.session?.version ?? "", script: JSON.stringify(play.script) };
+  const lesson = play.lesson && { lesson: play.lesson.id, step: String(play.step) };
+  return { secret: storedSecret(), ...lesson, version: ui.session?.version ?? "", script: JSON.stringify(play.script) };
 }

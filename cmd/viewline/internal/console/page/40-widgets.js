@@ -68,7 +68,8 @@ function empty(text) {
 /** The headline of a screen that has no events to show. @param {Frame} frame @param {string} what @param {string} when they appear */
 function emptyHeadline({ summary }, what, when) {
   if (summary?.errors?.trace) return headline("info", `The ${what} cannot be shown`, h("p.lead", "They come from the trace of events, which is not available."));
-  return headline("info", `No ${what} up to this time`, h("p.lead", when));
+  const earlier = isLive() && h("p.hint", "Tracing starts when the page opens, so earlier work is not shown.");
+  return headline("info", `No ${what} were traced up to this time`, h("p.lead", when), earlier);
 }
 
 /** @param {PanelError | undefined} error @param {string} what */
@@ -111,7 +112,7 @@ function table(headings, rows) {
 function healthLabel(health) {
   /** @type {Record<string, [Tone, string]>} */
   const labels = { whole: ["good", "Healthy"], reduced: ["warn", "Degraded"], waiting: ["wait", "No primary"], down: ["bad", "Unavailable"] };
-  return labels[health];
+  return labels[health] ?? ["info", "Not known"];
 }
 
 /** Returns what is unusual about a group, apart from its health. @param {Group} group */

@@ -19,8 +19,9 @@ function clusterScreen(frame) {
 
 /** @param {Frame} frame */
 function healthHeadline(frame) {
-  const { summary, groups } = frame;
-  const { health, sentence } = summary ?? assessGroups(groups);
+  const { point, summary, groups } = frame;
+  const verdict = isLive() ? point : assessGroups(groups);
+  const { health = "unknown", sentence = "The page has no poll of the cluster at this time." } = verdict ?? {};
   const [tone, title] = healthLabel(health);
   const details = [h("p.lead", sentence), summary?.warnings?.map((warning) => h("p.hint", warning))];
   const { micros, traced } = recentWait(frame);
@@ -32,8 +33,8 @@ function healthHeadline(frame) {
   const named = traced?.key && traced.micros >= SLOW_WAIT;
   const cause = named ? [h("code.key", traced.key), ` on ${groupName(traced.shard)}`] : "a hot key";
   const slow = micros >= SLOW_WAIT && h("p.lead.strong", "Transactions wait up to ", h("b", formatDuration(micros)), " for ", cause, ".");
-  const verdict = overload ? "Overloaded" : "Slow";
-  return headline("wait", health === "whole" ? verdict : `${title} and ${verdict.toLowerCase()}`, [overload, slow], details);
+  const load = overload ? "Overloaded" : "Slow";
+  return headline("wait", health === "whole" ? load : `${title} and ${load.toLowerCase()}`, [overload, slow], details);
 }
 
 /** Returns a round number for the top of an axis, whose half is round too. @param {number} most */
@@ -72,34 +73,38 @@ function statCard(title, value, detail, graphic) {
 
 /** A live cluster has rates from its counters. A replay has only the totals of its events. @param {Frame} frame */
 function statCards(frame) {
-  const { timeline, model, summary } = frame;
+  const { timeline, model, point, summary } = frame;
+  if (isLive() && !point) return undefined;
   const series = seriesOf(frame);
   const wait = recentWait(frame).micros;
-  const waiting = summary?.waiting ? `${formatNumber(summary.waiting)} waiting now` : "for a key";
-  const end = summary?.time ?? timeline.end;
+  const waiting = point?.waiting ? `${formatNumber(point.waiting)} waiting now` : "for a key";
+  const end = point?.time ?? timeline.end;
   const rate = (/** @type {number} */ value) => `${formatNumber(value)}/s`;
-  const latency = summary ? summary.latency : latencyOf([...model.ticks.values()].flatMap((tick) => tick.micros));
-  const reason = Object.entries(summary?.aborts_by_reason ?? {}).sort((a, b) => b[1] - a[1]).at(0)?.[0];
+  const latency = point ? point.latency : latencyOf([...model.ticks.values()].flatMap((tick) => tick.micros));
+  const reason = Object.entries(point?.aborts_by_reason ?? {}).sort((a, b) => b[1] - a[1]).at(0)?.[0];
   const limit = summary?.nodes?.reduce((sum, node) => sum + node.memory_max_bytes, 0);
-  const counted = summary ? "counted at each shard" : "traced, at each shard";
+  const noLimit = summary ? "no limit is set" : "of all replicas";
+  const counted = point ? "counted at each shard" : "traced, at each shard";
   /** @type {Curve[]} */
   const percentiles = [{ values: (p) => p.latency?.p99_micros, style: "info dashed" }, { values: (p) => p.latency?.p50_micros, style: "info" }];
   return h("div.stats",
-    statCard("Commits", summary ? rate(summary.commits) : formatNumber(model.totals.commits), counted,
+    statCard("Commits", point ? rate(point.commits) : formatNumber(model.totals.commits), counted,
       chart(series, [{ values: (p) => p.commits, style: "good" }], rate, end)),
-    statCard("Aborts", summary ? rate(summary.aborts) : formatNumber(model.totals.aborts), reason ? `mostly: ${reason}` : counted,
+    statCard("Aborts", point ? rate(point.aborts) : formatNumber(model.totals.aborts),
+      reason ? `mostly: ${reason}` : counted,
       chart(series, [{ values: (p) => p.aborts, style: "bad" }], rate, end)),
     statCard(summary?.errors?.trace?.denied ? "Mean wait" : "Longest wait", wait > 0 ? formatDuration(wait) : "–",
-      `last ${formatDuration(WAIT_WINDOW)} · ${waiting}${summary?.refused ? ` · ${rate(summary.refused)} refused` : ""}`,
+      `last ${formatDuration(WAIT_WINDOW)} · ${waiting}${point?.refused ? ` · ${rate(point.refused)} refused` : ""}`,
       chart(series, [{ values: waitMicros, style: "wait" }], formatDuration, end)),
     statCard("Commit latency", latency ? formatDuration(latency.p50_micros) : "–", latency ? `median · p99 (dashed) ${formatDuration(latency.p99_micros)}` : "no commit was traced",
       chart(series, percentiles, formatDuration, end)),
-    summary
-      ? statCard("Data in memory", formatBytes(summary.memory_bytes ?? 0), limit ? `limit ${formatBytes(limit)}` : "no limit is set",
+    point
+      ? statCard("Data in memory", formatBytes(point.memory_bytes ?? 0),
+        limit ? `limit ${formatBytes(limit)}` : noLimit,
         chart(series, [{ values: (p) => p.memory_bytes, style: "primary" }], formatBytes, end))
       : statCard("View changes", formatNumber(model.totals.viewChanges), "in all groups",
         chart(series, [{ values: (p) => p.viewChanges, style: "primary" }], formatNumber, end)),
-    summary && diskCards(summary, series));
+    point && diskCards(point, series));
 }
 
 /** These cards appear once a shard has spilled. @param {Point} point @param {Point[]} series */
@@ -148,7 +153,9 @@ function groupsPanel({ groups }) {
   const many = groups.length > GROUPS_SHOWN;
   const ordered = many ? groups.toSorted((a, b) => HEALTH_ORDER.indexOf(a.health) - HEALTH_ORDER.indexOf(b.health)) : groups;
   const healthy = groups.filter((g) => g.health === "whole").length;
-  return panel("Groups", { hint: `${healthy} of ${groups.length} healthy${many ? "; unhealthy groups come first" : ""}`, tools: contentionSlider() },
+  const count = `${healthy} of ${groups.length} healthy${many ? "; unhealthy groups come first" : ""}`;
+  const hint = groups[0]?.health === "unknown" ? "As last traced" : count;
+  return panel("Groups", { hint, tools: contentionSlider() },
     groups.length === 0 && empty("No group has reported its state."),
     many && h("div.tiles", listProps("All groups"), groups.map(groupTile)),
     expandable("group", ordered, GROUPS_SHOWN, (shown) => shown.map(groupRow)));

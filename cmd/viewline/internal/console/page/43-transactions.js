@@ -15,10 +15,10 @@ let featured = { id: "", since: 0 };
 
 /** Returns the transaction that the user has selected, or else a recent one that is worth explaining. @param {Frame} frame @param {Txn[]} txns newest first */
 function selectedTxn({ model, now }, txns) {
-  const chosen = model.txns.get(ui.txn) ?? model.txns.get(ui.event?.request?.attempt?.txn ?? "");
+  const chosen = model.txn(ui.txn) ?? model.txn(ui.event?.request?.attempt?.txn);
   if (chosen) return chosen;
   const stays = isLive() && now >= featured.since && now - featured.since < FEATURED_FOR;
-  const previous = stays ? model.txns.get(featured.id) : undefined;
+  const previous = stays ? model.txn(featured.id) : undefined;
   const recent = [previous ?? [], txns.slice(0, 200)].flat();
   const slow = recent.find((t) => (longestWaitOf(t)?.micros ?? 0) >= SLOW_WAIT);
   const waited = slow ?? recent.find(longestWaitOf);
@@ -39,7 +39,8 @@ function transactionsScreen(frame) {
   const { title, sentence, detail } = explainTxn(txn, frame.name);
   const hint = "Attempts in timestamp order, which is the serial order. An arrow leads from a rejection to its cause.";
   return [
-    headline(STATUS_TONES.get(outcomeOf(txn)) ?? "info", title, h("p.lead.strong", sentence), detail && h("p.hint", detail)),
+    headline(STATUS_TONES.get(outcomeOf(txn)) ?? "info", title + describeRetries(txn, frame.name),
+      h("p.lead.strong", sentence), detail && h("p.hint", detail)),
     panel("History lines", { hint }, sized("history", (width) => historyLines(frame, txns, txn, width))),
     h("div.columns.narrow-first",
       h("div.stack", txnListPanel(frame, txns, txn), undecidedPanel(frame)), commitPanel(frame, txn)),
@@ -145,7 +146,7 @@ function txnListPanel({ name }, txns, selected) {
   const tools = segmented("Filter", ui.onlyAborts, [[false, "All"], [true, "Failed"]], (only) => void (ui.onlyAborts = only));
   const row = (/** @type {Txn} */ txn) => {
     const outcome = outcomeOf(txn);
-    const keys = formatList(new Set([...txn.writes, ...txn.reads]), 2);
+    const keys = listKeys(txn, 2) + describeRetries(txn, name);
     return button([h("b", name(txn.id)), badge(STATUS_TONES.get(outcome) ?? "info", outcome), h("code.clipped", { title: keys }, keys)],
       () => selectTxn(txn.id), { ...ITEM, key: txn.id, class: "txn", "aria-current": txn === selected });
   };
@@ -183,10 +184,15 @@ function commitPanel({ model, name }, txn) {
  * @returns {SequenceRow[]} */
 function requestRows(event, request, caller, shard, name) {
   const { reads, writes, verdict, error, wait } = request;
-  const keys = [reads && `reads ${formatList(reads, 2)}`, writes && `writes ${formatList(writes, 2)}`].filter(Boolean).join(", ");
+  const read = reads && formatList(reads, 2, request.read_count);
+  const ranges = request.ranges?.map(formatRange);
+  const scanned = ranges && formatList(ranges, 2, 0, ranges.length === TRACED_KEYS_MAX);
+  const written = writes && formatList(writes, 2, request.write_count);
+  const keys = [read && `reads ${read}`, scanned && `scans ${scanned}`, written && `writes ${written}`].filter(Boolean);
   const rejected = Boolean(request.participants) && isRejected(verdict?.status);
   const why = rejected ? `: ${verdict?.reason}${verdict?.other ? `, because of ${name(verdict.other.txn)}` : ""}` : "";
-  const asked = formatType(request.type) + (reads && !request.participants ? ` ${formatList(reads, 2)}` : keys && `: ${keys}`);
+  const subject = request.participants ? keys.join(", ") : (read ?? scanned);
+  const asked = formatType(request.type) + (subject ? `${request.participants ? ":" : ""} ${subject}` : "");
   const arrow = (/** @type {number} */ from, /** @type {number} */ to) => (from === to ? { from } : { from, to });
   const began = event.time - Math.max(request.micros, wait?.micros ?? 0);
   /** @type {SequenceRow[]} */
@@ -208,10 +214,15 @@ function undecidedPanel({ model, summary, now, name }) {
   const txns = [...polled, ...traced].sort((a, b) => b.age_seconds - a.age_seconds);
   const error = summary?.errors?.undecided;
   if (txns.length === 0 && play.result) return undefined;
+  const keysOf = (/** @type {UndecidedTxn} */ { txn, keys, writes }) => {
+    const known = model.txn(txn);
+    return keys ? formatList(keys, 3, writes) : known && listKeys(known);
+  };
+  const none = isLive() && !summary ? "None was traced." : "There are none.";
   const row = (/** @type {UndecidedTxn} */ txn) => [
-    [h("b", { title: txn.id ?? txn.txn }, name(txn.txn)), " ", h("code", formatList(txn.keys ?? []))],
+    [h("b", { title: txn.id ?? txn.txn }, name(txn.txn)), " ", h("code", keysOf(txn))],
     txn.shard, txn.waits_for?.length ? formatList(txn.waits_for.map(groupName)) : "its clerk", formatDuration(txn.age_seconds * SECOND),
   ];
   return panel("Undecided transactions", { hint: "Admitted by a shard, without an outcome yet." }, panelError(error, "undecided transactions"),
-    txns.length > 0 ? expandable("row", txns, 5, (shown) => table(["Transaction", "Shard", "Waits for", "#Age"], shown.map(row))) : !error && empty("There are none."));
+    txns.length > 0 ? expandable("row", txns, 5, (shown) => table(["Transaction", "Shard", "Waits for", "#Age"], shown.map(row))) : !error && empty(none));
 }

@@ -7,17 +7,21 @@ const KEY_METRICS = [["reads", "Reads"], ["writes", "Writes"], ["conflicts", "Co
 /** @param {Frame} frame */
 function keysScreen(frame) {
   const columns = clamp(Math.floor((ui.widths.get("heat") ?? 300) / 24), 12, 48);
-  const keys = countKeys(frame.timeline, ui.keyMetric, columns);
+  const { keys, unnamed } = countKeys(frame.timeline, ui.keyMetric, columns);
+  const gap = unnamed > 0 && notice("info", `Reads and writes that are not counted: ${formatNumber(unnamed)}. `,
+    `A trace names only the first ${TRACED_KEYS_MAX} keys of a request. Older nodes do not identify long keys.`);
   const hottest = keys.toSorted((a, b) => b.conflicts - a.conflicts || b.reads + b.writes - a.reads - a.writes).slice(0, HOT_KEYS_SHOWN);
   const top = hottest.at(0);
   if (!top) {
-    return [emptyHeadline(frame, "keys", "A key appears here when a shard answers a request for it."), contendedPanel(frame)];
+    const when = "A key appears here when a shard answers a request for it.";
+    return [gap || emptyHeadline(frame, "keys", when), contendedPanel(frame)];
   }
   const counts = `${plural(top.conflicts, "conflict")}, ${plural(top.reads, "read")} and ${plural(top.writes, "write")} were traced for it on ${groupName(top.shard)}.`;
   const tools = segmented("Metric", ui.keyMetric, KEY_METRICS, (metric) => void (ui.keyMetric = metric));
   const rows = hottest.map((k) => [h("code", k.key), k.shard, ...[k.reads, k.writes, k.conflicts].map(formatNumber)]);
   return [
     headline(top.conflicts > 0 ? "warn" : "info", `${top.conflicts > 0 ? "Most conflicts" : "Most requests"}: ${top.key}`, h("p.lead", counts), contentionSlider()),
+    gap,
     panel("Heat map", { hint: `Traced ${ui.keyMetric} of ${plural(keys.length, "key")} over time. A row that ends with * is a prefix.`, tools },
       sized("heat", () => heatMap(frame, keys, columns))),
     h("div.columns", panel("Hottest keys", { hint: "By conflicts, then by traffic, among the traced requests." },

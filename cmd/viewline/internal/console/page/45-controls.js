@@ -78,13 +78,15 @@ function clerkTerminal({ now, name, model }, clerk) {
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     const input = /** @type {HTMLInputElement} */ (inputOf(event).querySelector("input"));
-    if (input.value.trim()) act([{ do: "command", clerk: clerk.name, command: input.value.trim() }]);
+    const command = input.value.trim();
+    const restore = () => void (input.value ||= command); // unless the user is typing the next one
+    if (command) act([{ do: "command", clerk: clerk.name, command }], play.runFor, restore);
     input.value = "";
   };
   const line = (/** @type {PlayCommand} */ { command, state, ended, output, attempt }) => {
     const done = ended !== undefined && ended <= now;
     const result = done ? (output ?? state) : state === "queued" ? "queued" : "waiting…";
-    const txn = done && attempt && model.txns.has(attempt.txn) && button(name(attempt.txn), () => selectTxn(attempt.txn), { class: "link" });
+    const txn = done && attempt && model.txn(attempt.txn) && button(name(attempt.txn), () => selectTxn(attempt.txn), { class: "link" });
     return h("div", h("span.command", command), " ", h("span.result", { class: done && (state === "done" ? "good" : "bad") }, result), " ", txn);
   };
   return h("form.clerk", { key: clerk.name, "aria-label": `Clerk ${clerk.name}`, onsubmit },

@@ -57,6 +57,8 @@ function notices({ timeline, model, summary, now }) {
   const problems = [...(ui.session?.problems ?? []), ...(play.result?.problems ?? [])];
   const isRecent = (/** @type {TraceEvent | undefined} */ e) => e !== undefined && now - e.time < SAMPLING_SHOWN_FOR;
   const gaps = [
+    isLive() && !summary && timeline.summaries.length > 0
+      && "The state of the nodes at this time is not known. Replicas appear as they were last traced.",
     ui.screen !== "cluster" && isRecent(model.sampled) && `The nodes trace a sample: one transaction in ${model.sampled?.sample}, and more of the rejected ones.`,
     ui.screen === "group" && isRecent(model.skipped) && "Messages are traced in bursts, so some are missing.",
     ui.screen !== "cluster" && timeline.dropped > 0 && `Events that could not be delivered in time: ${formatNumber(timeline.dropped)}.`,

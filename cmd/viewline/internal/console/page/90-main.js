@@ -2,8 +2,12 @@
 
 const root = /** @type {HTMLElement} */ (document.getElementById("app"));
 let redrawScheduled = false;
+/** Whether the URL belongs to the next page. */
+let isLeaving = false;
 /** When the previous frame of a playback was drawn, in milliseconds, or 0. */
 let playedAt = 0;
+/** Marks the entries of the browser's history that belong to this page. It survives a reload. */
+const visit = history.state?.visit ?? Math.random();
 
 function redraw() {
   if (redrawScheduled) return;
@@ -22,7 +26,7 @@ function drawNow() {
   syncPresent();
   patch(root, drawPage());
   if (measureWidths()) patch(root, drawPage());
-  if (ui.session) saveFragment();
+  if (ui.session && !isLeaving) saveFragment();
 }
 
 /** Reports whether the width of an element from `sized` has changed. */
@@ -36,9 +40,30 @@ function measureWidths() {
   return changed;
 }
 
+/** Each screen gets an entry in the browser's history. */
 function saveFragment() {
   const fragment = `#${new URLSearchParams({ screen: ui.screen, group: String(ui.group), ...playFragment() })}`;
-  if (fragment !== location.hash) history.replaceState(null, "", fragment);
+  const [before, state] = [history.state, { visit, screen: ui.screen, group: ui.group }];
+  const hasMoved = before && (before.screen !== state.screen || before.group !== state.group);
+  if (hasMoved) history.pushState(state, "", fragment);
+  else if (!before || fragment !== location.hash) history.replaceState(state, "", fragment);
+}
+
+/** @param {PopStateEvent} event */
+function followHistory({ state }) {
+  if (state?.visit === visit) {
+    showScreen(state.screen, state.group);
+    redraw();
+  } else {
+    isLeaving = true;
+    location.reload(); // the user has pasted another link
+  }
+}
+
+/** The position is not in the URL, because browsers limit how often that may change. */
+function savePosition() {
+  const isPaused = ui.session && ui.mode === "paused" && (following || !isLive());
+  sessionStorage.setItem("position", JSON.stringify({ visit, time: isPaused ? ui.timeline.now : ui.resumeAt }));
 }
 
 /** Moves the focus within a list of listProps. It pauses, because the items of a running list do not stay. @param {Element} list @param {string} key */
@@ -104,10 +129,15 @@ async function openSession() {
   if (suspect && !fragment.has("screen")) showSuspect(suspect);
   ui.speed = play.result ? 0.1 : 1;
   ui.session = session;
+  const position = history.state && JSON.parse(sessionStorage.getItem("position") ?? "null");
+  if (position?.visit === visit) ui.resumeAt = position.time;
   document.title = `${session.title} · viewline console`;
-  if (!isLive()) return;
-  followCluster();
-  setInterval(() => ui.mode === "live" && redraw(), LIVE_REDRAW_MILLIS);
+  if (isLive()) {
+    followCluster();
+    setInterval(() => ui.mode === "live" && redraw(), LIVE_REDRAW_MILLIS);
+  } else {
+    resumePosition();
+  }
 }
 
 for (const type of ["click", "input", "change", "submit"]) {
@@ -118,6 +148,7 @@ for (const type of ["click", "input", "change", "submit"]) {
 }
 addEventListener("keydown", handleKey);
 addEventListener("resize", redraw);
-addEventListener("hashchange", () => location.reload()); // the user has pasted another link
+addEventListener("popstate", followHistory);
+addEventListener("pagehide", savePosition);
 drawNow();
 openSession().catch((error) => (ui.connectionError = describeError(error))).finally(redraw);
