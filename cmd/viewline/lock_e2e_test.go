@@ -68,7 +68,8 @@ func TestLockRunsACommand(t *testing.T) {
 
 	// An interrupt keeps the lease until the command has finished.
 	holder := s.begin(`exec $V lock job --ttl 1h -- sh -c '
-		trap "echo >interrupted" TERM; echo $VIEWLINE_LOCK_TOKEN >second; until [ -e finish ]; do sleep 0.05; done; exit 7'`)
+		trap "echo >interrupted" TERM; echo $VIEWLINE_LOCK_TOKEN >second
+		until [ -e finish ]; do sleep 0.05; done; exit 7'`)
 	require.Greater(t, s.await("second"), s.await("first"))
 	require.NoError(t, holder.Signal(syscall.SIGINT))
 	s.await("interrupted")

@@ -9,9 +9,9 @@ import (
 	"github.com/viewline/viewline/internal/parts/script"
 )
 
-const conditionHelp = `With --if-value, --if-absent or --if-version, it has an effect only if the key meets that condition,
-and otherwise the exit code is 9. --if-key applies the condition to another key, such as that of
-viewline lock. viewline get --versions prints a key's version; that of an absent key is 0.`
+const conditionHelp = `With --if-value, --if-absent or --if-version, the command has an effect only if the key meets that
+condition. Otherwise the exit code is 9. --if-key applies the condition to another key, such as that
+of viewline lock. viewline get --versions prints a key's version; that of an absent key is 0.`
 
 // conditionFlags make a write conditional.
 type conditionFlags struct {

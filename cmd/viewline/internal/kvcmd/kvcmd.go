@@ -140,12 +140,12 @@ also with -o json:
                   true, false, nil, uuid(...) or (nested)
 Quote them for the shell: viewline get --key-format text '("order",12)'`
 
-const versionsHelp = `--versions adds the version of each key, which is the timestamp of its last write, and the timestamp
-of the read, which --at and watch --from accept. With -o json, the result is then
+const versionsHelp = `--versions adds the version of each key, which is the timestamp of its last write. It also prints
+the timestamp of the read, which --at and watch --from accept. With -o json, the result is then
 {"entries": [...], "timestamp": "..."}.`
 
 func addVersionsFlag(command *cobra.Command, into *bool) {
-	command.Flags().BoolVar(into, "versions", false, "also print the versions of the keys, and the timestamp of the read")
+	command.Flags().BoolVar(into, "versions", false, "also print the versions of the keys, and the timestamp")
 	cli.CommandLineOnly(command.Flags(), "versions")
 }
 

@@ -62,22 +62,23 @@ func (f *selectionFlags) parse(format cli.KeyFormat, prefix string) (s selection
 	if s.within, err = format.ParsePrefix(prefix); err != nil {
 		return s, err
 	}
-	var bounds clerk.Range
-	for into, text := range map[*string]string{&bounds.From: f.start, &bounds.To: f.end, &s.folder.Delimiter: f.delimiter} {
-		if text == "" {
+	keys := []string{f.start, f.end, f.delimiter}
+	for i, text := range keys {
+		if text == "" { // the flag is not set
 			continue
 		}
 		parsed, err := format.ParseKeys(text)
 		if err != nil {
 			return s, err
 		}
-		*into = parsed[0]
+		keys[i] = parsed[0]
 	}
+	bounds, delimiter := clerk.Range{From: keys[0], To: keys[1]}, keys[2]
 	if bounds.To != "" && bounds.From > bounds.To {
 		return s, cli.Usagef("--start must be below --end, also with --reverse")
 	}
-	if s.folder.Delimiter != "" {
-		s.folder.Prefix = s.within.From
+	if delimiter != "" {
+		s.folder = clerk.Folder{Prefix: s.within.From, Delimiter: delimiter}
 	}
 	s.narrow(bounds)
 	switch last, err := base64.URLEncoding.DecodeString(f.page); {
