@@ -73,7 +73,9 @@ func TestConditionFlags(t *testing.T) {
 
 func TestConditionsInScripts(t *testing.T) {
 	withStores(t, func(t *testing.T) {
-		written := readVersioned(t, "expect-absent k\nput-for k \"\" 2s", "txn").Timestamp
+		own := readVersioned(t, "expect-absent k\nput-for k \"\" 2s\nget k", "txn")
+		written := own.Timestamp
+		require.Equal(t, written, own.Entries[0].Version)
 		require.Equal(t, written, readVersioned(t, "get k", "txn").Entries[0].Version)
 		for condition, code := range map[string]int{
 			`expect k ""`:                 0,
@@ -135,6 +137,7 @@ func TestScanPagesThroughOneSnapshot(t *testing.T) {
 func TestUsageOfConditionsAndRanges(t *testing.T) {
 	requireUsageErrors(t, []usageCase{
 		{"put k v --if-absent --if-value 1", "exactly one of"},
+		{"put k v --if-absent=false", "exactly one of"},
 		{"put k v --if-key other", "exactly one of"},
 		{"put k v --if-version=", "--if-version: the version"},
 		{"delete a b --if-absent", "--if-key"},
@@ -143,6 +146,7 @@ func TestUsageOfConditionsAndRanges(t *testing.T) {
 		{"get k --versions --raw", "--versions"},
 		{"scan --start z --end a --reverse", "--start must be below --end"},
 		{"scan --page k/7", "--page"},
+		{"scan k/ --page junk", "--page"},
 		{"scan --count --versions", "--versions"},
 		{"lock job true", "then --"},
 		{"lock job --ttl 1ms -- true", "--ttl must be at least"},

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -77,6 +78,15 @@ func TestLockRunsACommand(t *testing.T) {
 	require.NoFileExists(t, filepath.Join(s.directory, "unwanted"))
 	s.requireExit(0, s.begin(`touch finish`))
 	s.requireExit(7, holder)
+
+	// Neither a hangup nor Ctrl-Z leaves the command without its lease. A second interrupt kills it.
+	holder = s.begin(`exec $V lock job --ttl 1h -- sh -c '
+		trap "echo >hung-up" TERM; echo >third; while true; do sleep 0.05; done'`)
+	s.await("third")
+	require.NoError(t, errors.Join(holder.Signal(syscall.SIGTSTP), holder.Signal(syscall.SIGHUP)))
+	s.await("hung-up")
+	require.NoError(t, holder.Signal(syscall.SIGTERM))
+	s.requireExit(128+int(syscall.SIGKILL), holder)
 
 	// After a loss, no process of the command is left to keep the pipe open, although they ignore SIGTERM.
 	holder = s.begin(`{ $V lock job --wait 0 --ttl 5s -- sh -c 'trap "" TERM; sleep 9999 & echo >running; wait'

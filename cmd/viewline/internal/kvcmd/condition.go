@@ -33,7 +33,7 @@ func (a *app) addConditionFlags(command *cobra.Command) *conditionFlags {
 }
 
 func (f *conditionFlags) isSet() bool {
-	return f.isAbsent || slices.ContainsFunc([]string{"if-value", "if-version", "if-key"}, f.command.Flags().Changed)
+	return slices.ContainsFunc([]string{"if-value", "if-absent", "if-version", "if-key"}, f.command.Flags().Changed)
 }
 
 // steps returns the condition, if there is one. Without --if-key, the command must write exactly one key.

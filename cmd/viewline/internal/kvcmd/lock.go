@@ -6,6 +6,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
+	"slices"
+	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -13,7 +17,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/sys/proc"
 	"github.com/viewline/viewline/recipes/lease"
 )
@@ -26,9 +29,10 @@ const (
 )
 
 var (
-	errLockBusy = cli.NewError(cli.ExitCondition, "the lease is held", "the command was not run; try again later")
+	errLockBusy = cli.NewError(cli.ExitCondition, "the lease was not acquired within --wait",
+		"the command was not run; viewline get NAME shows the holder")
 	errLockLost = cli.NewError(cli.ExitCondition, "the command has lost its lease",
-		"it may have done some or all of its work; check the cluster with viewline status, or pass a longer --ttl")
+		"it may have done some or all of its work; if the cluster was slow, pass a longer --ttl")
 )
 
 const lockHelp = `Wait for the lease at the key NAME, run COMMAND, and release the lease when that exits. Callers get
@@ -37,9 +41,11 @@ runs, and expires --ttl after a crash. The exit code is that of the command.
 
 If the lease is lost, the command's process group gets SIGTERM, and SIGKILL before another caller can
 get the lease. The exit code is then 9, as it is when --wait has passed. An interrupt also sends
-SIGTERM, but the lease is held until the command exits. The command cannot read from a terminal.
+SIGTERM, and a second one SIGKILL; the lease is held until the command exits. The command cannot open
+/dev/tty, and Ctrl-Z has no effect. It gets --coordinators as VIEWLINE_COORDINATORS.
 
-A paused holder may outlive its lease, so fence the command's writes with these variables:
+If viewline is paused or killed, the command or its children may outlive the lease. So fence their
+writes with these variables:
   VIEWLINE_LOCK_KEY, VIEWLINE_LOCK_VALUE   pass them to --if-key and --if-value
   VIEWLINE_LOCK_TOKEN                      for other systems; it is higher for each new holder`
 
@@ -103,7 +109,10 @@ func (j lockJob) run(ctx context.Context, name string, words []string) error {
 	command := exec.Command(words[0], words[1:]...)
 	command.Env = append(os.Environ(), "VIEWLINE_LOCK_KEY="+name, "VIEWLINE_LOCK_VALUE="+string(term.Value()),
 		fmt.Sprintf("VIEWLINE_LOCK_TOKEN=%d", uint64(term.Token())))
-	return j.supervise(ctx, command, term.Context())
+	if j.CoordinatorsExplicit {
+		command.Env = append(command.Env, "VIEWLINE_COORDINATORS="+strings.Join(j.Coordinators, ","))
+	}
+	return j.supervise(ctx, term.Context(), command)
 }
 
 func (j lockJob) acquire(ctx context.Context, c *clerk.Clerk, oid string) (*lease.Term, error) {
@@ -145,24 +154,35 @@ func (j lockJob) release(ctx context.Context, term *lease.Term) {
 }
 
 // supervise runs a command until it exits, or until the context held ends. It leaves no process of its group behind.
-func (j lockJob) supervise(ctx context.Context, command *exec.Cmd, held context.Context) error {
+// A signal that ended or suspended this process would let the command continue without the lease, so it handles those.
+func (j lockJob) supervise(ctx, held context.Context, command *exec.Cmd) error {
+	interrupts := make(chan os.Signal, 2)
+	handled := []os.Signal{os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
+	signal.Notify(interrupts, slices.DeleteFunc(handled, signal.Ignored)...) // as nohup ignores SIGHUP
+	defer signal.Stop(interrupts)
+	proc.RefuseSuspension()
 	grace := j.options.Lasts / graceShare
 	j.ConnectStreams(command)
 	command.WaitDelay = grace
-	child, err := proc.Start(command, proc.Options{})
+	child, err := proc.Start(command, proc.Options{Session: true})
 	if err != nil {
 		return cli.Usage(err)
 	}
 	defer child.KillGroup()
-	terminate := func() {
+	terminate := sync.OnceFunc(func() {
 		if child.Signal(syscall.SIGTERM) != nil { // Windows has no such signal
 			child.KillGroup()
 		}
-	}
+	})
 	defer context.AfterFunc(ctx, terminate)()
-	select {
-	case <-child.Exited():
-	case <-held.Done():
+	for stop := terminate; child.Running() && held.Err() == nil; {
+		select {
+		case <-interrupts:
+			stop()
+			stop = child.KillGroup
+		case <-child.Exited():
+		case <-held.Done():
+		}
 	}
 	if held.Err() == nil {
 		return exitStatusOf(command.ProcessState)
@@ -174,7 +194,7 @@ func (j lockJob) supervise(ctx context.Context, command *exec.Cmd, held context.
 	}
 	child.KillGroup()
 	<-child.Exited()
-	return fmt.Errorf("%w: %s", errLockLost, ctxerr.Cause(held).Error())
+	return fmt.Errorf("%w: %s", errLockLost, context.Cause(held).Error())
 }
 
 // exitStatusOf returns the error that passes on the exit code of a command.

@@ -17,7 +17,8 @@ every previously acknowledged write. Without a prefix, it lists all keys. An emp
 error.
 
 --start and --end select a range, in which --start is the lower key also with --reverse. With
---delimiter, a subfolder is listed once instead of its keys; in JSON it has "folder": true.
+--delimiter, a subfolder is listed once instead of its keys; in JSON it has "folder": true. The range
+then applies to the subfolder's name.
 
 If more keys follow the --limit, standard error has the flags for the next page: --page for the
 position, and --at for the same snapshot. Keep the other arguments. With --versions and -o json, they

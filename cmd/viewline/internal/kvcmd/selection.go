@@ -82,9 +82,9 @@ func (f *selectionFlags) parse(format cli.KeyFormat, prefix string) (s selection
 	}
 	s.narrow(bounds)
 	switch last, err := base64.URLEncoding.DecodeString(f.page); {
-	case err != nil:
-		return s, cli.Usagef("--page %.40q is not what an earlier scan has printed", f.page)
-	case len(last) == 0:
+	case f.page == "":
+	case err != nil || !s.within.Contains(string(last)):
+		return s, cli.Usagef("--page %.40q is not from a scan with the same prefix and range", f.page)
 	case s.options.Reverse:
 		s.narrow(clerk.Range{To: string(last)})
 	default:

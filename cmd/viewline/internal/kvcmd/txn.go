@@ -78,6 +78,11 @@ func (a *app) txnCommand() *cobra.Command {
 				if err != nil || len(entries) == 0 && a.Output == "table" && !versions {
 					return err
 				}
+				for i, entry := range entries {
+					if entry.value.Present && entry.version == 0 { // the script has written it
+						entries[i].version = committed.Timestamp()
+					}
+				}
 				return committedOutputError(a.writeEntries(entries, versions, committed.Timestamp()))
 			})
 		},

@@ -2,7 +2,11 @@
 
 package proc
 
-import "syscall"
+import (
+	"os"
+	"os/signal"
+	"syscall"
+)
 
 const (
 	sigStop     = syscall.SIGSTOP
@@ -11,3 +15,11 @@ const (
 
 // send signals the process group that pid leads.
 func send(pid int, signal syscall.Signal) error { return syscall.Kill(-pid, signal) }
+
+// beginSession keeps the child the leader of a process group, because a session begins with one.
+func beginSession(attributes *syscall.SysProcAttr) {
+	attributes.Setpgid, attributes.Setsid = false, true
+}
+
+// RefuseSuspension keeps Ctrl-Z from suspending this process, from now on. Its children are not affected.
+func RefuseSuspension() { signal.Notify(make(chan os.Signal, 1), syscall.SIGTSTP) }

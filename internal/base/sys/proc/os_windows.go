@@ -30,3 +30,8 @@ func send(pid int, signal syscall.Signal) error {
 
 // stopped always returns false, because send cannot stop a process.
 func stopped(int) (bool, error) { return false, nil }
+
+func beginSession(*syscall.SysProcAttr) {}
+
+// RefuseSuspension does nothing: a Windows console does not suspend processes.
+func RefuseSuspension() {}

@@ -29,6 +29,8 @@ type Options struct {
 	Log string
 	// Pipes connects the child's standard input and output to Process.Stdin and Process.Stdout.
 	Pipes bool
+	// Session starts the child in a session of its own. It has no controlling terminal, so that none can stop it.
+	Session bool
 	// Launch is called on a dedicated thread, and must start the command from there. nil means (*exec.Cmd).Start.
 	Launch func(*exec.Cmd) error
 }
@@ -50,6 +52,9 @@ type Process struct {
 func Start(command *exec.Cmd, options Options) (_ *Process, err error) {
 	p := &Process{log: options.Log, exited: make(chan struct{})}
 	command.SysProcAttr = attributes()
+	if options.Session {
+		beginSession(command.SysProcAttr)
+	}
 	if options.Log != "" {
 		log, err := os.OpenFile(options.Log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 		if err != nil {
