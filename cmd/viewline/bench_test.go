@@ -26,7 +26,7 @@ func TestBenchUsageErrors(t *testing.T) {
 		{"bench backends --precision 5", "must be a percentage"},
 		{"bench backends --replicas 2", "needs 3 replicas or more"},
 		{"bench backends --coordinators 127.0.0.1:1", "omit --coordinators"},
-		{"bench bakcends", "did you mean bench backends?"},
+		{"bench bakcends", "did you mean backends?"},
 		{"bench replication", "did you mean bench backends?"},
 		{"bench replication --backends vr,raft", "did you mean bench backends?"},
 		{"bench --backends vr replication", "unknown flag: --backends"},

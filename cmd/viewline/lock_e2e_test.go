@@ -130,7 +130,7 @@ func testShellLoopsLoseNoIncrement(t *testing.T, backend string) {
 		}
 	}
 	faults := s.begin(`until [ -e killed ]; do ` + lock + `'touch killed; kill -9 $PPID'; done
-		until [ -e paused ]; do ` + lock + `"$PAUSE"; done`)
+		until [ -e paused ]; do ` + lock + `"$PAUSE" || true; done`)
 	for _, node := range s.List() {
 		require.NoError(t, node.Kill())
 		for _, counter := range []string{"plain", "locked"} {

@@ -32,9 +32,9 @@ func variableUsages(root *cobra.Command) map[string][]string {
 // A variable that is set for one command must not mean something else to another. If this test finds a new name, use
 // cli.CommandLineOnly, or list the name once you have checked that all its flags have one meaning.
 func TestEachVariableHasOneMeaning(t *testing.T) {
-	const reviewed = `authority backend callers clerks cluster config csv dry-run durability duration for-restore
-		group kind leases listen log memory no-wait out placement regions repeats replicas seed shards theta tls
-		token-file trace tree value-bytes wide witness`
+	const reviewed = `authority backend callers clerks cluster config dry-run durability duration for-restore
+		group kind leases listen log memory no-wait out placement repeats replicas seed shards theta tls
+		token-file trace tree wide witness`
 	var found []string
 	for name, usages := range variableUsages(commandTree(t)) {
 		if len(usages) > 1 {
