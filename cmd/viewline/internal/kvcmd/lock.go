@@ -17,6 +17,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/sys/proc"
 	"github.com/viewline/viewline/recipes/lease"
 )
@@ -194,7 +195,7 @@ func (j lockJob) supervise(ctx, held context.Context, command *exec.Cmd) error {
 	}
 	child.KillGroup()
 	<-child.Exited()
-	return fmt.Errorf("%w: %s", errLockLost, context.Cause(held).Error())
+	return fmt.Errorf("%w: %s", errLockLost, ctxerr.Cause(held).Error())
 }
 
 // exitStatusOf returns the error that passes on the exit code of a command.
