@@ -148,6 +148,9 @@ func storeSubjects() []subject {
 		onStore("clerk.Snapshot", (*clerk.Snapshot)(nil), func(s *store, _ string) []any {
 			return []any{must(s.begin().Snapshot(s.ctx)), "b"}
 		}),
+		onStore("clerk.Folder", (*clerk.Folder)(nil), func(s *store, _ string) []any {
+			return []any{clerk.Folder{Delimiter: "/"}, must(s.Snapshot(s.ctx))}
+		}),
 		onStore("clerk", nil, prepareClerkFunction,
 			"Dial", "Do", "DoView", "conflicts", "waits for its turn", "fails a condition", "returns the cause"),
 		onStore("table.Table", (*table.Table[row])(nil), prepareTable),
@@ -209,6 +212,8 @@ func prepareClerk(s *store, call string) []any {
 		return []any{s.Clerk, time.Millisecond, read}
 	case "ViewAt":
 		return []any{s.Clerk, must(s.begin().Snapshot(s.ctx)).Timestamp(), read}
+	case "PutIfVersion", "DeleteIfVersion":
+		return []any{s.Clerk, "b", []byte("43"), must(s.GetObject(s.ctx, "b")).Version}
 	case "Outcome":
 		var committed clerk.Committed
 		hooks := clerk.Hooks{Committed: func(c clerk.Committed) { committed = c }}
@@ -223,6 +228,9 @@ func prepareTxn(s *store, call string) []any {
 	tx := s.begin()
 	if call == "Commit" {
 		require.NoError(s.t, transfer(s.ctx, tx))
+	}
+	if call == "ExpectVersion" {
+		return []any{tx, "b", must(s.GetObject(s.ctx, "b")).Version}
 	}
 	return []any{tx, "b", int64(1), int64(0), int64(100)}
 }
