@@ -27,18 +27,14 @@ type commitResponse struct {
 	At timestamp `json:"at"`
 }
 
-// condition requires a key to have a version, or a value. A null value requires it to be absent.
+// condition requires a key to have a value, or to be absent if the value is null.
 type condition struct {
-	Key     strictjson.Bytes `json:"key"`
-	Value   nullableBytes    `json:"value"`
-	Version *keyVersion      `json:"version,omitempty"`
+	Key   strictjson.Bytes `json:"key"`
+	Value nullableBytes    `json:"value"`
 }
 
 // require adds the condition to a transaction that has no writes yet.
 func (c condition) require(ctx context.Context, tx *clerk.Txn) error {
-	if c.Version != nil {
-		return tx.ExpectVersion(ctx, string(c.Key), txn.Timestamp(*c.Version))
-	}
 	contradiction := tx.Expect(string(c.Key), c.Value.bytes)
 	if !errors.Is(contradiction, clerk.ErrCondition) {
 		return contradiction
@@ -144,10 +140,7 @@ func (r *commitRequest) compile() (steps []step, err error) {
 		if err := validateKey(c.Key); err != nil {
 			return nil, fmt.Errorf("expect[%d]: %w", i, err)
 		}
-		if c.Value.set && c.Version != nil {
-			return nil, errorf(codeInvalid, "expect[%d]: give value or version, not both", i)
-		}
-		if !c.Value.set && c.Version == nil {
+		if !c.Value.set {
 			return nil, errorf(codeInvalid, "expect[%d]: the value is missing; null requires the key to be absent", i)
 		}
 		steps = append(steps, c.require)

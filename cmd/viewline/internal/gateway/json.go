@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
-	"github.com/viewline/viewline/internal/parts/script"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -36,19 +35,6 @@ func (t *timestamp) UnmarshalText(text []byte) error {
 	*t = timestamp(n)
 	return nil
 }
-
-// keyVersion is the version that a condition requires. Unlike a timestamp it may be 0, which stands for an absent key.
-type keyVersion txn.Timestamp
-
-// UnmarshalText implements encoding.TextUnmarshaler.
-func (v *keyVersion) UnmarshalText(text []byte) error {
-	version, err := script.ParseVersion(string(text))
-	*v = keyVersion(version)
-	return err
-}
-
-// MarshalText implements encoding.TextMarshaler.
-func (v keyVersion) MarshalText() ([]byte, error) { return timestamp(v).MarshalText() }
 
 // duration is a positive duration, such as "1m30s".
 type duration time.Duration

@@ -20,12 +20,6 @@ func TestVersions(t *testing.T) {
 		require.Equal(t, "same", refusal.field("value"))
 		require.Contains(t, refusal.field("message"), second)
 
-		const commit = `{"expect": [{"key": "k", %s}], "writes": [{"op": "put", "key": "other", "value": "v"}]}`
-		f.do(412, "POST", "/v1/commit", fmt.Sprintf(commit, fmt.Sprintf(`"version": %q`, first)))
-		f.do(404, "GET", "/v1/keys/other", "")
-		f.do(200, "POST", "/v1/commit", fmt.Sprintf(commit, fmt.Sprintf(`"version": %q`, second)))
-		f.do(400, "POST", "/v1/commit", fmt.Sprintf(commit, `"version": "0", "value": null`))
-		f.do(400, "POST", "/v1/commit", fmt.Sprintf(commit, `"version": null`))
 		for _, invalid := range []string{"", "-1", "any", "18446744073709551615"} {
 			f.do(400, "PUT", "/v1/keys/k?version="+invalid, "lost")
 		}
