@@ -21,20 +21,6 @@ func contentionModes() []string {
 	return benchmode.Names(slices.DeleteFunc(modes, func(m benchmode.Mode) bool { return !m.Published }))
 }
 
-// defaultMode returns the mode that was the default of the measured build.
-func (f resultFile) defaultMode() string {
-	if f.has(benchmode.Default, figureRate) || f.has(settingOf(benchmode.Default, skews()[0]), figureRate) {
-		return benchmode.Default
-	}
-	return benchmode.Speculative // For 1.4.0: its published results lack the newer mode.
-}
-
-// contentionModes returns the published modes that the measured build had.
-func (f resultFile) contentionModes() []string {
-	isMissing := func(mode string) bool { return mode == benchmode.Default && mode != f.defaultMode() }
-	return slices.DeleteFunc(contentionModes(), isMissing)
-}
-
 func skews() []string { return []string{"0", "0.9", "1.2"} }
 
 func contentionTable(f resultFile) string {
@@ -42,7 +28,7 @@ func contentionTable(f resultFile) string {
 	header := []string{"skew", "mode", figureRate, "backoff/limit", "starved %", figureMax}
 	var rows [][]string
 	for _, skew := range skews() {
-		for _, mode := range f.contentionModes() {
+		for _, mode := range contentionModes() {
 			r := f.rowsOf(mode, skew)
 			row := []string{
 				skew, mode, f.get(r.setting(), figureRate).Text(),
@@ -59,16 +45,16 @@ func contentionTable(f resultFile) string {
 
 // wideReadsTable compares the default mode with each baseline at its best backoff.
 func wideReadsTable(f resultFile) string {
-	defaultMode := f.defaultMode()
 	header := []string{
-		"mode", figureRate, runner.Versus(defaultMode, "mode"), figureP99, "backoff/limit", "starved %", figureMax,
+		"mode", figureRate, runner.Versus(benchmode.Default, "mode"), figureP99,
+		"backoff/limit", "starved %", figureMax,
 	}
 	var rows [][]string
-	for _, mode := range append(benchmode.Baselines(), defaultMode) {
+	for _, mode := range append(benchmode.Baselines(), benchmode.Default) {
 		r := f.rowsOf(mode, "")
 		versus := "-"
-		if mode != defaultMode {
-			versus = ratioText(f.rowsOf(defaultMode, "").dividedBy(r))
+		if mode != benchmode.Default {
+			versus = ratioText(f.rowsOf(benchmode.Default, "").dividedBy(r))
 		}
 		rows = append(rows, []string{
 			mode, f.median(r.setting(), figureRate), versus, f.median(r.setting(), figureP99),
@@ -114,19 +100,18 @@ func modeColor(name string) string {
 // contentionPlot shows the throughput of each mode, and the ratio of the default mode to it.
 func contentionPlot(f resultFile) string {
 	const ratios = "Bars are medians, ratios geometric means"
-	defaultMode := f.defaultMode()
 	plot := runner.RowPlot{
-		Title: "commits per second by Zipf skew: 64 callers", NoteHeading: defaultMode + " ÷ mode",
+		Title: "commits per second by Zipf skew: 64 callers", NoteHeading: benchmode.Default + " ÷ mode",
 		Footer: []string{ratios + "; lines and brackets " + f.intervals() + ".", ratio.Legend},
 	}
 	for _, skew := range skews() {
-		for _, mode := range f.contentionModes() {
+		for _, mode := range contentionModes() {
 			r := f.rowsOf(mode, skew)
 			row := runner.PlotRow{
 				Group: "skew " + skew, Label: mode, Color: modeColor(mode), Interval: f.get(r.setting(), figureRate),
 			}
-			if mode != defaultMode {
-				row.Note = ratioText(f.rowsOf(defaultMode, skew).dividedBy(r))
+			if mode != benchmode.Default {
+				row.Note = ratioText(f.rowsOf(benchmode.Default, skew).dividedBy(r))
 			}
 			plot.Rows = append(plot.Rows, row)
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/internal/measure/runner"
@@ -85,14 +84,9 @@ func (c comparison) rate(r peerRow) string {
 	return c.postgres.median(r.of("viewline"), figureOperations)
 }
 
-// lacks reports whether a row is newer than both files. It appears in the table when they are measured again.
-func (c comparison) lacks(r peerRow) bool {
-	return !c.etcd.has(r.of("viewline"), figureOperations) && !c.postgres.has(r.of("viewline"), figureOperations)
-}
-
 func (c comparison) table() string {
 	var rows [][]string
-	for _, r := range slices.DeleteFunc(slices.Clone(c.rows), c.lacks) {
+	for _, r := range c.rows {
 		rows = append(rows, []string{r.what, r.callers, c.rate(r), r.ratio(c.etcd), r.ratio(c.postgres)})
 	}
 	header := []string{
