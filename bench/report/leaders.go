@@ -82,6 +82,9 @@ func (d *data) claim(f modeFigure, knob string, points []sweep.Point, r ranking)
 	order := equalPhrase
 	if len(r.open) > 0 {
 		order = "the order is inconclusive"
+		if d.isHighestInEveryRound(f.metric, r) {
+			order += ", but " + valuesOf(knob, r.leader) + " led in every round"
+		}
 	}
 	switch {
 	case d.supportOf(f.metric, r.leader.Knobs).isMissing:
@@ -95,6 +98,18 @@ func (d *data) claim(f modeFigure, knob string, points []sweep.Point, r ranking)
 		return slices.ContainsFunc(r.worse, func(q sweep.Point) bool { return p.Knobs[knob] == q.Knobs[knob] })
 	})
 	return fmt.Sprintf("%s share the lead in %s (%s)", valuesOf(knob, leaders...), f.metric.name, order)
+}
+
+// isHighestInEveryRound reports whether no other setting ever reached the leader's figure. A few noisy rounds
+// leave even a lead of two to one inconclusive, which would otherwise read like a tie.
+func (d *data) isHighestInEveryRound(m metric, r ranking) bool {
+	for _, other := range slices.Concat(r.worse, r.equal, r.open) {
+		ratios := d.ratios(m, r.leader.Knobs, other.Knobs)
+		if len(ratios) < ratio.PairsMin || slices.Min(ratios) <= 1 {
+			return false
+		}
+	}
+	return true
 }
 
 // sayClaim says where a claim holds, by how much a winner leads, and whether a leader starves its callers.

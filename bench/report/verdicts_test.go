@@ -78,6 +78,14 @@ func TestAWinnerNeedsADifference(t *testing.T) {
 			want: `(?s)is highest with plain OCC.*are rarest with plain OCC.*is lowest with plain OCC`,
 		},
 		"one ratio": {factors: []float64{1.05, 1.3}, isWinner: true, want: `is highest with plain OCC`},
+		"a large lead that varies": {
+			factors: []float64{1.01, 1.02, 9},
+			want:    `no clear leader in throughput \(the order is inconclusive, but plain OCC led in every round\)`,
+		},
+		"the same, but one round is lost": {
+			factors: []float64{1.01, 1.02, 9, 0.99, 1.02, 9},
+			want:    `no clear leader in throughput \(the order is inconclusive\)`,
+		},
 		"the same among ten": {
 			modes:   []string{"queues", "no-wait", "wait-die"},
 			factors: []float64{1.05, 1.3}, want: `no clear leader in throughput \(the order is inconclusive`,
