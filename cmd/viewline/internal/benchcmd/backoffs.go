@@ -24,7 +24,7 @@ const (
 // ones. There is none in between, because it would cost OCC a fifth of its throughput on hot keys, which one short run
 // cannot tell from noise. No limit exceeds the default warm-up, or a run would measure a load from which the losers
 // have vanished.
-func backoffCandidates() []string { return []string{"1ms+30ms", "100ms+300ms", "300ms+300ms"} }
+func backoffCandidates() []string { return []string{"1ms+30ms", "200ms+500ms", "500ms+500ms"} }
 
 // searchBackoffs chooses the backoff of each baseline at each skew, and takes its time from the budget. It omits a mode
 // that turns out not to support the workload. The stored runs determine the choice, so a resumed sweep gets the same.

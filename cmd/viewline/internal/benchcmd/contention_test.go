@@ -91,8 +91,8 @@ func TestEachBaselineGetsItsFastestBackoffAtEachSkew(t *testing.T) {
 	require.NoError(t, err)
 	c.backoffs = fastestBackoffs(runs)
 	for setting, want := range map[[2]string]string{
-		{"occ", "0"}: "1ms 30ms", {"occ", "1.2"}: "300ms 300ms",
-		{"no-wait", "0"}: "1ms 30ms", {"no-wait", "1.2"}: "100ms 300ms", {"default", "1.2"}: "0s 0s",
+		{"occ", "0"}: "1ms 30ms", {"occ", "1.2"}: "500ms 500ms",
+		{"no-wait", "0"}: "1ms 30ms", {"no-wait", "1.2"}: "200ms 500ms", {"default", "1.2"}: "0s 0s",
 	} {
 		knobs := map[string]string{"concurrency": setting[0], "theta": setting[1]}
 		got, err := c.setting(c.fixed, knobs)
