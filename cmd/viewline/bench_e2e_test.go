@@ -330,7 +330,8 @@ func bytesOutside(t *testing.T, target bench.Target, prefix string) (size uint64
 
 func TestBenchBackendsIsASweepInTurns(t *testing.T) {
 	directory := t.TempDir()
-	command := []string{"bench", "backends", directory, "--budget", "1ms", "--duration", "500ms"}
+	// A run must outlast its failover, or it is void unless something has committed in the 200 ms before the kill.
+	command := []string{"bench", "backends", directory, "--budget", "1ms", "--duration", "4s"}
 	first := execute(t, "", command...)
 	require.Equal(t, cli.ExitOK, first.code, first.err)
 	_, runs, err := sweep.Read(directory)
