@@ -220,7 +220,11 @@ func TestLargeDeleteThatLosesAShardIsNotReportedAsWithoutEffect(t *testing.T) {
 		f.afterCommit = func(int) { clustertest.Unreachable(f, f.cluster, 1) }
 		_, err := f.delete(f.Context())
 		code, hint := cli.Classify(err, "viewline delete")
-		require.Contains(f, []int{cli.ExitServer, cli.ExitRefused}, code, err)
+		want := []int{cli.ExitServer, cli.ExitRefused}
+		if errors.Is(err, clerk.ErrOutcomeUnknown) { // the next batch was already read, and sent its commit
+			want = []int{cli.ExitUnknown}
+		}
+		require.Contains(f, want, code, err)
 		require.Regexp(f, "at least [1-9]", hint)
 	})
 }
