@@ -62,7 +62,7 @@ func TestBenchOnAnExistingCluster(t *testing.T) {
 		require.NoError(t, client.Put(t.Context(), "a", nil))
 		before := committed(t, c)
 		require.Positive(t, before)
-		got := execute(t, "", "bench", "--keys", "50", "--callers", "2", "--duration", "100ms", "--shards", "1", "--wide")
+		got := execute(t, "", "bench", "--keys", "50", "--callers", "2", "--duration", "1s", "--shards", "1", "--wide")
 		require.Equal(t, cli.ExitOK, got.code, got.err)
 		require.Contains(t, got.out, "SERIALIZABLE")
 		require.Regexp(t, `\n\d+ transactions were recorded and checked; recording took `, got.out)
@@ -71,7 +71,7 @@ func TestBenchOnAnExistingCluster(t *testing.T) {
 		require.Equal(t, before, committed(t, c), "the user's cluster was written to")
 	})
 	t.Run("a completed run deletes its keys", func(t *testing.T) {
-		got := execute(t, "", "bench", "--coordinators", address, "--keys", "1500", "--callers", "2", "--duration", "100ms", "--timeout", "0", "-o", "json", "--backend", "raft")
+		got := execute(t, "", "bench", "--coordinators", address, "--keys", "1500", "--callers", "2", "--duration", "1s", "--timeout", "0", "-o", "json", "--backend", "raft")
 		require.Equal(t, cli.ExitOK, got.code, got.err)
 		require.Contains(t, got.err, "using the cluster at "+address)
 		require.Contains(t, got.err, "--backend is ignored: it applies only to a temporary cluster\n")
@@ -114,7 +114,7 @@ func TestBenchOnAnExistingCluster(t *testing.T) {
 }
 
 func benchAsLines(t *testing.T, address string) {
-	got := execute(t, "", "bench", "--coordinators", address, "--keys", "50", "--callers", "1,2", "--duration", "50ms", "--format", "jsonl", "--progress=false")
+	got := execute(t, "", "bench", "--coordinators", address, "--keys", "50", "--callers", "1,2", "--duration", "1s", "--format", "jsonl", "--progress=false")
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.NotContains(t, got.err, "second 1")
 	lines := strings.Split(strings.TrimSpace(got.out), "\n")
@@ -129,7 +129,7 @@ func benchAsLines(t *testing.T, address string) {
 
 func benchOnAFullDisk(t *testing.T, address string) {
 	errs := &strings.Builder{}
-	arguments := []string{"bench", "--coordinators", address, "--keys", "50", "--callers", "1", "--duration", "50ms", "--format", "jsonl"}
+	arguments := []string{"bench", "--coordinators", address, "--keys", "50", "--callers", "1", "--duration", "1s", "--format", "jsonl"}
 	code := run(t.Context(), arguments, cli.Streams{In: strings.NewReader(""), Out: fullDisk{}, Err: errs})
 	require.Equal(t, cli.ExitServer, code)
 	require.Contains(t, errs.String(), "viewline: no space left on device")
@@ -159,9 +159,9 @@ func requireDeleted(t *testing.T, c *clerk.Clerk, prefix string, count int) {
 	}
 }
 
-// smallSweep is six runs of 100 ms on two clusters.
+// smallSweep is six runs of a second on two clusters.
 func smallSweep(directory string, more ...string) []string {
-	line := "bench sweep " + directory + " --vary callers=1,2,3 --vary shards=1,2 --repeats 1 --keys 100 --duration 100ms"
+	line := "bench sweep " + directory + " --vary callers=1,2,3 --vary shards=1,2 --repeats 1 --keys 100 --duration 1s"
 	return append(strings.Fields(line), more...)
 }
 
@@ -202,7 +202,7 @@ func TestSweepResumesAfterAKill(t *testing.T) {
 	for _, run := range runs {
 		require.Equal(t, run.Cluster.Shards, map[string]int{"1": 1, "2": 2}[run.Knobs["shards"]])
 		require.Positive(t, run.Result.Commits)
-		require.Equal(t, 100*time.Millisecond, run.Load.Duration)
+		require.Equal(t, time.Second, run.Load.Duration)
 	}
 
 	got = execute(t, "", smallSweep(directory, "-o", "json")...)
@@ -224,7 +224,7 @@ func TestSweepResumesAfterAKill(t *testing.T) {
 func TestSweepOfAnExistingCluster(t *testing.T) {
 	directory, small := t.TempDir(), cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}
 	arguments := strings.Fields("bench sweep --vary concurrency=occ,queues,dependencies " +
-		"--repeats 1 --keys 50 --callers 2 --duration 200ms")
+		"--repeats 1 --keys 50 --callers 2 --duration 1s")
 	c := clustertest.Start(t, small)
 	got := execute(t, "", append(arguments, directory, "--coordinators", c.Endpoints()[0])...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
@@ -245,7 +245,7 @@ func TestSweepOfAnExistingCluster(t *testing.T) {
 // Tagged keys are rejected by a cluster that ignores tags, and accepted by a temporary cluster.
 func TestBenchWithHashTags(t *testing.T) {
 	address := strings.Join(clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1}).Endpoints(), ",")
-	flags := []string{"bench", "--placement", "hashtag", "--keys", "100", "--callers", "2", "--duration", "300ms", "-o", "json"}
+	flags := []string{"bench", "--placement", "hashtag", "--keys", "100", "--callers", "2", "--duration", "1s", "-o", "json"}
 	got := execute(t, "", append(flags, "--coordinators", address)...)
 	require.NotEqual(t, cli.ExitOK, got.code)
 	require.Contains(t, got.err, "the cluster does not use hash tags")
@@ -263,7 +263,7 @@ func TestBenchWithHashTags(t *testing.T) {
 func TestBenchBackends(t *testing.T) {
 	temporary := t.TempDir()
 	t.Setenv("TMPDIR", temporary)
-	got := execute(t, "", "bench", "backends", "--repeats", "1", "--duration", "500ms")
+	got := execute(t, "", "bench", "backends", "--repeats", "1", "--duration", "4s")
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Regexp(t, `run 6 of 6: .* left`, got.err)
 	require.Regexp(t, `\nfailover +ms +\d{3,} +\d{3,} +\?`, got.out)
@@ -278,7 +278,7 @@ func TestBenchBackendsOmitsBulkTransfersBetweenRegions(t *testing.T) {
 	regions := filepath.Join(t.TempDir(), "regions")
 	text := "replica 1 in a\nreplica 2 in a\nreplica 3 in b\nclients in a\na b 2ms\n"
 	require.NoError(t, os.WriteFile(regions, []byte(text), 0o600))
-	got := execute(t, "", "bench", "backends", "--repeats", "1", "--duration", "500ms", "--regions", regions)
+	got := execute(t, "", "bench", "backends", "--repeats", "1", "--duration", "4s", "--regions", regions)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "\nfailover ")
 	require.NotContains(t, got.out, "catch-up")

@@ -50,7 +50,7 @@ func (u unlockable) Next(int, *rand.Rand) bench.Operation {
 func run(t *testing.T, program, directory string, flags ...string) (string, error) {
 	binary, err := os.Executable()
 	require.NoError(t, err)
-	small := "--theta 1.2 --keys 20 --callers 2 --shards 1 --replicas 1 --repeats 1 --warm-up 0 --duration 200ms"
+	small := "--theta 1.2 --keys 20 --callers 2 --shards 1 --replicas 1 --repeats 1 --warm-up 0 --duration 1s"
 	flags = append(flags, "--deadline", "1m") // a run without a commit is then not void
 	command := exec.CommandContext(t.Context(), binary, append(strings.Fields(small), flags...)...)
 	command.Dir, command.Env = directory, append(os.Environ(), programVariable+"="+program)

@@ -21,7 +21,7 @@ func TestContentionSearchesMeasuresAndResumes(t *testing.T) {
 	address := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1}).Endpoints()[0]
 	run := func(directory string) (code int, output, messages string) {
 		var out, errs strings.Builder
-		arguments := strings.Fields("contention --theta 1.2 --keys 50 --callers 2 --warm-up 0 --duration 200ms")
+		arguments := strings.Fields("contention --theta 1.2 --keys 50 --callers 2 --warm-up 0 --duration 1s")
 		arguments = append(arguments, directory, "--budget", "1ms", "--coordinators", address)
 		arguments = append(arguments, "--deadline", "1m") // a run without a commit is then not void
 		root := func(a *cli.App) *cobra.Command { return Commands(a)[0] }
