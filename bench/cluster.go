@@ -57,11 +57,15 @@ const RangedPrefix = "bench/ranged"
 
 // Validate reports whether the options describe a valid cluster.
 func (o OwnOptions) Validate() error {
-	_, err := o.layout("bench")
+	_, err := o.layout(&unboundNetwork{}, "bench")
 	return err
 }
 
-func (o OwnOptions) layout(directory string) (*cluster.Layout, error) {
+// layout allocates the cluster's addresses on a network. A nil network is TCP.
+func (o OwnOptions) layout(network config.Listener, directory string) (*cluster.Layout, error) {
+	if o.Shards > config.ShardsMax {
+		return nil, fmt.Errorf("%w: %d shards, need 1 to %d", ErrOptions, o.Shards, config.ShardsMax)
+	}
 	replicas := cmp.Or(o.Replicas, defaultReplicas)
 	if replicas < 1 || replicas > replicasMax {
 		return nil, fmt.Errorf("%w: %d replicas, need 1 to %d", ErrOptions, replicas, replicasMax)
@@ -70,7 +74,7 @@ func (o OwnOptions) layout(directory string) (*cluster.Layout, error) {
 		return nil, fmt.Errorf("%w: the regions place %d replicas, but each group has %d",
 			ErrOptions, len(o.Regions.Replicas), replicas)
 	}
-	layout, err := cluster.LocalLayout(directory, replicas, o.Shards, replicas)
+	layout, err := config.LayoutOn(network, directory, replicas, o.Shards, replicas)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +153,7 @@ func startIn(ctx context.Context, binary, directory string, options OwnOptions) 
 }
 
 func (c *Cluster) start(ctx context.Context, binary string, options OwnOptions) error {
-	layout, err := options.layout(c.directory)
+	layout, err := options.layout(nil, c.directory)
 	if err != nil {
 		return err
 	}

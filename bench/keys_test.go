@@ -66,7 +66,7 @@ func TestHashTags(t *testing.T) {
 // Each shard gets an equal share of all keys, of the hottest ones, and of the inserted ones.
 func TestRangedShardsHaveEqualParts(t *testing.T) {
 	const names, shards = 2000, 3
-	layout, err := OwnOptions{Shards: shards, Ranged: names}.layout("d")
+	layout, err := OwnOptions{Shards: shards, Ranged: names}.layout(&unboundNetwork{}, "d")
 	require.NoError(t, err)
 	require.Len(t, layout.Splits, shards-1)
 	k := newKeyspace(RangedPrefix, names/2, names, false, func(string) txn.ShardID { return 1 })

@@ -62,6 +62,7 @@ func TestBenchRejectsInvalidFlags(t *testing.T) {
 		{[]string{"--duration", "0"}, "--duration 0s: must be greater than 0"},
 		{[]string{"--reads", "0", "--writes", "0"}, "--reads and --writes cannot both be 0"},
 		{[]string{"--spread", "2", "--shards", "1"}, "--spread 2 requires --shards 2 or more, not 1"},
+		{[]string{"--shards", "100000000"}, "100000000 shards, need 1 to 1024"},
 		{[]string{"--shards", "0"}, "0 shards, need 1 to 1024\n  see: viewline bench --help"},
 		{[]string{"--format", "csv"}, `invalid --format "csv": must be jsonl or benchstat; for table or json, use --output`},
 		{[]string{"--format", "jsonl", "-o", "table"}, "--format jsonl and --output table cannot be used together"},

@@ -60,6 +60,8 @@ func TestOptionsValidate(t *testing.T) {
 		{Binary: "x", Accounts: 1},
 		{Binary: "x", Duration: -1},
 		{Binary: "x", Clerks: -1},
+		{Binary: "x", Shards: 1025},
+		{Binary: "x", Replicas: 8},
 		{Binary: "x", Moves: true, Durability: "async"},
 		{Binary: "x", Moves: true, Accounts: 19},
 	} {

@@ -124,6 +124,10 @@ func (o *Options) Validate() error {
 	if o.Shards < 0 || o.Shards == 1 {
 		return fmt.Errorf("%w: %d shards, need 2 or more", ErrOptions, o.Shards)
 	}
+	if o.Shards > cluster.ShardsMax || o.Replicas > cluster.ReplicasMax {
+		return fmt.Errorf("%w: a cluster has at most %d shards, each with at most %d replicas",
+			ErrOptions, cluster.ShardsMax, cluster.ReplicasMax)
+	}
 	if o.Shards == 2 && slices.Contains(o.Kinds, outageKind) {
 		return fmt.Errorf("%w: faults of kind %s need %d or more shards, not 2", ErrOptions, outageKind, outageShardsMin)
 	}
