@@ -3,6 +3,7 @@
 package clerk_test
 
 import (
+	"context"
 	"errors"
 	"runtime"
 	"strings"
@@ -20,16 +21,33 @@ import (
 // The limits are for a transaction that reads and writes two keys. It runs alone, so it shares no timestamp request.
 func TestAllocationsOfATransaction(t *testing.T) {
 	const commits = 30
+	together := func(ctx context.Context, tx *clerk.Txn, a, b string) error {
+		_, err := tx.GetMulti(ctx, a, b)
+		return err
+	}
+	successive := func(ctx context.Context, tx *clerk.Txn, a, b string) error {
+		_, first := tx.Get(ctx, a)
+		_, second := tx.Get(ctx, b)
+		return errors.Join(first, second)
+	}
+	cases := []struct {
+		name                   string
+		read                   func(ctx context.Context, tx *clerk.Txn, a, b string) error
+		shards, allocationsMax int
+	}{
+		{"GetMulti, one shard", together, 1, 36},
+		{"GetMulti, two shards", together, 2, 58},
+		{"Get, one shard", successive, 1, 39},
+	}
 	clustertest.Run(t, unreplicated(2), func(t *testing.T, nodes *cluster.Cluster) {
 		ctx, c, value := t.Context(), clustertest.Clerk(t, nodes), make([]byte, 128)
 		defer func(rate int) { runtime.MemProfileRate = rate }(runtime.MemProfileRate)
-		for _, want := range []struct{ shards, allocationsMax int }{{1, 36}, {2, 58}} {
+		for _, want := range cases {
 			a, b := onShard(c, 1, "a"), onShard(c, uint32(want.shards), "b")
 			run := func() {
 				for range commits {
 					require.NoError(t, c.Update(ctx, func(tx *clerk.Txn) error {
-						_, err := tx.GetMulti(ctx, a, b)
-						return errors.Join(err, tx.Put(a, value), tx.Put(b, value))
+						return errors.Join(want.read(ctx, tx, a, b), tx.Put(a, value), tx.Put(b, value))
 					}))
 				}
 				time.Sleep(time.Second) // for CommitTxn and EndTxn
@@ -41,9 +59,9 @@ func TestAllocationsOfATransaction(t *testing.T) {
 			run()
 			runtime.MemProfileRate = 0
 			each := float64(clerkAllocations()-before) / commits
-			t.Logf("%d shards: %.1f allocations", want.shards, each)
+			t.Logf("%s: %.1f allocations", want.name, each)
 			assert.Positive(t, each)
-			assert.LessOrEqual(t, each, float64(want.allocationsMax), "%d shards", want.shards)
+			assert.LessOrEqual(t, each, float64(want.allocationsMax), want.name)
 		}
 	})
 }

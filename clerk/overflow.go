@@ -30,8 +30,8 @@ func (t *Txn) readUnrecorded(ctx context.Context, oids []string) (*workset.Set, 
 	found := &workset.Set{}
 	snapshot := t.snapshotAt(t.view.at)
 	snapshot.admitted.Store(t.run.IsAdmitted)
-	oids = slices.Compact(slices.Sorted(slices.Values(oids)))
-	err := t.lock.unlocked(ctx, func() error { return snapshot.readForRun(ctx, oids, found.AddRead) })
+	distinct := slices.Compact(slices.Sorted(slices.Values(oids)))
+	err := t.lock.unlocked(ctx, func() error { return snapshot.readForRun(ctx, distinct, found.AddRead) })
 	if err == nil {
 		t.run.IsAdmitted = true
 	}

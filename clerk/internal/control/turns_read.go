@@ -50,7 +50,7 @@ func (t *Turns) Read(ctx context.Context, run *Run, oids []string, intent Intent
 				t.Observe(Event{Kind: Responded, Shard: part.Shard})
 			}
 		}
-		if err != nil || len(next.oids) == 0 {
+		if err != nil || next.requests == nil {
 			return err
 		}
 		run.Piggybacked = 0 // the timestamps would be too old
@@ -60,15 +60,16 @@ func (t *Turns) Read(ctx context.Context, run *Run, oids []string, intent Intent
 	}
 }
 
-// nextRead has the keys of the next requests of a read.
+// nextRead has the next requests of a read. The zero value has none.
 type nextRead struct {
-	oids      []string
+	requests  *link.Round
 	isAwaited bool        // see turns.Round
 	blockedAt txn.ShardID // a shard at which the call is still in a queue, or 0
 }
 
 func (t *Turns) beginRound(oids []string, intent Intent) nextRead {
-	shards := t.ShardsOf(oids, make([]txn.ShardID, 0, 4))
+	requests := t.Split(oids)
+	shards := requests.Shards(make([]txn.ShardID, 0, 4))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.reading++
@@ -79,7 +80,7 @@ func (t *Turns) beginRound(oids []string, intent Intent) nextRead {
 	}
 	round := t.call.BeginRound(oids, shards, intent == ToWrite, t.moment())
 	t.renew(round.Renew, 0)
-	return nextRead{oids: oids, isAwaited: round.IsAwaited}
+	return nextRead{requests: requests, isAwaited: round.IsAwaited}
 }
 
 func (t *Turns) endRound() {
@@ -122,9 +123,10 @@ func (t *Turns) continueRound(ctx context.Context, oids []string, result readRes
 	if len(next) == 0 { // the keys have moved
 		next = oids
 	}
-	round := t.call.RepeatRound(t.ShardsOf(next, make([]txn.ShardID, 0, 4)))
+	requests := t.Split(next)
+	round := t.call.RepeatRound(requests.Shards(make([]txn.ShardID, 0, 4)))
 	t.renew(round.Renew, 0)
-	return nextRead{oids: next, isAwaited: round.IsAwaited, blockedAt: result.queuedAt()}, nil
+	return nextRead{requests: requests, isAwaited: round.IsAwaited, blockedAt: result.queuedAt()}, nil
 }
 
 // readResult describes the responses of readOnce.
@@ -140,7 +142,7 @@ func (t *Turns) readOnce(ctx context.Context, run *Run, next nextRead, intent In
 	piggybacked := run.Piggybacked
 	usesKeys := run.hasValues() || run.knowsValues
 	var longestWait time.Duration
-	err = t.ReadAll(ctx, next.oids, func(part *link.Part) *pb.Request {
+	err = t.ReadRound(ctx, next.requests, func(part *link.Part) *pb.Request {
 		request := run.readRequest(part.OIDs, intent)
 		t.addHints(ctx, request.GetRead(), part.OIDs, run.Local.Previous.writes)
 		run.Offer.ask(request.GetRead(), part, t.Link)

@@ -31,6 +31,16 @@ func NewRound() *Round {
 	return round
 }
 
+// Shards appends the shards of the parts to a list, unless it has them.
+func (r *Round) Shards(into []txn.ShardID) []txn.ShardID {
+	for i := range r.Parts {
+		if shard := r.Parts[i].Shard; !slices.Contains(into, shard) {
+			into = append(into, shard)
+		}
+	}
+	return into
+}
+
 // Part is the request and response of one read at one shard.
 type Part struct {
 	round    *Round
@@ -61,14 +71,18 @@ func (p *Part) Complete(response *pb.Response, err error) {
 // ReadAll sends a read to all shards of the keys in parallel, and passes each response to take, on the caller's
 // goroutine. After a failover or a change of the map it retries until ctx ends. The router may retain oids.
 func (l *Link) ReadAll(ctx context.Context, oids []string, request Requester, take func(*Part) error) error {
+	return l.ReadRound(ctx, l.Split(oids), request, take)
+}
+
+// ReadRound is ReadAll for keys that the caller has just passed to Split, which hashes each of them.
+func (l *Link) ReadRound(ctx context.Context, round *Round, request Requester, take func(*Part) error) error {
 	pause := l.BackoffMin
-	for len(oids) > 0 {
+	for len(round.Parts) > 0 {
 		if l.Closed.Load() {
 			return ErrClosed
 		}
 		var again []string
 		var reason error
-		round := l.Split(oids)
 		l.SendAll(ctx, round, request)
 		for i := range round.Parts {
 			switch p := &round.Parts[i]; {
@@ -87,12 +101,14 @@ func (l *Link) ReadAll(ctx context.Context, oids []string, request Requester, ta
 				return ClientError(p.Err)
 			}
 		}
-		if oids = again; len(oids) > 0 {
-			if err := l.Backoff(ctx, pause); err != nil {
-				return l.Unavailable(ctx, reason)
-			}
-			pause = min(2*pause, l.BackoffMax)
+		if len(again) == 0 {
+			break
 		}
+		if err := l.Backoff(ctx, pause); err != nil {
+			return l.Unavailable(ctx, reason)
+		}
+		pause = min(2*pause, l.BackoffMax)
+		round = l.Split(again)
 	}
 	return nil
 }
