@@ -63,9 +63,6 @@ func (o OwnOptions) Validate() error {
 
 // layout allocates the cluster's addresses on a network. A nil network is TCP.
 func (o OwnOptions) layout(network config.Listener, directory string) (*cluster.Layout, error) {
-	if o.Shards > config.ShardsMax {
-		return nil, fmt.Errorf("%w: %d shards, need 1 to %d", ErrOptions, o.Shards, config.ShardsMax)
-	}
 	replicas := cmp.Or(o.Replicas, defaultReplicas)
 	if replicas < 1 || replicas > replicasMax {
 		return nil, fmt.Errorf("%w: %d replicas, need 1 to %d", ErrOptions, replicas, replicasMax)

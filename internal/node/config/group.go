@@ -67,10 +67,17 @@ func ReplicationMembers(members []Member) []replication.Member {
 	return converted
 }
 
+func checkReplicaCount(group string, count int) error {
+	if count < 1 || count > ReplicasMax {
+		return fmt.Errorf("%w: %s has %d replicas, need 1 to %d", ErrConfig, group, count, ReplicasMax)
+	}
+	return nil
+}
+
 // validateMembers checks the members of one group. They need distinct addresses, because a process hosts at most one of them.
 func validateMembers(group string, members []Member) error {
-	if len(members) == 0 || len(members) > ReplicasMax {
-		return fmt.Errorf("%w: %s has %d replicas, need 1 to %d", ErrConfig, group, len(members), ReplicasMax)
+	if err := checkReplicaCount(group, len(members)); err != nil {
+		return err
 	}
 	addresses := map[string]uint32{}
 	for i, member := range members {

@@ -148,8 +148,8 @@ func (l *Layout) Validate() error {
 	if err := validateSettings(l.Timeouts, l.SessionsMax, l.Memory, l.History); err != nil {
 		return err
 	}
-	if len(l.Shards) == 0 || len(l.Shards) > ShardsMax {
-		return fmt.Errorf("%w: %d shards, need 1 to %d", ErrConfig, len(l.Shards), ShardsMax)
+	if err := checkShardCount(len(l.Shards)); err != nil {
+		return err
 	}
 	if err := l.group(CoordinatorGroup, l.CoordinatorBackend, l.Coordinator).validate(); err != nil {
 		return err
@@ -164,6 +164,13 @@ func (l *Layout) Validate() error {
 	}
 	_, _, err := buildPlan(l.Placement, l.Splits, l.Pins, l.Shards)
 	return err
+}
+
+func checkShardCount(count int) error {
+	if count < 1 || count > ShardsMax {
+		return fmt.Errorf("%w: %d shards, need 1 to %d", ErrConfig, count, ShardsMax)
+	}
+	return nil
 }
 
 // group returns the configuration of one group.

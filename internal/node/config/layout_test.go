@@ -128,6 +128,28 @@ func TestLocalLayoutHasFreePorts(t *testing.T) {
 	require.Equal(t, 9, count)
 }
 
+// closedNetwork has no free port.
+type closedNetwork struct{}
+
+func (closedNetwork) Listen(string) (net.Listener, error) { return nil, net.ErrClosed }
+
+func TestLocalLayoutChecksItsSizeBeforeItTakesPorts(t *testing.T) {
+	for _, test := range []struct {
+		coordinators, shards, replicas int
+		want                           string
+	}{
+		{1, ShardsMax + 1, 1, "1025 shards, need 1 to 1024"},
+		{1, 0, 1, "0 shards, need 1 to 1024"},
+		{1, 1, ReplicasMax + 1, "each shard has 8 replicas, need 1 to 7"},
+		{1, 1, -1, "each shard has -1 replicas, need 1 to 7"},
+		{-1, 1, 1, "coordinator has -1 replicas, need 1 to 7"},
+	} {
+		_, err := LayoutOn(closedNetwork{}, "d", test.coordinators, test.shards, test.replicas)
+		require.ErrorIs(t, err, ErrConfig)
+		require.ErrorContains(t, err, test.want)
+	}
+}
+
 // TestFreeAddressesDoNotRepeat: the address of a node that is stopped for a moment is not given to another one.
 func TestFreeAddressesDoNotRepeat(t *testing.T) {
 	given := map[string]bool{}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/base/text/groupname"
 )
 
 // Ports for local clusters come from a range that no operating system uses for outgoing connections, so that the port of a
@@ -34,6 +36,12 @@ func LocalLayout(directory string, coordinators, shards, replicas int) (layout *
 
 // LayoutOn is LocalLayout on a network. A nil network is TCP.
 func LayoutOn(network Listener, directory string, coordinators, shards, replicas int) (layout *Layout, err error) {
+	// Validate would be too late, because each port stays reserved.
+	err = cmp.Or(checkShardCount(shards),
+		checkReplicaCount(groupname.Label(CoordinatorGroup), coordinators), checkReplicaCount("each shard", replicas))
+	if err != nil {
+		return nil, err
+	}
 	var held []net.Listener
 	defer func() {
 		for _, listener := range held {
