@@ -100,6 +100,7 @@ func runOf(request *pb.Request) waitqueue.Run {
 		Urgent:       txn.Timestamp(request.GetPriority()) == callopt.RenewalPriority,
 
 		WroteElsewhere: request.GetRunFlags()&wire.RunWroteElsewhere != 0,
+		IsCutShort:     request.GetRunFlags()&wire.RunIsCutShort != 0,
 		IsShort:        time.Duration(request.GetLeaseMillis())*time.Millisecond < timeouts.Blocked,
 	}
 }
@@ -457,7 +458,7 @@ func (p *prepareCall) enqueue() {
 	if p.reservation() != nil || !p.onePhase && (p.owner.Kind == waitqueue.Inferred || len(p.txn.Ranges) > 0) {
 		p.reserve()
 	}
-	if !s.queues.Empty() {
+	if !s.queues.Empty() && !p.run.IsCutShort {
 		s.queues.Observe(p.reservation(), p.txn)
 	}
 }

@@ -86,6 +86,7 @@ type Run struct {
 
 	IsAdmitted     bool // the call has passed the gate
 	IsCommitting   bool // Txn.Commit was called
+	IsCutShort     bool // the function of a remote client has ended at a conflict
 	SharesSnapshot bool // Txn.Snapshot has the snapshot of the run's consistent reads
 
 	// BeginRun sets IsLocked if no value that the run reads can change, so that it needs no snapshot and can use no

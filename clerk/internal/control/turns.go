@@ -58,6 +58,7 @@ type Turns struct {
 	isRetryStrict bool // see turns.Rejection
 	// wroteElsewhere is set during the commit of a retry that was wrongly expected to write in a scanned range.
 	wroteElsewhere bool
+	isCutShort     bool // see Run.IsCutShort
 	// overlongRun is the duration of the longest run that has failed, if no turn could have covered it.
 	overlongRun time.Duration
 }
@@ -132,6 +133,9 @@ func (t *Turns) Annotate(request *pb.Request) {
 	t.setFlags(request, flags)
 	if t.wroteElsewhere {
 		request.RunFlags |= wire.RunWroteElsewhere
+	}
+	if t.isCutShort {
+		request.RunFlags |= wire.RunIsCutShort
 	}
 }
 
@@ -251,6 +255,7 @@ func (t *Turns) Observe(event Event) {
 	case Revalidating:
 		t.keepForRetry(event.Run, nil) // the result of that supersedes an earlier rejection
 		t.call.FunctionFailed()
+		t.isCutShort = event.Run.IsCutShort
 	}
 }
 

@@ -198,6 +198,7 @@ func (t *Turns) BeginRun(run *Run) Control {
 	t.rejected.known = nil
 	t.firstShard = 0
 	t.rounds = 0
+	t.isCutShort = false
 	return t
 }
 

@@ -16,6 +16,8 @@ type Schedule struct {
 	Deadline func() time.Time
 	// ExcludesFunction is set if the client's function extends the deadline by its own duration.
 	ExcludesFunction bool
+	// IsConflict, if it is set, reports whether an error of the function means that the client's reads are stale.
+	IsConflict func(error) bool
 }
 
 type scheduleKey struct{}

@@ -33,4 +33,5 @@ const (
 	RunKeepsTurn
 	RunWroteElsewhere
 	RunIsManual
+	RunIsCutShort
 )

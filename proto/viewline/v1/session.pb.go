@@ -214,6 +214,7 @@ type Request struct {
 	//      releases it.
 	//   16: in a commit, the run has not written in a range that it has scanned, although the previous run did.
 	//   32: in a commit, even without a claim: the transaction cannot run again, so it waits for undecided writers.
+	//   64: in a commit, the run has ended at a conflict before it could write, so it predicts nothing about other runs.
 	RunFlags uint32 `protobuf:"varint,9,opt,name=run_flags,json=runFlags,proto3" json:"run_flags,omitempty"`
 	// If it is not 0, the newest values in the response come with a span, which should reach this timestamp. That applies
 	// to a read for update, a scan without a timestamp, and the rejection of a commit.

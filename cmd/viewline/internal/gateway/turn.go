@@ -135,7 +135,7 @@ func (table *turnTable) open(entry *poolEntry, timeout time.Duration, client cli
 	t.setTimeout(timeout)
 	t.ctx, t.cancel = context.WithCancelCause(callopt.WithSchedule(context.Background(), callopt.Schedule{
 		Began: client.began, FirstRun: client.firstRun, ExcludesFunction: client.excludesFunction,
-		Deadline: func() time.Time { return *t.deadline.Load() },
+		Deadline: func() time.Time { return *t.deadline.Load() }, IsConflict: isConflict,
 	}))
 	if !client.excludesFunction {
 		var release context.CancelFunc

@@ -196,6 +196,27 @@ func TestCallersOfAHotKeyTakeTurns(t *testing.T) {
 	})
 }
 
+// The gateway commits no writes for a client whose reads are stale, which must not look like a reader to the shard.
+func TestAConflictDoesNotMakeWritersShareATurn(t *testing.T) {
+	onBackends(t, 1, func(t *testing.T, f *fixture) {
+		f.put("hot", "0")
+		stale := f.try("POST", "/v1/read", `{"keys": ["hot"]}`).field("seen")
+		f.put("hot", "1")
+		loser := f.newTurn()
+		require.Equal(t, 1, loser.get("hot"))
+		loser.seen = append(loser.seen, stale)
+
+		var running sync.WaitGroup
+		for range 3 {
+			running.Go(func() { assert.Equal(t, 1, f.newTurn().increment(time.Millisecond, "hot"), "runs") })
+		}
+		time.Sleep(20 * time.Millisecond) // they line up behind the loser
+		require.Equal(t, http.StatusConflict, loser.commit(putNumber("hot", 0)).status)
+		running.Wait()
+		require.Equal(t, "4", f.get("hot"))
+	})
+}
+
 func TestASlowTransactionCommitsBesideGoWriters(t *testing.T) {
 	withRaftInFull(t, func(t *testing.T, f *fixture) {
 		stop := f.startWriters(2, incrementInGo("hot"))

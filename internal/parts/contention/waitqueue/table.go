@@ -317,8 +317,10 @@ func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
 		add(commit.Writes[i].OID, writes)
 	}
 	for _, q := range r.queues {
-		if own := q.entryOf(r); own.access&repeated != 0 {
-			own.access &^= repeated
+		own := q.entryOf(r)
+		isExpected := own.access&repeated != 0
+		own.access &^= repeated
+		if isExpected && !r.run.IsCutShort {
 			t.observeGuess(q, repeated, own.access&writes != 0) // rule: RetriesAreDoubted
 		}
 	}

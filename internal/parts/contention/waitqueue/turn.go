@@ -31,6 +31,9 @@ type Run struct {
 	WroteNothing bool
 	// WroteElsewhere is set if the run commits without a write in a range that it has scanned.
 	WroteElsewhere bool
+	// IsCutShort is set if the run has ended at a conflict, before it could show what it writes. If that counted as a
+	// wrong guess, more writers would share a turn, and their conflicts would raise the doubt further.
+	IsCutShort bool
 	// IsShort is set if the run's turn ends before a scan would stop waiting for it.
 	IsShort bool
 }

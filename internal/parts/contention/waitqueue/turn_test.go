@@ -120,6 +120,20 @@ func TestExceptionsToTheOrderOfAge(t *testing.T) {
 	}
 }
 
+func TestARetryThatIsCutShortRaisesNoDoubt(t *testing.T) {
+	for _, isCutShort := range []bool{false, true} {
+		s := stage{newTable()}
+		for n := 1; n <= 3; n++ {
+			s.read(n, Run{IsCutShort: isCutShort}, "A")
+		}
+		first := s.Get(ownerOf(1).ID)
+		s.Declare(first, commitOf("r:a"))
+		s.Release(first)
+		require.True(t, s.read(2, Run{}, "A"))
+		assert.Equal(t, !isCutShort, s.read(3, Run{}, "A"), "whether two retries share a turn")
+	}
+}
+
 func scanBlocksNoWriter(s stage) bool {
 	s.read(1, Run{Optimistic: true}, "")
 	s.AddRange(s.Get(ownerOf(1).ID), txn.Range{From: "a", To: "c"})
