@@ -205,12 +205,15 @@ func commitFollowsASnapshotDuringAGet(s *readerStage) bool {
 // A get advances the snapshot while a scan waits for its first page.
 func waitingScanSeesOneState(s *readerStage) bool {
 	s.bump("a", "b")
+	for _, shard := range []uint32{1, 2} { // a first connection would decide the order of the responses
+		s.number(s.reader.GetMulti, onShard(s.reader, shard, "connect"))
+	}
 	holds := true
 	s.update(func(tx *clerk.Txn, _ int) {
 		s.number(tx.GetMulti, "constant")
 		s.bump("a", "b")
 		var a, b int
-		staggered(func() { a = s.sum(tx, "a") }, func() { b = s.number(tx.GetMultiForUpdate, "b") })
+		staggered(func() { b = s.number(tx.GetMultiForUpdate, "b") }, func() { a = s.sum(tx, "a") })
 		holds = holds && a == b
 	})
 	return holds
