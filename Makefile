@@ -273,7 +273,7 @@ bench-peers: build ## compare with etcd, or with SYSTEM=postgres, in interleaved
 	go build -C bench/peers -o $(TOOLS)/bench-$(SYSTEM) ./$(SYSTEM)
 	$(TOOLS)/bench-$(SYSTEM) --viewline $(TOOLS)/viewline $(PEERS)
 
-bench-release: ## compare this tree with the latest release: about 40 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="c57c087b 6 --shards 2" sets the release, pairs and flags, NEW another commit or program, and NEW_ENV its environment
+bench-release: ## compare this tree with the latest release: about 40 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="d50b9eba 6 --shards 2" sets the release, pairs and flags, NEW another commit or program, and NEW_ENV its environment
 	scripts/bench-release.sh $(RELEASE)
 
 bench-features: ## time each feature beside its peer, or beside the commit OLD: resumable; needs Linux and Python; FEATURES="--rows tree-*" selects rows, FEATURES=--help lists flags

@@ -8,7 +8,7 @@ trap 'rm -rf "$work"' EXIT
 build() { CGO_ENABLED=0 go build -C "$1" -trimpath -buildvcs=false -ldflags='-s -w' -o "${@:2}"; }
 
 mkdir "$work/source"
-git archive "${RELEASE:-c57c087b}" | tar x -C "$work/source"
+git archive "${RELEASE:-d50b9eba}" | tar x -C "$work/source"
 rm -rf "$work/source/bench/peers"
 mkdir "$work/source/bench/peers"
 cp -R bench/peers/embedded "$work/source/bench/peers"

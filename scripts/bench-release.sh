@@ -8,7 +8,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 resolve() { if [ -f "$1" ]; then echo "$1"; else git rev-parse --verify --quiet --short "$1^{commit}"; fi; }
-release=$(resolve "${1:-c57c087b}") || { echo "$1 is neither a commit nor a file" >&2 && exit 1; }
+release=$(resolve "${1:-d50b9eba}") || { echo "$1 is neither a commit nor a file" >&2 && exit 1; }
 new=${NEW:+$(resolve "$NEW")} || { echo "$NEW is neither a commit nor a file" >&2 && exit 1; }
 pairs=${2:-6} retries=${BUSY_RETRIES:-10}
 read -ra new_env <<<"${NEW_ENV:-}"

@@ -6,7 +6,7 @@
 # flags, so a second run continues the first. The ENGINE backup-job runs only the chart's backup Job on Kubernetes.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-previous=c57c087b # the release from which the tests upgrade
+previous=d50b9eba # the release from which the tests upgrade
 packages=(kubernetes-{server,node,client}==1.34.3 kubernetes-helm==4.2.0 etcd==3.4.16 coredns==1.8.4 docker-compose==5.5.1)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/viewline/containers
 platform=linux/$(go env GOHOSTARCH)

@@ -7,7 +7,7 @@ x-addresses: &addresses node1:7001,node2:7001,node3:7001
 x-token: &token ./secrets/token:/run/secrets/token:ro
 
 x-container: &container
-  image: ${VIEWLINE_IMAGE:-viewline:1.5.0}
+  image: ${VIEWLINE_IMAGE:-viewline:1.6.0-dev}
   pull_policy: never # no registry has the image, so a pull could only find somebody else's
   user: "65532:65532"
   read_only: true

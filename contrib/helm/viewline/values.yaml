@@ -1,4 +1,4 @@
-# Required: the image in your registry, such as registry.example.org/viewline:1.5.0.
+# Required: the image in your registry, such as registry.example.org/viewline:1.6.0-dev.
 image: ""
 imagePullSecrets: []
 

@@ -8,7 +8,7 @@ import (
 )
 
 // Version is the version of this source tree. A release's tag is "v" followed by it.
-const Version = "1.5.0"
+const Version = "1.6.0-dev"
 
 const (
 	modulePath      = "github.com/viewline/viewline"

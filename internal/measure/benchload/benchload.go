@@ -2,7 +2,7 @@
 // disks and moves use its transaction too.
 //
 // scripts/bench-release.sh copies this directory into a release's tree. The code may therefore use only the public API
-// of release c57c087b, and must keep what the package bench of any release calls.
+// of release d50b9eba, and must keep what the package bench of any release calls.
 package benchload
 
 import (

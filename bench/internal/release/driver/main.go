@@ -2,7 +2,7 @@
 //
 // scripts/bench-release.sh copies this directory into the release's tree, so that each build uses its own clerk. The
 // code may therefore use only the packages alternate and benchload, and the public API and the dependencies of release
-// c57c087b.
+// d50b9eba.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Command viewline runs package program on an embedded viewline store. It also compiles with release 1.4.0.
+// Command viewline runs package program on an embedded viewline store. It also compiles with the latest release.
 package main
 
 import (

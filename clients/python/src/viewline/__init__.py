@@ -20,7 +20,7 @@ from ._transaction import Transaction
 from ._tuples import Float32, pack, unpack
 from ._watch import Change, Event, Watch
 
-__version__ = "1.5.0"
+__version__ = "1.6.0-dev"
 
 __all__ = [
     "Change",

@@ -5,7 +5,7 @@
 // from a small set, and each is as likely as its inverse. The tree therefore keeps its size, and many operations are
 // refused because a name exists or is missing.
 //
-// Like package benchload, it may use only the public API of release c57c087b.
+// Like package benchload, it may use only the public API of release d50b9eba.
 package metadata
 
 import (
