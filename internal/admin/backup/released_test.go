@@ -21,13 +21,13 @@ import (
 // TestReleasedFeatures reads what each release wrote: a one-node cluster (d) with range placement, a pinned key, a user, a counter and a
 // key with a ten-year TTL, and a full and an incremental backup of it (b).
 func TestReleasedFeatures(t *testing.T) {
-	for _, release := range []string{"9fa2822", "aac153e8", "3b84b0c5", "c8f2caf8", "38d56346", "ea3f11d2", "c57c087b"} {
+	for _, release := range []string{"9fa2822", "aac153e8", "3b84b0c5", "c8f2caf8", "38d56346", "ea3f11d2", "c57c087b", "d50b9eba"} {
 		directory := testutil.Unpack(t, filepath.Join("testdata", release+"-features.tar.gz"))
 		for name, test := range map[string]func(*testing.T, string){
 			"d": testReleasedDirectories, "b": testReleasedBackup,
 		} {
 			testutil.RunVirtual(t, release+"/"+name, func(t *testing.T) {
-				time.Sleep(time.Until(time.Date(2027, 1, 5, 0, 0, 0, 0, time.UTC))) // after the archives were made
+				time.Sleep(time.Until(time.Date(2027, 1, 11, 0, 0, 0, 0, time.UTC))) // after the archives were made
 				test(t, filepath.Join(directory, name))
 			})
 		}
