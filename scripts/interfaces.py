@@ -17,11 +17,10 @@ import tempfile
 from pathlib import Path
 
 # The packages whose JSON the commands print. The console's JSON is only for its own page.
-# For 1.4.0: `bench replication` is gone.
 JSON_PACKAGES = re.compile(
-    r"cmd/viewline/(?!internal/console/|internal/benchcmd/replication)|manage/|bench/(sweep/)?\w+\.go"
-    r"|internal/(admin/|measure/|parts/)?(backup|base/buildinfo|operator|trace)/"
-    r"|internal/(node|server)/(config|provision)/"
+    r"cmd/viewline/(?!internal/console/)|manage/|bench/(sweep/)?\w+\.go"
+    r"|internal/(admin/|parts/)?(backup|base/buildinfo|operator|trace)/"
+    r"|internal/node/(config|provision)/"
 )
 
 BACKUP = "backup.schedule=@daily,backup.location=s3://bucket"
@@ -45,6 +44,7 @@ CHART_CASES = [
     (BACKUP, ",".join(OPTIONAL.split())),
     (BACKUP, "fullnameOverride=other,enabled=true,global.a=b,leases=true,gateway.caSecret=ca,backup.keepFull=0"),
     (f"{RESTORE},backend=vr,shards=1", ",".join([*OPTIONAL.split(), "restore.location=/backups/b"])),
+    ("gateway.replicas=1,gateway.tlsSecret=https", "gateway.tlsSecret=,gateway.plaintext=true"),
 ]
 # Whether the gateway serves plaintext with these values, or None if the chart refuses them.
 PLAINTEXT_CASES = {
@@ -185,8 +185,8 @@ def withdrawn(source: Path) -> set[str]:
 
 
 def lost_commands(old_binary: Path, new_binary: Path, source: Path) -> list[str]:
-    """Leave out the commands whose removal the changelog announces, with their flags."""
-    gone = re.findall(r"The command `(viewline [\w -]+)` is gone", (source / "CHANGELOG.md").read_text())
+    """Leave out the flags and commands whose removal the changelog announces, and the flags of those commands."""
+    gone = re.findall(r"The (?:command|flag) `(viewline [\w -]+)` is gone", (source / "CHANGELOG.md").read_text())
     prefixes = tuple(f"{name} " for name in gone)
     return [line for line in lost(commands, old_binary, new_binary) if not f"{line} ".startswith(prefixes)]
 
@@ -203,9 +203,7 @@ def check_programs(old, new, old_binary, new_binary):
 def render(chart, values):
     """Return the lines of the manifests, each after the kind of its object and the keys above it."""
     lines = set()
-    required = "image=viewline"
-    if "gateway.plaintext" in chart_values(chart):  # the default up to 1.4.0
-        required += ",gateway.plaintext=true"
+    required = "image=viewline,gateway.plaintext=true"
     text = output("helm", "template", "db", chart, "--set", required, "--set", values.strip(","))
     text = re.sub(r"(^| +)# .*|(?<=-restore-)\w+", "", text, flags=re.M)  # comments, and a hash of all values
     for manifest in text.split("---\n")[1:]:

@@ -24,10 +24,6 @@ build() { # build SOURCE VERSION
   go test -C "$1" -c -tags e2e -vet=off -o "$work/$2.test" "./$package"
 }
 build . today
-# For 1.4.0: its packages have other paths.
-sed -i.new -E 's#internal/(admin|parts)/#internal/#; s#internal/base/env#internal/env#
-  s#internal/verify/process#cluster/process#; s#internal/(testing|verify)/#internal/testkit/#' \
-  "$work/source/$package"/{probe,versions_e2e_test}.go
 build "$work/source" release
 
 # A node changes its version at every start, unless no other member of its group has that version. Other commands have

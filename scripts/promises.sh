@@ -3,7 +3,7 @@
 #
 # Checks that this tree is compatible with the latest release. The default is every step but migration.
 #   api       No name of the packages in api/ has changed incompatibly. A removal must be recorded there instead.
-#   programs  The frozen examples, in examples/testdata/released, build and pass their tests.
+#   programs  The examples of the release build and pass their tests; see examples/testdata/released.
 #   names     The commands, flags, exit codes, JSON fields, HTTP routes, metrics, Protobuf field numbers and Python
 #             signatures still exist.
 #   chart     Each value of the Helm chart has the same effect on the manifests. It needs helm, or micromamba to install
@@ -16,11 +16,11 @@
 #             and rolled back under load while slots move. A node of the release joins a cluster of this tree.
 #   backup    Both versions add to one backup destination, and each restores it into nodes of the other.
 #   python    The release's Python client passes its own tests against the gateway and the nodes of this tree.
-#   gateways  A gateway of this tree accepts the `seen` strings of the release, which responds to today's with 200 or 409.
+#   gateways  A gateway of this tree accepts the `seen` strings of the release, and the other way round.
 #   tables    Programs of both versions write one table with different structs, while nodes restart. Its indexes stay
 #             correct, and each respects a version that the other has given the table.
-#   migration The release serves a cluster that 1.2.0 has created. This tree's clients and nodes refuse it, without
-#             disturbing it. After a full stop, it migrates, and refuses a node that still has 1.2.0.
+#   migration This tree's clients and nodes refuse a running cluster of 1.2.0, without disturbing it. After a full
+#             stop, it migrates, and refuses a node that still has 1.2.0.
 # Scenarios mostly wait, so JOBS of them run at a time (default: the number of cores plus one).
 # The Go tests whose names begin with TestReleased check the data that each release wrote.
 set -euo pipefail
@@ -31,7 +31,7 @@ apidiff=$PWD/bin/apidiff
 jobs=${JOBS:-$(($(getconf _NPROCESSORS_ONLN) + 1))}
 ports_each=5 # the most that a scenario needs
 
-latest=c57c087b
+latest=d50b9eba
 older=38d56346 # 1.2.0, the last release without shard format 10
 steps=(api programs joined wire rolling backup python gateways tables names chart)
 for step in "$@"; do
@@ -53,11 +53,8 @@ trap 'stop; rm -rf "$work" "${partial:-}"' EXIT
 old=$work/$latest-viewline new=$work/today
 
 # Package cluster has aliases for types of these packages. apidiff treats an aliased type as opaque, so they are compared
-# separately. Each has its path in the release, and in this tree.
-aliased=(
-  "internal/server internal/node/server" "internal/server/config internal/node/config"
-  "internal/server/provision internal/node/provision" "internal/operator internal/admin/operator"
-)
+# separately.
+aliased=(internal/node/{server,config,provision} internal/admin/operator)
 
 export_api() { # export_api SOURCE FILE ARGUMENT...
   (cd -P "$1" && "$apidiff" -w "$2" "${@:3}") 2>"$work/errors" || { cat "$work/errors" >&2 && exit 1; }
@@ -71,31 +68,42 @@ exposed_types() { # exposed_types NAME: prints a pattern for the types of that p
 }
 
 api_changes() {
-  local promised pair
+  local promised package
   promised=$(cut -d. -f1 api/*.txt | sort -u | paste -sd'|')
   export_api "$work/$latest" "$work/old-api" -m "$module"
   export_api . "$work/new-api" -m "$module"
   "$apidiff" -m -incompatible "$work/old-api" "$work/new-api" 2>/dev/null | sed -nE "\#^- \./($promised)[.:]#p"
-  for pair in "${aliased[@]}"; do
-    export_api "$work/$latest" "$work/old-api" -allow-internal "$module/${pair% *}"
-    export_api . "$work/new-api" -allow-internal "$module/${pair#* }"
+  for package in "${aliased[@]}"; do
+    export_api "$work/$latest" "$work/old-api" -allow-internal "$module/$package"
+    export_api . "$work/new-api" -allow-internal "$module/$package"
     "$apidiff" -allow-internal -incompatible "$work/old-api" "$work/new-api" |
-      sed -nE "/^- (\(\*)?($(exposed_types "${pair##*/}"))\b/p"
+      sed -nE "/^- (\(\*)?($(exposed_types "${package##*/}"))\b/p"
   done
 }
 
 api() {
   test -x "$apidiff" || GOBIN=$PWD/bin go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
   api_changes >"$directory/changes"
-  # apidiff takes a moved type for another one.
+  # apidiff takes a moved type for another one. A program cannot rely on the version of the wire format.
   sed -E "s#$module/internal/[a-z/]+\.##g" "$directory/changes" | sed -E '/: removed$|: changed from (.*) to \1$/d' |
-    diff /dev/null -
+    sed '/transport\.Version: value changed/d' | diff /dev/null -
   echo "the API is compatible with $latest"
 }
 
 programs() {
-  (cd "$directory" && go work init "$OLDPWD" "$OLDPWD/examples/testdata/released")
-  GOWORK=$directory/go.work go test -C examples/testdata/released -tags e2e ./...
+  local released=$directory/released patch
+  cp -R examples/testdata/released "$released"
+  # The example of package transport creates its certificates with an internal package.
+  git archive "$latest" examples '*/example*_test.go' cluster/clustertest/faults_test.go recipes/internal/example \
+    ':!examples/testdata' ':!replication/transport' | tar x -C "$released"
+  find "$released" -name '*.go' -exec sed -i.released -E \
+    "s#\"$module/(examples|recipes/internal)/#\"example.com/released/\1/#
+     s#\"$module/internal/testing/#\"example.com/released/internal/#" {} +
+  for patch in "$released"/*.patch; do
+    if [ -e "$patch" ]; then git -C "$released" apply "$patch"; fi
+  done
+  (cd "$directory" && go work init "$OLDPWD" "$released")
+  GOWORK=$directory/go.work go test -C "$released" -tags e2e ./...
   echo "the examples of $latest pass their tests"
 }
 
@@ -365,30 +373,28 @@ formats() { # formats MACHINE: prints the format of each replica of a joined nod
 migration() { # migration BACKEND
   local machine before status=0 oldest=$work/$older-viewline
   form "$oldest" "$1" hash
-  for machine in 1 2 3; do replace "$old" "$machine"; done
-  load "$old"
-  refused 'viewline upgrade' "$new" put key value
-  refused 'viewline upgrade' "$new" get key
+  refused '1.4.0 or older' "$new" put key value
+  refused '1.4.0 or older' "$new" get key
   halt 1
   before=$(formats 1)
   start "$new" 1
   wait "${nodes[1]}" || status=$?
   test "$status" = 3
-  grep 'cannot migrate while an older release runs.*stop all nodes.*viewline upgrade' "$directory/log"
+  grep 'cannot migrate while an older release runs.*stop all nodes' "$directory/log"
   diff <(formats 1) - <<<"$before"
-  start "$old" 1
+  start "$oldest" 1
   whole
-  stop_loads
+  settled "$oldest" put key old
 
   for machine in 1 2 3; do halt "$machine"; done
   for machine in 1 2; do start "$new" "$machine"; done
   listening
   settled "$new" put --timeout 1m key migrated
   start "$oldest" 3
-  timeout 60 bash -c 'until grep -q "peer refuses our frames.*this cluster was migrated" "$0"; do sleep 0.1; done' "$directory/log"
+  timeout 60 bash -c 'until grep -q "peer refuses our frames.*this cluster admits no node" "$0"; do sleep 0.1; done' "$directory/log"
   timeout 60 bash -c 'until { "$0" status || true; } | grep "was migrated, and refuses the one at .*1.2.0"; do sleep 0.1; done' "$new"
   halt 1
-  start "$old" 1
+  start "$oldest" 1
   if wait "${nodes[1]}"; then exit 1; fi
   grep 'IDENTITY.*needs release 1.5.0' "$directory/log"
   if "$oldest" put --timeout 5s other value; then exit 1; fi # node 3 counts towards no majority
@@ -427,8 +433,6 @@ backup() { # backup NODE-BINARY CLIENT-BINARY BACKEND
 python_client() {
   cp -R "$work/$latest/." "$directory/source"
   cd "$directory/source/clients/python/tests"
-  # Since 1.5.0, a function conflicts with a rewrite of an equal value, so this test's writer may run only once.
-  sed -i.released 's/^\(            \)\(self.db.put(self.key + b"new", "1")\)$/\1if not runs: \2/' test_store.py
   VIEWLINE_TEST_BINARY=$new PYTHONPATH=../src python3 -B -S -m unittest \
     test_store test_network test_tls test_turns test_copies test_deadlines test_hot_keys
   echo "the Python client of $latest passes its tests with today's gateway"
@@ -451,7 +455,7 @@ gateways() {
     '{"ranges": [{"prefix": "", "keys_only": true, "reverse": true, "limit": 2}]}'; do
     echo "$request"
     commit_status "$first" "$second" "$request" | grep -x 200
-    commit_status "$second" "$first" "$request" | grep -xE '200|409'
+    commit_status "$second" "$first" "$request" | grep -x 200
   done
   echo "the gateways of $latest and of today understand each other's reads"
 }
@@ -525,10 +529,10 @@ done
 
 build . "$new" ./cmd/viewline
 build . "$new-load" ./internal/testing/releases
-build . "$new-tables" "$work/$latest/internal/testkit/tableload/main.go" # the same program, with today's library
+build . "$new-tables" ./internal/testing/tableload
 build "$work/$latest" "$old" ./cmd/viewline
-build "$work/$latest" "$old-load" ./internal/testkit/releases
-build "$work/$latest" "$old-tables" ./internal/testkit/tableload
+build "$work/$latest" "$old-load" ./internal/testing/releases
+build "$work/$latest" "$old-tables" "$PWD/internal/testing/tableload/main.go" # the same program, with its library
 if [[ " ${steps[*]} " = *" migration "* ]]; then
   unpack "$older"
   build "$work/$older" "$work/$older-viewline" ./cmd/viewline

@@ -75,7 +75,9 @@ func runExampleIn(t *testing.T, directory, program string, arguments ...string) 
 func TestHTTPExamples(t *testing.T) {
 	needPrograms(t, "curl", "python3", "node")
 	t.Run("today", func(t *testing.T) { testHTTPExamples(t, httpExamples) })
-	t.Run("released", func(t *testing.T) { testHTTPExamples(t, "../../examples/testdata/released/examples/http") })
+	t.Run("released", func(t *testing.T) {
+		testHTTPExamples(t, filepath.Join(testutil.UnpackRelease(t, "examples/http"), "examples", "http"))
+	})
 }
 
 func testHTTPExamples(t *testing.T, directory string) {

@@ -7,6 +7,7 @@ import os
 import pickle
 import re
 import ssl
+import subprocess
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from unittest import mock
@@ -14,6 +15,9 @@ from unittest import mock
 from harness import PATIENCE, Cluster, StoreTest, connect, eventually
 
 import viewline
+
+ROOT = Path(__file__).parents[3]
+MANUAL = "docs/guide/PYTHON.md"
 
 
 class TLSTest(StoreTest):
@@ -112,15 +116,15 @@ class TLSTest(StoreTest):
         self.assertRaisesRegex(TypeError, "pass a function", pickle.dumps, db)
 
     def test_manual(self):
-        self.run_manual("docs/guide/PYTHON.md")
+        self.run_manual((ROOT / MANUAL).read_text())
 
     def test_released_manual(self):
-        self.run_manual("examples/testdata/released/manual/PYTHON.md")
+        latest = re.search(r"^latest=(\w+)", (ROOT / "scripts/promises.sh").read_text(), re.M)[1]
+        self.run_manual(subprocess.check_output(["git", "show", f"{latest}:{MANUAL}"], cwd=ROOT, text=True))
 
-    def run_manual(self, path):
+    def run_manual(self, page):
         for key in ("account/bob", "lock"):
             self.db.delete(key)
-        page = (Path(__file__).parents[3] / path).read_text()
         code = "".join(re.findall(r"(?s)```python\n(.*?)```", page)).replace("ca.crt", self.authority)
         code = re.sub(r'http(s?)://[^"]+', lambda url: self.https if url[1] else self.url, code)
         names = {"print": mock.Mock()}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // TestTutorialCommandsRun runs each page's code blocks in one bash session, in an empty directory:
@@ -27,14 +28,20 @@ import (
 //   - A block whose first line is a comment with a file name is saved under that name.
 func TestTutorialCommandsRun(t *testing.T) {
 	bin := t.TempDir() // shared, so that the binary is linked once
-	const released = "examples/testdata/released/manual/"
-	for _, page := range []string{
-		"README.md", "docs/guide/GETTING-STARTED.md", released + "README.md", released + "GETTING-STARTED.md",
-	} {
-		t.Run(page, func(t *testing.T) {
+	pages := []string{"README.md", "docs/guide/GETTING-STARTED.md"}
+	released := testutil.UnpackRelease(t, pages...)
+	texts := map[string]string{}
+	for _, page := range pages {
+		texts[page] = readDocument(t, page)
+		text, err := os.ReadFile(filepath.Join(released, page))
+		require.NoError(t, err)
+		texts["released/"+page] = string(text)
+	}
+	for name, page := range texts {
+		t.Run(name, func(t *testing.T) {
 			outputs := t.TempDir()
 			localize, coordinators := localizer(t)
-			script, want := tutorialScript(t, localize.Replace(readDocument(t, page)), outputs)
+			script, want := tutorialScript(t, localize.Replace(page), outputs)
 			runBash(t, script, "GOBIN="+bin, "PATH="+bin+":"+os.Getenv("PATH"), "VIEWLINE_COORDINATORS="+coordinators, "VIEWLINE_TIMEOUT=2m")
 			require.NotEmpty(t, strings.Join(want, ""), "the page shows no output")
 			for i, text := range want {

@@ -29,6 +29,7 @@ func Unpack(t testing.TB, archive string) string {
 		}
 		require.NoError(t, err)
 		switch path := filepath.Join(directory, filepath.FromSlash(header.Name)); header.Typeflag {
+		case tar.TypeXGlobalHeader: // git records the commit in it
 		case tar.TypeDir:
 			require.NoError(t, os.MkdirAll(path, 0o700))
 		case tar.TypeLink:
