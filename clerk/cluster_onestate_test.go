@@ -21,8 +21,8 @@ import (
 // stateStage is a readerStage whose reader has the default concurrency control and a cache.
 type stateStage struct {
 	*readerStage
-	isOld atomic.Bool  // the nodes send no spans to the reader, like those of release 1.4.0
-	reads atomic.Int64 // the reader's requests for keys and pages
+	noSpans atomic.Bool  // the nodes send no spans to the reader
+	reads   atomic.Int64 // the reader's requests for keys and pages
 }
 
 func newStateStage(t *testing.T, c *cluster.Cluster) *stateStage {
@@ -46,7 +46,7 @@ type stateStream struct {
 func (s stateStream) SendMsg(message any) error {
 	frame, _ := message.(*pb.SessionRequest)
 	for _, request := range frame.GetRequests() {
-		if s.stage.isOld.Load() {
+		if s.stage.noSpans.Load() {
 			request.HoldUntil = 0
 		}
 		if request.GetRead() != nil || request.GetSnapshot() != nil || request.GetScan() != nil {
@@ -156,8 +156,8 @@ func cacheAgreesWithSnapshot(s *stateStage) bool {
 	s.cache(constant)
 	return s.everyRun(func(tx *clerk.Txn, _ int) bool {
 		s.number(tx.GetMultiForUpdate, constant)
-		s.isOld.Store(true)
-		defer s.isOld.Store(false)
+		s.noSpans.Store(true)
+		defer s.noSpans.Store(false)
 		return s.number(tx.GetMulti, a) == s.number(tx.GetMulti, b)
 	})
 }
@@ -205,7 +205,7 @@ func prefetchSurvivesReads(s *stateStage) bool {
 	return last.Timestamp() < between
 }
 
-func TestOldNodesGiveOneState(t *testing.T) {
+func TestResponsesWithoutSpansGiveOneState(t *testing.T) {
 	for name, holds := range map[string]func(*stateStage) bool{
 		"gets": pairIsEqual(2, getsKey, getsKey), "scans": pairIsEqual(2, scansKey, scansKey),
 		"begin": abortedPairIsEqual, "cache": cachedPairIsEqual, "newer": newerKeyNeedsNoRetry,
@@ -213,7 +213,7 @@ func TestOldNodesGiveOneState(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
 				s := newStateStage(t, c)
-				s.isOld.Store(true)
+				s.noSpans.Store(true)
 				require.True(t, holds(s))
 			})
 		})

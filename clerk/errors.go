@@ -50,8 +50,7 @@ var (
 	ErrFutureTimestamp = errors.New("clerk: timestamp was not issued yet")
 	// ErrScan means that the range of a scan ends before it begins, or that its Limit is negative.
 	ErrScan = errors.New("clerk: bad scan")
-	// ErrUpgrade means that a shard has an older log format than that of release 1.4.0, or that a node is too old. The
-	// call had no effect. Update all nodes, then run `viewline upgrade`.
+	// ErrUpgrade means that a node is too old for the call, which had no effect. Upgrade all nodes.
 	ErrUpgrade = link.ErrUpgrade
 	// ErrExpiry means that a time to live is not positive.
 	ErrExpiry = errors.New("clerk: bad expiry")
@@ -131,7 +130,6 @@ func (notFoundError) Unwrap() error { return ErrNotFound }
 //   - A write that has passed validation counts as a change, even if a failover or an overload takes it back.
 //   - A value can be stale when it is read. That needs a replaced primary that still responds, or an undecided writer
 //     and a Speculative or Optimistic clerk.
-//   - A node of release 1.4.0 can count an undecided writer as a change.
 type AbortedError struct {
 	// Attempt is the last attempt, or zero if no attempt was sent.
 	Attempt txn.Attempt

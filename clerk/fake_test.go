@@ -113,7 +113,7 @@ func (f *fake) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb.Ses
 	var late sync.WaitGroup
 	defer late.Wait()
 	answer := func(requests ...*pb.Request) error {
-		answers := &pb.SessionResponse{Version: 1, Cluster: fakeCluster[:], WatchesMax: 1 << 16}
+		answers := &pb.SessionResponse{Version: 1, Cluster: fakeCluster[:], WatchesMax: 1 << 16, RequestsMax: 1 << 15}
 		if !f.hasNoFormat {
 			answers.ShardFormat = wire.FormatServed
 		}

@@ -16,8 +16,7 @@ import (
 // state will do, even a stale one, because the commit validates the reads.
 //
 // Otherwise the function gets values from a snapshot, as with consistent reads. If the new values are too recent for
-// the run's state, that state first advances. Nodes of release 1.4.0 send no spans, so their values always take this
-// path.
+// the run's state, that state first advances.
 
 // askForSpans precedes a read of the newest values. Their spans should reach the last timestamp that the clerk knew at
 // the first read. A later one could be above the run's prefetched timestamp, and so reject its own commit.

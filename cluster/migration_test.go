@@ -81,7 +81,7 @@ func TestANodeMigratesOnlyIfNoOlderPeerResponds(t *testing.T) {
 		before := tree(t, c.NodeDirectory(1, 1))
 		err := c.Restart(1, 1)
 		require.ErrorIs(t, err, server.ErrOlderPeer)
-		for _, part := range []string{peer + " runs 1.4.0", "stop all nodes", "viewline upgrade"} {
+		for _, part := range []string{peer + " runs 1.4.0", "stop all nodes"} {
 			require.ErrorContains(t, err, part)
 		}
 		require.Equal(t, before, tree(t, c.NodeDirectory(1, 1)))

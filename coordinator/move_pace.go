@@ -68,7 +68,7 @@ func (m *mover) countRequests(ctx context.Context) (sum uint64) {
 	defer cancel()
 	for _, shard := range m.layout.Shards {
 		described, err := m.describeShard(ctx, shard.ID, timeout)
-		if err != nil || described.GetRequests() == 0 { // For 1.4.0: its shards do not count.
+		if err != nil {
 			return 0
 		}
 		sum += described.GetRequests()

@@ -31,7 +31,6 @@ func TestTheMoverPausesWhileClientsNeedTheCluster(t *testing.T) {
 		"the load ends":       {func(now time.Duration) uint64 { return load(min(now, 9*time.Second)) }, (1 + paced) / 2},
 		"the load begins":     {func(now time.Duration) uint64 { return load(max(now, 10*time.Second)) }, (1 + paced) / 2},
 		"repeated failovers":  {func(now time.Duration) uint64 { return load(duration*2 - now) }, paced},
-		"a shard of 1.4.0":    {func(time.Duration) uint64 { return 0 }, paced},
 		"a shard is not well": {func(time.Duration) uint64 { return hangs }, 0.9 * paced},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -24,7 +24,6 @@ func (s *Server) movesResponse() *pb.Response {
 	response := &pb.MovesResponse{Enabled: s.state.Format() >= state.FormatMoves, Map: mapMessage(s.state.Map()), State: movesMessage(s.state.Moves())}
 	if s.state.Roster().Version > 0 {
 		response.Planned, response.NextShard = s.state.PlannedShards(), s.state.NextShard()
-		response.EnableOnDemand = true
 		totals := s.planning().planner.Totals(s.cluster())
 		for _, id := range slices.Sorted(maps.Keys(totals)) {
 			bytes, load := uint64(totals[id][balance.Bytes]), uint64(totals[id][balance.Load])

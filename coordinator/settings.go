@@ -12,8 +12,7 @@ func (s *Server) settingsResponse(group uint32) *pb.Response {
 		return nil
 	}
 	return &pb.Response{Body: &pb.Response_Settings{Settings: &pb.SettingsResponse{
-		Supported: true,
-		Recorded:  settingsMessage(state.GroupSettings{Group: group, Settings: s.state.SettingsOf(group)}),
+		Recorded: settingsMessage(state.GroupSettings{Group: group, Settings: s.state.SettingsOf(group)}),
 	}}}
 }
 

@@ -92,7 +92,7 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 			return err
 		}
 		if frame.GetVersion() != 0 {
-			_ = stream.Send(&pb.SessionResponse{Version: 1, Cluster: theCluster[:]})
+			_ = stream.Send(&pb.SessionResponse{Version: 1, Cluster: theCluster[:], RequestsMax: 1 << 15})
 		}
 		for _, request := range frame.GetRequests() {
 			s.server.Handle(request, time.Time{}, func(response *pb.Response) {

@@ -114,7 +114,7 @@ func TestReadsBlockedByInDoubtTransactionTimeOut(t *testing.T) {
 			if mode == "latest" {
 				first *= latestTimeoutFactor
 			}
-			for _, takes := range []time.Duration{first, stalledBlockerWait, stalledBlockerWait} {
+			for _, takes := range []time.Duration{first, defaultHandBackAfter, defaultHandBackAfter} {
 				waiting := begin(server, read(), time.Time{})
 				pass(takes - time.Millisecond)
 				require.False(t, waiting.done())

@@ -63,9 +63,6 @@ func TestOldClientsAreRefused(t *testing.T) {
 			require.Contains(t, refusal.GetMessage(), "upgrade the client", name)
 		}
 		require.Zero(t, requestBytesOf(server))
-
-		probe := &pb.ScanRequest{From: []byte("a"), To: []byte(txn.Successor("a")), NamesOnly: true, Limit: 1}
-		require.EqualValues(t, wire.FormatServed, requirePage(t, askUnchanged(scanRequest(probe))).GetFormat())
 	})
 }
 

@@ -35,7 +35,7 @@ func TestExitCodesOfTools(t *testing.T) {
 		{bench.ErrUnmeasured, cli.ExitUnavailable, "viewline status"},
 		{sweep.ErrIncompatible, cli.ExitRefused, ""},
 		{bench.ErrOptions, cli.ExitUsage, ""},
-		{causedBy(bench.ErrOptions, clerk.ErrUpgrade), cli.ExitRefused, "viewline upgrade"},
+		{causedBy(bench.ErrOptions, clerk.ErrUpgrade), cli.ExitRefused, "upgrade the nodes"},
 	} {
 		code, hint := cli.Classify(fmt.Errorf("wrapped: %w", c.err), "viewline bench", a.ToolErrors...)
 		require.Equal(t, c.code, code, "%v", c.err)

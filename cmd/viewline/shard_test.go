@@ -196,7 +196,7 @@ func testMovesRefuseAsyncDurability(t *testing.T) {
 	}
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(addresses, ","))
 	eventually(t, "put", "a", "1")
-	for _, line := range []string{"upgrade --moves", "upgrade --moves --force", "upgrade --moves --dry-run"} {
+	for _, line := range []string{"upgrade --moves", "upgrade --moves --dry-run"} {
 		requireRefused(t, line, "has durability async")
 	}
 }

@@ -35,7 +35,7 @@ func (g *Group) FetchCheckpoint(ctx context.Context, from uint32, request replic
 	ctx, cancel := context.WithCancel(ctx)
 	r := &chunkReader{group: g, from: from, cancel: cancel, first: request.First, next: request.First}
 	r.stream, err = p.client.FetchCheckpoint(ctx, &pb.FetchCheckpointRequest{
-		Version: t.registry.Load().hello.GetVersion(), NewestVersion: versionFenced,
+		Version: Version, NewestVersion: Version,
 		Cluster: t.options.Cluster[:], Group: g.local.Group, From: g.local.Replica, To: from,
 		Op: uint64(request.AtLeast), Resume: request.Resume, First: request.First,
 	})
@@ -206,7 +206,7 @@ func (t *Transport) serveCheckpoint(g *Group, request *pb.FetchCheckpointRequest
 
 // checkpointSource checks a request, and returns the local replica that it is for.
 func (t *Transport) checkpointSource(request *pb.FetchCheckpointRequest) (*Group, error) {
-	if err := t.checkVersion(request); err != nil {
+	if err := checkVersion(request); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if string(request.GetCluster()) != string(t.options.Cluster[:]) {

@@ -13,7 +13,7 @@ import (
 )
 
 // Version is the version of the wire format.
-const Version = 2
+const Version = 3
 
 // Defaults for fields of Options that are 0.
 const (

@@ -177,8 +177,6 @@ func (t *Transport) receive(stream pb.PeerService_ExchangeServer, from *inboundS
 			}
 		} else if request.GetHello() != nil {
 			return refuse(refusedSecondHandshake, "a second handshake on one stream")
-		} else if err := t.checkVersion(from.hello); err != nil { // a fenced replica may have been added since
-			return err
 		}
 		t.counters.messagesReceived.Add(1)
 		t.checkForClone(from)
@@ -197,7 +195,7 @@ func (t *Transport) checkHandshake(hello *pb.PeerHello) (map[replicaKey]remoteRe
 	if hello == nil {
 		return nil, refuse(refusedNoHandshake, "the first message carries no handshake")
 	}
-	if err := t.checkVersion(hello); err != nil {
+	if err := checkVersion(hello); err != nil {
 		return nil, err
 	}
 	switch {

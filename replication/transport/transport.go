@@ -30,9 +30,6 @@ type Local struct {
 	// Backend is the name of the group's backend; empty: Viewstamped Replication. It is sent in the handshake;
 	// replicas of a group with different backends do not receive each other's frames. At most 255 bytes.
 	Backend string
-	// Fenced separates the whole node from peers of release 1.4.0 or older, in both directions, while this replica is
-	// registered. A viewline node sets it after it has migrated a log that those might misread.
-	Fenced bool
 }
 
 // replicaKey identifies a replica of any group.
@@ -145,7 +142,7 @@ func (t *Transport) Group(local Local, peers map[uint32]string) (*Group, error) 
 // register publishes a new set of local replicas.
 func (t *Transport) register(groups map[replicaKey]*Group) {
 	hello := &pb.PeerHello{Cluster: t.options.Cluster[:], Address: t.options.Address, Process: t.clones.process}
-	setVersion(hello, groups)
+	hello.Version, hello.NewestVersion = Version, Version
 	names := slices.SortedFunc(maps.Keys(groups), func(a, b replicaKey) int {
 		return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.replica, b.replica))
 	})

@@ -28,7 +28,7 @@ func (l *Link) Unavailable(ctx context.Context, err error) error {
 	if l.Closed.Load() {
 		return ErrClosed
 	}
-	if errors.Is(err, route.ErrDenied) { // the coordinator did respond
+	if errors.Is(err, route.ErrDenied) || errors.Is(err, route.ErrVersion) { // the node did respond
 		return ClientError(err)
 	}
 	if cause := ctxerr.Cause(ctx); cause != nil && !errors.Is(err, cause) {

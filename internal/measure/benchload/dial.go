@@ -54,14 +54,3 @@ func AcceptOptions(ctx context.Context) ClerkOptions {
 	request.isAccepted = true
 	return request.options
 }
-
-// For 1.4.0: until clerk.Options had Concurrency, package bench called the next two functions. A comparison with such
-// a commit compiles it with this package.
-
-// WithConsistentReads is WithOptions for consistent reads.
-func WithConsistentReads(dial DialFunc) DialFunc {
-	return WithOptions(dial, ClerkOptions{ConsistentReads: true})
-}
-
-// AcceptConsistentReads is AcceptOptions for consistent reads.
-func AcceptConsistentReads(ctx context.Context) bool { return AcceptOptions(ctx).ConsistentReads }

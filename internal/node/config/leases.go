@@ -23,8 +23,6 @@ const leasesFile = "LEASES"
 func UsesLeases(c *NodeConfig) bool { return c.Leases != nil && *c.Leases }
 
 // SetLeases enables or disables leases.
-//
-// For 1.4.0: it sets the key even to false, because that release uses leases on VR if the key is absent.
 func SetLeases(c *NodeConfig, enabled bool) { c.Leases = &enabled }
 
 // dropUnrequestedLeases disables the leases of a configuration that was read from path, unless they were requested.

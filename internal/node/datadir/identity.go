@@ -49,7 +49,7 @@ type Identity struct {
 	// Incarnation distinguishes this data directory from earlier ones of the same replica, whose data was lost.
 	Incarnation uint64
 	// Fenced is set if the group was migrated without the confirmation of all members. One of them may still run a
-	// release that would misread the log, so the replica must refuse all peers of 1.4.0 and older.
+	// release that would misread the log, so no release up to 1.4.0 may open the directory.
 	Fenced bool
 }
 

@@ -153,8 +153,8 @@ func (j *joiner) discover(ctx context.Context) (err error) {
 // checkFormat returns an error if the members of a group run an older release, in a format that this one only migrates.
 func (j *joiner) checkFormat(group uint32) error {
 	if have, need := j.group.NewestFormat, datadir.CurrentFormat(group); have < need {
-		return fmt.Errorf("%w: %s has format %d, and this release needs %d: run viewline upgrade once all nodes have 1.4.0, "+
-			"or stop all nodes and start them with this release", ErrJoin, groupname.Phrase(group), have, need)
+		return fmt.Errorf("%w: %s has format %d, and this release needs %d: "+
+			"stop all nodes and start them with this release", ErrJoin, groupname.Phrase(group), have, need)
 	}
 	return nil
 }
@@ -420,8 +420,7 @@ func groupSettings(members []operator.Replica, primary uint32, recorded func() m
 func allRequestLeases(members []operator.Replica) bool {
 	return !slices.ContainsFunc(members, func(r operator.Replica) bool {
 		value, reported := r.Settings[config.SettingLeases]
-		// For 1.4.0: its nodes have leases without a request.
-		return reported && (value != "true" || strings.HasPrefix(r.Version, "1.4."))
+		return reported && value != "true"
 	})
 }
 

@@ -31,18 +31,16 @@ func TestJoinSettingsWithoutRecord(t *testing.T) {
 }
 
 func TestJoinCopiesOnlyRequestedLeases(t *testing.T) {
-	member := func(version, leases string) operator.Replica {
-		return operator.Replica{Version: version, Settings: map[string]string{"leases": leases}}
+	member := func(leases string) operator.Replica {
+		return operator.Replica{Settings: map[string]string{"leases": leases}}
 	}
-	on, off, old := member("1.5.0", "true"), member("1.5.0", "false"), member("1.4.0+c57c087b", "true")
+	on, off := member("true"), member("false")
 	for name, test := range map[string]struct {
 		members []operator.Replica
 		want    string
 	}{
-		"all that respond":  {[]operator.Replica{on, on, {}}, "true"},
-		"some":              {[]operator.Replica{on, on, off}, "false"},
-		"the old default":   {[]operator.Replica{old, old, old}, "false"},
-		"during an upgrade": {[]operator.Replica{old, old, off}, "false"},
+		"all that respond": {[]operator.Replica{on, on, {}}, "true"},
+		"some":             {[]operator.Replica{on, on, off}, "false"},
 	} {
 		recorded := func() map[string]string { return map[string]string{"leases": "true"} }
 		values, _ := groupSettings(test.members, 0, recorded)

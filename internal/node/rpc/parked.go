@@ -19,11 +19,8 @@ const (
 	parkedPerReport = 32
 )
 
-// requestsMax returns the limit of the stream's requests in flight, apart from watches. Only the reader may call it.
+// requestsMax returns the limit of the stream's requests in flight, apart from watches.
 func (s *clientStream) requestsMax() int {
-	if !s.acceptsParked { // For 1.4.0: its clients send no more.
-		return s.node.options.RequestsMax
-	}
 	return s.node.options.RequestsMax + streamSpareRequests
 }
 

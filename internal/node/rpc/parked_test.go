@@ -21,9 +21,6 @@ func (h parkingHandler) HandleFrom(
 	caller service.Caller, request *pb.Request, deadline time.Time, respond func(*pb.Response),
 ) {
 	for range 2 { // a request may wait several times
-		if caller.Parker == nil {
-			break
-		}
 		if exceeded := caller.Parker.Park("hot"); exceeded != nil {
 			respond(&pb.Response{Body: &pb.Response_Error{Error: &pb.Error{LimitName: exceeded.Name}}})
 			return
@@ -35,13 +32,13 @@ func (h parkingHandler) HandleFrom(
 func (parkingHandler) EndSession(uint64) {}
 
 // parkingStream returns a stream to a parkingHandler, and a function that sends some more requests on it.
-func parkingStream(t *testing.T, acceptsParked bool) (_ *client, _ *holdingHandler, send func(count int)) {
+func parkingStream(t *testing.T) (_ *client, _ *holdingHandler, send func(count int)) {
 	h := start(t, nil)
 	require.NoError(t, h.AddReplica(rpc.Replica{
 		Group: 6, Replica: 1, Handler: h.handler, StreamHandler: parkingHandler{h.handler}, Replicator: h.replicator,
 	}))
 	c := h.bare(t)
-	require.NoError(t, c.Send(&pb.SessionRequest{Version: 1, AcceptsParked: acceptsParked}))
+	require.NoError(t, c.Send(&pb.SessionRequest{Version: 1}))
 	c.awaitHandshake()
 	var last uint64
 	return c, h.handler, func(count int) {
@@ -58,7 +55,7 @@ func parkingStream(t *testing.T, acceptsParked bool) (_ *client, _ *holdingHandl
 func TestParkedRequestsAreReportedAndLimited(t *testing.T) {
 	const parkedMax, perReport = 16_384, 32
 	synctest.Test(t, func(t *testing.T) {
-		c, handler, send := parkingStream(t, true)
+		c, handler, send := parkingStream(t)
 		send(1)
 		handler.take(1)[0].respond(boundResponse(0))
 		require.EqualValues(t, 1, c.next().GetId(), "a short wait is not reported")
@@ -80,13 +77,5 @@ func TestParkedRequestsAreReportedAndLimited(t *testing.T) {
 		}
 		send(perReport)
 		require.Len(t, c.next().GetParked().GetIds(), perReport)
-	})
-}
-
-func TestOlderClientGetsNoReports(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, _, send := parkingStream(t, false)
-		send(rpc.RequestsMaxDefault + 1)
-		require.Equal(t, pb.Code_CODE_OVERLOADED, c.refused(rpc.RequestsMaxDefault+1))
 	})
 }

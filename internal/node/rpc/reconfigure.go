@@ -34,7 +34,6 @@ func (a *adminServer) Membership(_ context.Context, request *pb.MembershipReques
 	response := &pb.MembershipResponse{
 		Epoch: membership.Epoch, LargestReplica: uint32(membership.LargestID), Cluster: a.node.options.Cluster[:], Placement: replica.Shared.Placement,
 		Backend: status.Backend, Durability: status.Durability, Log: status.Log, Leases: replica.Shared.Leases,
-		RaftLeases: status.Backend == "raft" && replica.Shared.Leases,
 		Self: &pb.GroupMember{
 			Replica: replica.Replica, Address: a.node.Advertise(), Incarnation: replica.Incarnation, Witness: status.Role == replication.RoleWitness,
 		},

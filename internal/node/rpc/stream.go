@@ -58,9 +58,7 @@ type clientStream struct {
 	name   string // see traceName; only the reader uses it
 	// isRestore is set if the client is `viewline restore`.
 	isRestore bool
-	// acceptsParked is from the first frame. Only the reader uses it.
-	acceptsParked bool
-	openCount     *int // the field of node.openCounts that counts this stream; guarded by node.mu
+	openCount *int // the field of node.openCounts that counts this stream; guarded by node.mu
 	// ended is canceled by end, or when the node closes. Its cause is the status for the client, or errFinished.
 	ended context.Context
 	end   context.CancelCauseFunc
@@ -245,7 +243,7 @@ func (s *clientStream) receive() error {
 		if s.framesReceived.Add(1) == 1 {
 			s.handshakeTimer.Stop()
 			meter = transit.Attach(s.stream.Context(), s.node.options.Env.Now, s.queueReceipt)
-			if err := s.handshake(message, meter != nil); err != nil {
+			if err := s.handshake(message); err != nil {
 				return err
 			}
 		}
@@ -279,14 +277,10 @@ func (s *clientStream) newFrame(items []*pb.Response) *pb.SessionResponse {
 }
 
 // handshake sends the server's first frame, and rejects a client with another protocol version or cluster id.
-func (s *clientStream) handshake(first *pb.SessionRequest, sendsReceipts bool) error {
+func (s *clientStream) handshake(first *pb.SessionRequest) error {
 	greeting := &pb.SessionResponse{Version: StreamVersion, Cluster: s.node.options.Cluster[:], WatchesMax: streamWatchesMax}
 	greeting.ShardFormat = wire.FormatServed
-	s.acceptsParked = first.GetAcceptsParked()
 	greeting.RequestsMax = uint32(s.requestsMax())
-	if sendsReceipts { // For 1.4.0: its clerks expect receipts only after this one.
-		greeting.FramesReceived = 1
-	}
 	if err := s.stream.Send(greeting); err != nil {
 		return err
 	}
@@ -355,9 +349,7 @@ func (s *clientStream) handle(requests []*pb.Request) {
 			}
 			c.arrival, c.request = arrival, request
 		}
-		if s.acceptsParked {
-			from.Parker = c
-		}
+		from.Parker = c
 		respond := s.wrapRespond(request, c.respond)
 		if host.StreamHandler != nil {
 			host.StreamHandler.HandleFrom(from, request, deadline, respond)

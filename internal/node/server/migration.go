@@ -45,8 +45,7 @@ func (n *RunningNode) checkMigration(replicas ...*localReplica) error {
 	for _, peer := range peers {
 		if !peer.status.GetMigrates() {
 			return fmt.Errorf("%w: %s has an old format, and the node at %s runs %s; nothing was changed. "+
-				"Either stop all nodes before you start the first with this release, or start this node with 1.4.0, "+
-				"run viewline upgrade once all nodes have 1.4.0, and repeat the rolling restart",
+				"To upgrade, stop all nodes before you start the first with this release",
 				ErrOlderPeer, replicas[at].config.Data, peer.address, peer.status.GetVersion())
 		}
 	}

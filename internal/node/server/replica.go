@@ -249,7 +249,7 @@ func (r *localReplica) openTransport(incarnation uint64) (*transport.Group, erro
 	}
 	local := transport.Local{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: incarnation, Detours: addressesOf(r.config.Peers),
-		FirstIncarnation: 1, Backend: impl.HandshakeName(), Fenced: r.directory.Identity().Fenced,
+		FirstIncarnation: 1, Backend: impl.HandshakeName(),
 	}
 	group, err := r.node.rpc.Transport().Group(local, r.addresses.configured)
 	if err != nil {

@@ -36,7 +36,7 @@ func (s *echoServer) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, 
 		return stream.Send(&pb.SessionResponse{Responses: responses})
 	})
 	defer writer.Close()
-	if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: theCluster[:]}); err != nil {
+	if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: theCluster[:], RequestsMax: 1 << 15}); err != nil {
 		return err
 	}
 	for {

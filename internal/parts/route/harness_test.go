@@ -1,6 +1,7 @@
 package route_test
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -90,7 +91,7 @@ type fakeNode struct {
 	streams     int
 	live        int
 	watches     int
-	requestsMax uint32        // announced to new streams; 0 is as in release 1.4.0
+	requestsMax uint32        // announced to new streams; 0: plenty
 	deaf        chan struct{} // streams are not read until it is closed; nil: they are read
 }
 
@@ -184,7 +185,7 @@ func (n *fakeNode) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 	}
 	n.mu.Lock()
 	n.handshakes = append(n.handshakes, greeting)
-	mute, denies, requestsMax := n.mute, n.denies, n.requestsMax
+	mute, denies, requestsMax := n.mute, n.denies, cmp.Or(n.requestsMax, 1<<15)
 	n.mu.Unlock()
 	if denies != nil {
 		return denies

@@ -422,7 +422,7 @@ func (r *Router) disconnected(n *node, lived bool, err error) time.Duration {
 	n.backingOff = true
 	// The requests below may be enqueued for this node again, and then get lastFailure as their event.
 	n.lastFailure = event{kind: eventNoStream, address: n.address, err: err}
-	if !errors.Is(err, ErrFull) && !errors.Is(err, ErrDenied) {
+	if !errors.Is(err, ErrFull) && !errors.Is(err, ErrDenied) && !errors.Is(err, ErrVersion) {
 		cause := fmt.Errorf("%w: %s: %w", ErrNotConnected, r.describeAddress(n.address), err)
 		n.lastFailure = event{kind: eventBroken, address: n.address, err: cause}
 	}

@@ -25,7 +25,7 @@ const (
 	eventBroken
 	// eventTimeout: the attempt was written and has timed out.
 	eventTimeout
-	// eventNoStream: the node is at its limit of streams, or denies this client one.
+	// eventNoStream: the node is at its limit of streams, denies this client one, or has another version.
 	eventNoStream
 	// eventDeadline: the request's deadline has passed.
 	eventDeadline

@@ -49,8 +49,7 @@ type lanes map[lane][]waitqueue.Priority
 // pick returns a group's next request for which the node has a slot, or nil.
 func (r *Router) pick(n *node, g *group) *request {
 	most, reserved := r.options.OutstandingMax, r.options.ReservedForEnd
-	// For 1.4.0: its nodes announce no limit, so all groups and waiting requests share OutstandingMax.
-	nodeMost := max(n.requestsMax, most)
+	nodeMost := n.requestsMax
 	taken := n.taken[g]
 	if taken.all < most && n.inFlight.all < nodeMost {
 		if g.ends.first != nil && taken.all-taken.others < most-reserved {

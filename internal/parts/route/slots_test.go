@@ -89,9 +89,9 @@ func TestRequestsThatContinueAWaitTakeNoSlots(t *testing.T) {
 	})
 }
 
-// The coordinator and the shard have one node. With release 1.4.0, that accepts only one set of slots.
+// The coordinator and the shard have one node. Its own limit applies to all groups together.
 func TestHungGroupLeavesSlotsToOthers(t *testing.T) {
-	for requestsMax, sent := range map[uint32]int{1000: 2 * openSlots, 0: openSlots} {
+	for requestsMax, sent := range map[uint32]int{1000: 2 * openSlots, openSlots + 1: openSlots} {
 		synctest.Test(t, func(t *testing.T) {
 			r, a, coordinator := startSlots(t, never)
 			a.requestsMax = requestsMax
@@ -178,11 +178,11 @@ func TestLongQueueDoesNotHoldItsOtherKeys(t *testing.T) {
 	})
 }
 
-// A node of release 1.4.0 has no room for a full lane of each key.
-func TestLanesLeaveRoomAtANodeWithoutReports(t *testing.T) {
+// A node with a low limit has no room for a full lane of each key.
+func TestLanesLeaveRoomAtANodeWithALowLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, a, _ := startSlots(t, never)
-		a.requestsMax = 0
+		a.requestsMax = openSlots + 1
 		for priority := range uint64(10) {
 			send(r, readInTurn("a", 10+priority))
 			send(r, readInTurn("b", 10+priority))

@@ -8,7 +8,7 @@ const FormatServed = 10
 
 // ShardFormat returns a shard's format for the fields in which any format from 7 on means that moves are enabled.
 //
-// For 1.4.0: its nodes and commands read the state of moves there.
+// For 1.5.0: its nodes and commands read the state of moves there.
 func ShardFormat(actual uint32, movesEnabled bool) uint32 {
 	if movesEnabled {
 		return actual

@@ -61,7 +61,7 @@ func responseFrame() *pb.SessionResponse {
 		{Id: 9, Body: &pb.Response_Bound{Bound: &pb.BoundResponse{Bound: 5}}},
 		{Id: 10, Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: read.GetValues(), Timestamp: 1}}},
 		{Id: 11, Body: &pb.Response_Scan{Scan: &pb.ScanResponse{
-			More: true, Next: []byte("d"), Format: 1,
+			More: true, Next: []byte("d"),
 			Packed: []byte("page"), SpanFrom: 2, SpanUntil: 3, SpanEnd: 4, SpanLine: 5,
 		}}},
 		{Body: &pb.Response_Parked{Parked: &pb.ParkedRequests{Ids: []uint64{1, 300}, KeyHashes: []uint32{0, 7}}}},

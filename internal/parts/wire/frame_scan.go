@@ -29,7 +29,6 @@ const (
 
 	pageMore      protowire.Number = 3
 	pageNext      protowire.Number = 4
-	pageFormat    protowire.Number = 5
 	pagePacked    protowire.Number = 6
 	pageSpanFrom  protowire.Number = 7
 	pageSpanUntil protowire.Number = 8
@@ -83,7 +82,6 @@ func (w *writer) page(page *pb.ScanResponse) {
 	w.number(pageSpanUntil, page.GetSpanUntil())
 	w.number(pageSpanFrom, page.GetSpanFrom())
 	w.bytes(pagePacked, page.GetPacked())
-	w.number(pageFormat, uint64(page.GetFormat()))
 	w.bytes(pageNext, page.GetNext())
 	w.number(pageMore, protowire.EncodeBool(page.GetMore()))
 	w.header(responseScan, end)
@@ -94,7 +92,6 @@ func readPage(body *Fields) *pb.Response_Scan {
 	field, page := allocPair[pb.Response_Scan, pb.ScanResponse]()
 	page.More = body.boolean(pageMore)
 	page.Next = bytes.Clone(body.Bytes(pageNext))
-	page.Format = body.Number32(pageFormat)
 	page.Packed = bytes.Clone(body.Bytes(pagePacked))
 	page.SpanFrom = body.Number(pageSpanFrom)
 	page.SpanUntil = body.Number(pageSpanUntil)

@@ -283,7 +283,7 @@ type ReplicaStatus struct {
 	NewestFormat    uint32                 `protobuf:"varint,22,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`                                               // the newest format of this group's log that the program supports
 	Settings        map[string]string      `protobuf:"bytes,23,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`  // effective values of the node.toml settings that members should share
 	Problem         string                 `protobuf:"bytes,24,opt,name=problem,proto3" json:"problem,omitempty"`                                                                              // why it is not healthy, as /readyz says it
-	// For 1.4.0: it takes any shard format from 7 on to mean that moves are enabled. So format and directory_format stay
+	// For 1.5.0: it takes any shard format from 7 on to mean that moves are enabled. So format and directory_format stay
 	// at 6 until they are, and these fields have the actual values. 0: see those fields.
 	ActualFormat          uint32   `protobuf:"varint,25,opt,name=actual_format,json=actualFormat,proto3" json:"actual_format,omitempty"`
 	ActualDirectoryFormat uint32   `protobuf:"varint,26,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"`
@@ -896,18 +896,16 @@ type MembershipResponse struct {
 	Members        []*GroupMember         `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`                                      // ascending by replica
 	LargestReplica uint32                 `protobuf:"varint,4,opt,name=largest_replica,json=largestReplica,proto3" json:"largest_replica,omitempty"` // the largest id that any member has ever had; new replicas get larger ones
 	// Settings that the node of a new replica must share with this one.
-	Cluster         []byte       `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Placement       string       `protobuf:"bytes,6,opt,name=placement,proto3" json:"placement,omitempty"`
-	Backend         string       `protobuf:"bytes,7,opt,name=backend,proto3" json:"backend,omitempty"`
-	Durability      string       `protobuf:"bytes,8,opt,name=durability,proto3" json:"durability,omitempty"`
-	Log             string       `protobuf:"bytes,9,opt,name=log,proto3" json:"log,omitempty"`
-	Leases          bool         `protobuf:"varint,10,opt,name=leases,proto3" json:"leases,omitempty"`
-	Self            *GroupMember `protobuf:"bytes,11,opt,name=self,proto3" json:"self,omitempty"`                                               // the responding replica, which need not be a member
-	DirectoryFormat uint32       `protobuf:"varint,12,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"` // the format of the responding replica's data directory; 0 means 1
-	// For 1.4.0: it reads this field instead of leases for the Raft backend.
-	RaftLeases            bool   `protobuf:"varint,13,opt,name=raft_leases,json=raftLeases,proto3" json:"raft_leases,omitempty"`
-	ActualDirectoryFormat uint32 `protobuf:"varint,14,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"` // as in ReplicaStatus
-	Fenced                bool   `protobuf:"varint,15,opt,name=fenced,proto3" json:"fenced,omitempty"`                                                              // the responding replica refuses peers of 1.4.0 and older, and so must a new member
+	Cluster               []byte       `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Placement             string       `protobuf:"bytes,6,opt,name=placement,proto3" json:"placement,omitempty"`
+	Backend               string       `protobuf:"bytes,7,opt,name=backend,proto3" json:"backend,omitempty"`
+	Durability            string       `protobuf:"bytes,8,opt,name=durability,proto3" json:"durability,omitempty"`
+	Log                   string       `protobuf:"bytes,9,opt,name=log,proto3" json:"log,omitempty"`
+	Leases                bool         `protobuf:"varint,10,opt,name=leases,proto3" json:"leases,omitempty"`
+	Self                  *GroupMember `protobuf:"bytes,11,opt,name=self,proto3" json:"self,omitempty"`                                                                   // the responding replica, which need not be a member
+	DirectoryFormat       uint32       `protobuf:"varint,12,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"`                     // the format of the responding replica's data directory; 0 means 1
+	ActualDirectoryFormat uint32       `protobuf:"varint,14,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"` // as in ReplicaStatus
+	Fenced                bool         `protobuf:"varint,15,opt,name=fenced,proto3" json:"fenced,omitempty"`                                                              // the directory of the responding replica is fenced, and that of a new member must be too
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -1024,13 +1022,6 @@ func (x *MembershipResponse) GetDirectoryFormat() uint32 {
 		return x.DirectoryFormat
 	}
 	return 0
-}
-
-func (x *MembershipResponse) GetRaftLeases() bool {
-	if x != nil {
-		return x.RaftLeases
-	}
-	return false
 }
 
 func (x *MembershipResponse) GetActualDirectoryFormat() uint32 {
@@ -2065,7 +2056,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\awitness\x18\x04 \x01(\bR\awitness\")\n" +
 	"\x11MembershipRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\rR\x05group\"\x97\x04\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\"\x89\x04\n" +
 	"\x12MembershipResponse\x12(\n" +
 	"\x05error\x18\x01 \x01(\v2\x12.viewline.v1.ErrorR\x05error\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x122\n" +
@@ -2081,11 +2072,9 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x06leases\x18\n" +
 	" \x01(\bR\x06leases\x12,\n" +
 	"\x04self\x18\v \x01(\v2\x18.viewline.v1.GroupMemberR\x04self\x12)\n" +
-	"\x10directory_format\x18\f \x01(\rR\x0fdirectoryFormat\x12\x1f\n" +
-	"\vraft_leases\x18\r \x01(\bR\n" +
-	"raftLeases\x126\n" +
+	"\x10directory_format\x18\f \x01(\rR\x0fdirectoryFormat\x126\n" +
 	"\x17actual_directory_format\x18\x0e \x01(\rR\x15actualDirectoryFormat\x12\x16\n" +
-	"\x06fenced\x18\x0f \x01(\bR\x06fenced\"\x8d\x01\n" +
+	"\x06fenced\x18\x0f \x01(\bR\x06fencedJ\x04\b\r\x10\x0eR\vraft_leases\"\x8d\x01\n" +
 	"\x12ReconfigureRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x122\n" +

@@ -1661,8 +1661,7 @@ func (x *SettingsRequest) GetGroup() uint32 {
 
 type SettingsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Supported     bool                   `protobuf:"varint,1,opt,name=supported,proto3" json:"supported,omitempty"` // For 1.4.0: its nodes record settings only if this is set
-	Recorded      *GroupSettings         `protobuf:"bytes,2,opt,name=recorded,proto3" json:"recorded,omitempty"`    // without settings if there is no record
+	Recorded      *GroupSettings         `protobuf:"bytes,2,opt,name=recorded,proto3" json:"recorded,omitempty"` // without settings if there is no record
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1695,13 +1694,6 @@ func (x *SettingsResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SettingsResponse.ProtoReflect.Descriptor instead.
 func (*SettingsResponse) Descriptor() ([]byte, []int) {
 	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{26}
-}
-
-func (x *SettingsResponse) GetSupported() bool {
-	if x != nil {
-		return x.Supported
-	}
-	return false
 }
 
 func (x *SettingsResponse) GetRecorded() *GroupSettings {
@@ -1903,18 +1895,17 @@ func (*MovesRequest) Descriptor() ([]byte, []int) {
 }
 
 type MovesResponse struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Enabled        bool                   `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"` // the coordinator's log has format 8 or later
-	Map            *ShardMap              `protobuf:"bytes,2,opt,name=map,proto3" json:"map,omitempty"`
-	State          *MoveState             `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
-	Stage          string                 `protobuf:"bytes,4,opt,name=stage,proto3" json:"stage,omitempty"`                                            // what the current move is doing, or what the next one waits for
-	CopiedBytes    uint64                 `protobuf:"varint,5,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`            // by the current move
-	Planned        []uint32               `protobuf:"varint,6,rep,packed,name=planned,proto3" json:"planned,omitempty"`                                // shards that were added and are not in the map yet, ascending
-	NextShard      uint32                 `protobuf:"varint,7,opt,name=next_shard,json=nextShard,proto3" json:"next_shard,omitempty"`                  // the smallest id that a new shard may have; 0: the cluster has no roster, and cannot add any
-	EnableOnDemand bool                   `protobuf:"varint,8,opt,name=enable_on_demand,json=enableOnDemand,proto3" json:"enable_on_demand,omitempty"` // For 1.4.0: its `viewline shard add` enables moves only if this is set
-	Sizes          []*ShardSize           `protobuf:"bytes,9,rep,name=sizes,proto3" json:"sizes,omitempty"`                                            // of the shards whose primaries have reported them in a heartbeat
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Enabled       bool                   `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"` // the coordinator's log has format 8 or later
+	Map           *ShardMap              `protobuf:"bytes,2,opt,name=map,proto3" json:"map,omitempty"`
+	State         *MoveState             `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	Stage         string                 `protobuf:"bytes,4,opt,name=stage,proto3" json:"stage,omitempty"`                                 // what the current move is doing, or what the next one waits for
+	CopiedBytes   uint64                 `protobuf:"varint,5,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"` // by the current move
+	Planned       []uint32               `protobuf:"varint,6,rep,packed,name=planned,proto3" json:"planned,omitempty"`                     // shards that were added and are not in the map yet, ascending
+	NextShard     uint32                 `protobuf:"varint,7,opt,name=next_shard,json=nextShard,proto3" json:"next_shard,omitempty"`       // the smallest id that a new shard may have; 0: the cluster has no roster, and cannot add any
+	Sizes         []*ShardSize           `protobuf:"bytes,9,rep,name=sizes,proto3" json:"sizes,omitempty"`                                 // of the shards whose primaries have reported them in a heartbeat
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MovesResponse) Reset() {
@@ -1994,13 +1985,6 @@ func (x *MovesResponse) GetNextShard() uint32 {
 		return x.NextShard
 	}
 	return 0
-}
-
-func (x *MovesResponse) GetEnableOnDemand() bool {
-	if x != nil {
-		return x.EnableOnDemand
-	}
-	return false
 }
 
 func (x *MovesResponse) GetSizes() []*ShardSize {
@@ -2831,10 +2815,9 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x120\n" +
 	"\bsettings\x18\x02 \x03(\v2\x14.viewline.v1.SettingR\bsettings\"'\n" +
 	"\x0fSettingsRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\rR\x05group\"h\n" +
-	"\x10SettingsResponse\x12\x1c\n" +
-	"\tsupported\x18\x01 \x01(\bR\tsupported\x126\n" +
-	"\brecorded\x18\x02 \x01(\v2\x1a.viewline.v1.GroupSettingsR\brecorded\"\x9f\x01\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\"[\n" +
+	"\x10SettingsResponse\x126\n" +
+	"\brecorded\x18\x02 \x01(\v2\x1a.viewline.v1.GroupSettingsR\brecordedJ\x04\b\x01\x10\x02R\tsupported\"\x9f\x01\n" +
 	"\bSlotMove\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\rR\x06source\x12\x16\n" +
@@ -2847,7 +2830,7 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\bremoving\x18\x03 \x03(\rR\bremoving\x12/\n" +
 	"\acurrent\x18\x04 \x01(\v2\x15.viewline.v1.SlotMoveR\acurrent\x12\x18\n" +
 	"\afailure\x18\x05 \x01(\tR\afailure\"\x0e\n" +
-	"\fMovesRequest\"\xca\x02\n" +
+	"\fMovesRequest\"\xb8\x02\n" +
 	"\rMovesResponse\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12'\n" +
 	"\x03map\x18\x02 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x12,\n" +
@@ -2856,9 +2839,8 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\fcopied_bytes\x18\x05 \x01(\x04R\vcopiedBytes\x12\x18\n" +
 	"\aplanned\x18\x06 \x03(\rR\aplanned\x12\x1d\n" +
 	"\n" +
-	"next_shard\x18\a \x01(\rR\tnextShard\x12(\n" +
-	"\x10enable_on_demand\x18\b \x01(\bR\x0eenableOnDemand\x12,\n" +
-	"\x05sizes\x18\t \x03(\v2\x16.viewline.v1.ShardSizeR\x05sizes\"K\n" +
+	"next_shard\x18\a \x01(\rR\tnextShard\x12,\n" +
+	"\x05sizes\x18\t \x03(\v2\x16.viewline.v1.ShardSizeR\x05sizesJ\x04\b\b\x10\tR\x10enable_on_demand\"K\n" +
 	"\tShardSize\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x12\n" +

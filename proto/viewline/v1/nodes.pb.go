@@ -757,7 +757,7 @@ type RosterPolicy struct {
 	Replicas        uint32                 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"` // of each group: 1, 3, 5 or 7
 	DeadAfterMillis uint64                 `protobuf:"varint,3,opt,name=dead_after_millis,json=deadAfterMillis,proto3" json:"dead_after_millis,omitempty"`
 	Expect          uint32                 `protobuf:"varint,4,opt,name=expect,proto3" json:"expect,omitempty"`                            // the cluster refuses clients until it has this many nodes; 0 once it has formed
-	Shards          ShardMode              `protobuf:"varint,6,opt,name=shards,proto3,enum=viewline.v1.ShardMode" json:"shards,omitempty"` // only a hint, which no hash covers; it becomes auto only if all nodes report measures_shards
+	Shards          ShardMode              `protobuf:"varint,6,opt,name=shards,proto3,enum=viewline.v1.ShardMode" json:"shards,omitempty"` // only a hint, which no hash covers
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1178,8 +1178,7 @@ type HeartbeatRequest struct {
 	// Empty: unknown.
 	PossibleAddresses []string `protobuf:"bytes,22,rep,name=possible_addresses,json=possibleAddresses,proto3" json:"possible_addresses,omitempty"`
 	PossibleSince     uint64   `protobuf:"varint,23,opt,name=possible_since,json=possibleSince,proto3" json:"possible_since,omitempty"`
-	MeasuresShards    bool     `protobuf:"varint,24,opt,name=measures_shards,json=measuresShards,proto3" json:"measures_shards,omitempty"` // its release knows logical_bytes, SampleRequest and RosterPolicy.shards
-	ReadsSlowly       bool     `protobuf:"varint,25,opt,name=reads_slowly,json=readsSlowly,proto3" json:"reads_slowly,omitempty"`          // its last reads of data files were slow, which only a primary would notice
+	ReadsSlowly       bool     `protobuf:"varint,25,opt,name=reads_slowly,json=readsSlowly,proto3" json:"reads_slowly,omitempty"` // its last reads of data files were slow, which only a primary would notice
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1317,13 +1316,6 @@ func (x *HeartbeatRequest) GetPossibleSince() uint64 {
 		return x.PossibleSince
 	}
 	return 0
-}
-
-func (x *HeartbeatRequest) GetMeasuresShards() bool {
-	if x != nil {
-		return x.MeasuresShards
-	}
-	return false
 }
 
 func (x *HeartbeatRequest) GetReadsSlowly() bool {
@@ -2332,7 +2324,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06assign\x18\x04 \x03(\v2\x17.viewline.v1.AssignmentR\x06assign\x12/\n" +
 	"\x06retire\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\x06retire\x12+\n" +
 	"\x04drop\x18\x06 \x03(\v2\x17.viewline.v1.AssignmentR\x04drop\x12.\n" +
-	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\x96\x05\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\x84\x05\n" +
 	"\x10HeartbeatRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\x06R\aprocess\x12\x1a\n" +
@@ -2350,9 +2342,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"disk_bytes\x18\x14 \x01(\x04R\tdiskBytes\x12&\n" +
 	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\x12-\n" +
 	"\x12possible_addresses\x18\x16 \x03(\tR\x11possibleAddresses\x12%\n" +
-	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\x12'\n" +
-	"\x0fmeasures_shards\x18\x18 \x01(\bR\x0emeasuresShards\x12!\n" +
-	"\freads_slowly\x18\x19 \x01(\bR\vreadsSlowly\"\xb6\x02\n" +
+	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\x12!\n" +
+	"\freads_slowly\x18\x19 \x01(\bR\vreadsSlowlyJ\x04\b\x18\x10\x19R\x0fmeasures_shards\"\xb6\x02\n" +
 	"\rHostedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +

@@ -286,7 +286,7 @@ type PeerHello struct {
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	// A random id of the sending process. Two concurrent ids for one replica mean that its directory was copied.
 	Process       uint64 `protobuf:"fixed64,5,opt,name=process,proto3" json:"process,omitempty"`
-	NewestVersion uint32 `protobuf:"varint,6,opt,name=newest_version,json=newestVersion,proto3" json:"newest_version,omitempty"` // the newest version that the sender accepts; 0 from 1.4.0
+	NewestVersion uint32 `protobuf:"varint,6,opt,name=newest_version,json=newestVersion,proto3" json:"newest_version,omitempty"` // For 1.5.0: the newest version that the sender accepts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

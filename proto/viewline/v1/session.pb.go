@@ -26,7 +26,7 @@ type SessionRequest struct {
 	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format, in the first frame; 1
 	Cluster       []byte                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`  // 16 bytes, in the first frame; empty: not checked, for clerks that do not know it yet
 	Requests      []*Request             `protobuf:"bytes,3,rep,name=requests,proto3" json:"requests,omitempty"`
-	AcceptsParked bool                   `protobuf:"varint,4,opt,name=accepts_parked,json=acceptsParked,proto3" json:"accepts_parked,omitempty"` // in the first frame: the client understands Response.parked and requests_max
+	AcceptsParked bool                   `protobuf:"varint,4,opt,name=accepts_parked,json=acceptsParked,proto3" json:"accepts_parked,omitempty"` // For 1.5.0: its nodes park requests only if the first frame has this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -98,13 +98,11 @@ type SessionResponse struct {
 	// they count as other requests.
 	WatchesMax uint32 `protobuf:"varint,4,opt,name=watches_max,json=watchesMax,proto3" json:"watches_max,omitempty"`
 	// A receipt: the server has this many of the stream's frames, and the next one is arriving slowly. 0: no receipt.
-	// In the first frame, 1 means that the server sends receipts.
 	FramesReceived uint64 `protobuf:"varint,5,opt,name=frames_received,json=framesReceived,proto3" json:"frames_received,omitempty"`
 	// In the first frame: the only log format in which the node serves shards. Releases up to 1.4.0 send none, and may
 	// serve older formats.
 	ShardFormat uint32 `protobuf:"varint,6,opt,name=shard_format,json=shardFormat,proto3" json:"shard_format,omitempty"`
-	// In the first frame: how many requests may be in flight, apart from watches. Releases up to 1.4.0 send none, and
-	// allow 256.
+	// In the first frame: how many requests may be in flight, apart from watches.
 	RequestsMax   uint32 `protobuf:"varint,7,opt,name=requests_max,json=requestsMax,proto3" json:"requests_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -769,9 +769,6 @@ type ScanResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	More  bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"` // the page ends before the range does
 	Next  []byte                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`  // the `from` of the next page, or in reverse its `to`
-	// For 1.4.0: the shard's log format. A probe for it needs neither `share` nor `packed`, if it asks for the name of
-	// one key, with limit 1 and without a timestamp.
-	Format uint32 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`
 	// The keys and values, if the page has any; see docs/internals/FORMATS.md.
 	Packed        []byte `protobuf:"bytes,6,opt,name=packed,proto3" json:"packed,omitempty"`
 	SpanFrom      uint64 `protobuf:"varint,7,opt,name=span_from,json=spanFrom,proto3" json:"span_from,omitempty"` // as in ReadResponse
@@ -824,13 +821,6 @@ func (x *ScanResponse) GetNext() []byte {
 		return x.Next
 	}
 	return nil
-}
-
-func (x *ScanResponse) GetFormat() uint32 {
-	if x != nil {
-		return x.Format
-	}
-	return 0
 }
 
 func (x *ScanResponse) GetPacked() []byte {
@@ -1387,7 +1377,7 @@ type CommitOnePhaseRequest struct {
 	// retry. If no older transaction has reserved them, the rejection has their newest values.
 	Claim uint64 `protobuf:"varint,2,opt,name=claim,proto3" json:"claim,omitempty"`
 	// The timestamp was issued before the caller asked to commit. The shard rejects the attempt if another transaction
-	// writes one of its keys with a later timestamp. Release 1.4.0 does not check the keys of conditions. Not logged.
+	// writes one of its keys with a later timestamp. Not logged.
 	Prefetched bool `protobuf:"varint,3,opt,name=prefetched,proto3" json:"prefetched,omitempty"`
 	// The sender never asks for the outcome of this transaction, so the shard need not log it if it has no writes.
 	Unlogged      bool `protobuf:"varint,4,opt,name=unlogged,proto3" json:"unlogged,omitempty"`
@@ -4199,18 +4189,17 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x05share\x18\v \x01(\x06R\x05share\x12\x16\n" +
 	"\x06packed\x18\f \x01(\bR\x06packed\x12\x1d\n" +
 	"\n" +
-	"count_only\x18\r \x01(\bR\tcountOnly\"\xf4\x01\n" +
+	"count_only\x18\r \x01(\bR\tcountOnly\"\xea\x01\n" +
 	"\fScanResponse\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\fR\x04next\x12\x16\n" +
-	"\x06format\x18\x05 \x01(\rR\x06format\x12\x16\n" +
 	"\x06packed\x18\x06 \x01(\fR\x06packed\x12\x1b\n" +
 	"\tspan_from\x18\a \x01(\x04R\bspanFrom\x12\x1d\n" +
 	"\n" +
 	"span_until\x18\b \x01(\x04R\tspanUntil\x12\x19\n" +
 	"\bspan_end\x18\t \x01(\x04R\aspanEnd\x12\x1b\n" +
 	"\tspan_line\x18\n" +
-	" \x01(\x06R\bspanLineJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03R\x04oidsR\x06values\"\xde\x01\n" +
+	" \x01(\x06R\bspanLineJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03J\x04\b\x05\x10\x06R\x04oidsR\x06valuesR\x06format\"\xde\x01\n" +
 	"\fWatchRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12.\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x16.viewline.v1.NameRangeR\x06ranges\x12\x1d\n" +

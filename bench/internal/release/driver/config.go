@@ -4,11 +4,9 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"reflect"
 	"slices"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/measure/benchload"
 	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 )
@@ -38,9 +36,7 @@ func (c config) hasOwnKind() bool {
 // clerkOptions returns the options of all clerks.
 func (c config) clerkOptions() benchload.ClerkOptions {
 	options := benchload.ClerkOptions{ConsistentReads: c.load.ConsistentReads}
-	// For 1.4.0: its clerk lacks the option, and is always speculative.
-	_, hasOption := reflect.TypeFor[clerk.Options]().FieldByName("Concurrency")
-	if c.speculative && hasOption {
+	if c.speculative {
 		options.Concurrency = string(bench.Dependencies)
 	}
 	return options

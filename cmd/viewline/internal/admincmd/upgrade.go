@@ -15,9 +15,8 @@ func (a *app) upgradeCommand() *cobra.Command {
 	var dryRun, moves bool
 	command := &cobra.Command{
 		Use: "upgrade", Short: "Switch to the newest log format, or enable moves",
-		Long: `Switch the logs of the coordinator and all shards to the newest format that the nodes support. Run
-this while all nodes have 1.4.0, before a rolling upgrade to this release. Releases before 1.3.0
-refuse to open the data directories afterwards. Nodes of this release need it only for --moves.
+		Long: `Switch the logs of the coordinator and all shards to the newest format that the nodes support.
+Nodes of this release migrate by themselves, so they need this command only for --moves.
 
 The command first checks all groups. If a replica is unreachable or runs an older release, it
 reports that replica, changes nothing, and exits with code 2. It then upgrades one group at a time:
@@ -58,9 +57,7 @@ serving. The command is idempotent, and resumes where it stopped.
 	}
 	command.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen without changing anything (VIEWLINE_DRY_RUN)")
 	command.Flags().BoolVar(&moves, "moves", false, "also let slots move between shards")
-	// For 1.4.0: its scripts pass this flag to enable moves despite older clients.
-	command.Flags().Bool("force", false, "has no effect")
-	cli.CommandLineOnly(command.Flags(), "moves", "force")
+	cli.CommandLineOnly(command.Flags(), "moves")
 	return command
 }
 

@@ -246,7 +246,7 @@ func unavailableErrors() []errorClass {
 			ExitUnavailable,
 			"check which nodes are reachable with: viewline status",
 		},
-		{[]error{clerk.ErrUpgrade}, ExitRefused, "for 1.4.0, run viewline upgrade; see docs/operate/UPGRADING.md"},
+		{[]error{clerk.ErrUpgrade}, ExitRefused, "upgrade the nodes; see docs/operate/UPGRADING.md"},
 		{
 			[]error{clerk.ErrAborted},
 			ExitAborted,

@@ -38,17 +38,15 @@ func (f *fingerprint) addHeader(header []byte) {
 
 func (f *fingerprint) sum() [sha256.Size]byte { return [sha256.Size]byte(f.hash.Sum(nil)) }
 
-// findingsTag replaces the first bytes of a fingerprint that covers versions and expiries. To a gateway up to 1.4.0,
-// that fingerprint is a conflict, whereas a new readSetVersion would be an invalid request, which no client retries.
+// findingsTag replaces the first bytes of a fingerprint.
+//
+// For 1.5.0: its gateways compute another fingerprint for a string without the tag.
 const findingsTag = "versions"
 
 // findings is the fingerprint of all that a read returns.
 type findings struct {
 	items   *fingerprint
 	isEmpty bool
-	// For 1.4.0: isOld selects the fingerprint of its gateways. It covers only keys and values, and its ranges include
-	// the idempotency records.
-	isOld bool
 }
 
 func newFindings() findings { return findings{items: newFingerprint(), isEmpty: true} }
@@ -56,7 +54,7 @@ func newFindings() findings { return findings{items: newFingerprint(), isEmpty: 
 func (f *findings) add(object clerk.Object, hasValue bool) {
 	f.isEmpty = false
 	f.items.addItem(object.OID, object.Value, hasValue)
-	if hasValue && !f.isOld {
+	if hasValue {
 		f.items.addVersion(object)
 	}
 }
@@ -69,7 +67,7 @@ func (f *findings) endRange() {
 // sum has no tag for a read of nothing, which would then look like the token of a turn.
 func (f *findings) sum() [sha256.Size]byte {
 	sum := f.items.sum()
-	if !f.isOld && !f.isEmpty {
+	if !f.isEmpty {
 		copy(sum[:], findingsTag)
 	}
 	return sum

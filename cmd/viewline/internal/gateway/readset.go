@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -39,10 +38,6 @@ type objectReader interface {
 // them at commit, which also excludes phantoms. scanned is the memory that it then needs for the ranges.
 func (s *readSet) validate(ctx context.Context, from objectReader) (scanned int, err error) {
 	found := newFindings()
-	found.isOld = !bytes.HasPrefix(s.sum[:], []byte(findingsTag))
-	if found.isOld {
-		ctx = callopt.IncludeRecords(ctx)
-	}
 	objects, err := from.Objects(callopt.WithSplitReads(ctx, false), s.keys...)
 	if err != nil {
 		return 0, err

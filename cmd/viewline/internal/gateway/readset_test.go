@@ -29,23 +29,10 @@ func TestACommitValidatesVersionsAndExpiries(t *testing.T) {
 	})
 }
 
-// The gateway of 1.4.0 returned these strings for the keys view1 and viewline/idempotency/a.
-func TestReleasedReadSetsStayValid(t *testing.T) {
-	const (
-		keys     = "AYRop3o-TU8r36JO17cA-po_TXNpveMYVpZaf1oODDKoAAV2aWV3MQAGYWJzZW50"
-		values   = "AVR8D8g2Juyz_2GrYYDiYVgxHKjYv0qIsG1T3fpVKTBBAQR2aWV3BHZpZXg"
-		keysOnly = "ASUidGY8nHr-NKb_uJoin4DKTrZ8qmElklIvS9yNlF_4BwR2aWV3BHZpZXg"
-		nothing  = "AeOwxEKY_BwUmvv0yJlvuSQnrkHkZJuTTKSVmRt4UrhV"
-	)
+func TestReadOfNothingHasAFixedString(t *testing.T) {
+	const nothing = "AeOwxEKY_BwUmvv0yJlvuSQnrkHkZJuTTKSVmRt4UrhV"
 	run(t, func(t *testing.T, f *fixture) {
-		f.put("view1", "1")
-		f.put(DefaultIdempotencyPrefix+"a", "r")
-		f.commit(200, dependent(keys, values, keysOnly, nothing))
-		f.put("view1", "2")
-		f.commit(409, dependent(keys))
-		f.commit(409, dependent(values))
-		f.put("view2", "")
-		f.commit(409, dependent(keysOnly))
+		f.commit(200, dependent(nothing))
 		require.Equal(t, nothing, f.read(`{}`).Seen, "any other string without reads is the token of a turn")
 	})
 }

@@ -32,7 +32,6 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 		Node: uint64(r.Node), Process: r.Process, Sequence: r.Sequence, Address: r.Address, Zone: r.Zone, MemoryBytes: r.MemoryBytes,
 		NewestShardFormat: r.ShardFormat, NewestCoordinatorFormat: r.CoordinatorFormat, InitialPolicy: wire.Policy(r.InitialPolicy), Problem: r.Problem,
 		DiskBytes: r.DiskBytes, DiskFreeBytes: r.DiskFreeBytes,
-		MeasuresShards:    true, // For 1.4.0: its planner otherwise ignores the sizes, and refuses --shards auto.
 		PossibleAddresses: r.History.Possible, PossibleSince: r.History.Since, ReadsSlowly: r.ReadsSlowly,
 		Replicas: wire.Each(r.Replicas, func(r plan.Replica) *pb.HostedReplica {
 			m := &pb.HostedReplica{
