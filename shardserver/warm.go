@@ -65,7 +65,7 @@ func (s *Server) addColdKeysOf(w *warming, t *txn.Transaction, allWrites bool) {
 		s.addCold(w, t.Conditions[i].OID, t.TS)
 	}
 	for i := range t.Writes {
-		if kind := t.Writes[i].Kind; allWrites || kind != txn.Put && kind != txn.Delete {
+		if allWrites || t.Writes[i].Kind != txn.Put {
 			s.addCold(w, t.Writes[i].OID, t.TS)
 		}
 	}

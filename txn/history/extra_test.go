@@ -166,6 +166,8 @@ func TestExtraHistoryMovesWithItsKeys(t *testing.T) {
 
 func TestABulkDeleteLeavesFewGaps(t *testing.T) {
 	s := newShard(t)
+	s.writeMany(5, "a", 250, putOf(1))
+	s.writeMany(6, "b", 5, putOf(1))
 	s.writeMany(10, "a", 250, txn.WriteEntry{Kind: txn.Delete})
 	s.deleteEach(20, "b", 5)
 	require.EqualValues(t, 3+5, s.versions.costBetween(0, atSecond(20), 0, math.MaxInt64).gaps)

@@ -20,6 +20,9 @@ type pendingTxn struct {
 	after       uint64        // its operation's PrepareTxn.After
 	placeholder txn.Timestamp // see AdmitShardAssigned; 0 if the clerk chose the timestamp
 	vote        voteState     // only on the primary
+	// While it is in flight, requested has the writes of its request, and idle the indexes of those that txn omits.
+	requested []txn.WriteEntry
+	idle      []int
 	// access has an element for each written key and then each read key, while the line is indexed.
 	access       []*keyAccess
 	accessBuffer [2]*keyAccess // saves a small transaction an allocation

@@ -254,6 +254,7 @@ type modelTxn struct {
 	seen       map[string]txn.ReadEntry
 	values     map[string]Value           // the read set
 	writeKinds map[string]txn.WriteEntry  // the write, if it is not a put
+	idle       []string                   // the writes that have left their keys alone, once checkValues has run
 	parts      map[txn.ShardID]*modelPart // of the current attempt
 	order      []txn.ShardID              // participants, ascending
 }
@@ -505,6 +506,9 @@ func (m *model) checkValues() string {
 			value, fits := spec.Apply(below, &write)
 			if !fits {
 				return fmt.Sprintf("%v committed %v of %s, which is %s", t.attempt, write.Kind, oid, before)
+			}
+			if write.Kind == txn.Delete && before == "-" || write.Kind == txn.SetIfAbsent && before != "-" {
+				t.idle = append(t.idle, oid)
 			}
 			if write.Kind == txn.Put || before == "-" {
 				o.expires = spec.Expiry(ts, write.Lasts)

@@ -193,7 +193,7 @@ func (p *Primary) LastWrite(oid string) txn.Timestamp {
 
 // LastRead returns a key's read timestamp. A write at or below it is rejected.
 func (p *Primary) LastRead(oid string) txn.Timestamp {
-	return max(p.keyReads.get(oid), p.rangeReads.get(oid), p.watchReads.get(oid))
+	return max(p.keyReads.get(oid), p.rangeReads.get(oid), p.watchReads.get(oid), p.presenceReads.get(oid))
 }
 
 // ReadApplied is like Read, but ignores the writes that are not yet applied.

@@ -63,7 +63,7 @@ func TestRules(t *testing.T) {
 		)),
 		primaryRules(), keyWalkRules(), prefetchedRangeRules(), prefetchedConditionRules(),
 		largeTxnRules(),
-		formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(),
+		formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), idleRules(), boundRules(), fileRules(),
 		shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(),
 		handoverRules(), dropRules(), spillRules(), spillLimitRules(), boundedAddRules(), lateWriteRules(), lineageRules(),
 		resetRules(), readOnlyRules(), earlierWriterRules(), watchReadRules(), holdRules(),

@@ -105,7 +105,7 @@ func TestScansOfUpdates(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newShard(t)
-			s.applyAdmitted(s.mustAdmit(s.txn(1, 5).put("a", "1").put("b", "1").put("c", "1")))
+			s.applyAdmitted(s.mustAdmit(s.txn(1, 5).put("a", "1").put("b", "1").put("c", "1").put("e", "1")))
 			reader := s.txn(2, 20).scan(within).put("d", "1")
 			test.between(s)
 			verdict, passed := s.admit(reader)
@@ -385,7 +385,7 @@ func TestPrefetchedScansAgainstANewTimestamp(t *testing.T) {
 				case 1:
 					s.prepare(s.txn(2+i, ts, 1, 2).write(write))
 				default:
-					s.mustAdmit(s.txn(2+i, ts).write(write))
+					s.admit(s.txn(2+i, ts).write(write)) // it is refused below an idle delete
 				}
 			}
 		})

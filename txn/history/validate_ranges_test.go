@@ -186,6 +186,7 @@ func TestValidationPassesEachKeyOnce(t *testing.T) {
 				entry.Print += txn.KeyFingerprint(numberedKey(i), 0)
 				reader.Ranges = append(reader.Ranges, entry) // it contains all earlier ones
 			}
+			s.commit(s.txn(3, 4).writeMany(keys, txn.WriteEntry{Kind: txn.Put}))
 			s.commit(writer)
 			result, pauses := s.admitInSteps(reader, func(int) {})
 			require.Equal(t, "passed", result, name)

@@ -67,7 +67,8 @@ func (w *modelWatcher) readPage(m *model, s *modelShard) {
 func (w *modelWatcher) check(m *model) string {
 	var want []txn.Timestamp
 	for _, t := range m.done {
-		if ts := t.attempt.TS; ts > w.start && ts <= w.mark && slices.Contains(t.writes, w.key) {
+		isOmitted := slices.Contains(t.idle, w.key) && !slices.Contains(w.writes, t.attempt.TS)
+		if ts := t.attempt.TS; ts > w.start && ts <= w.mark && slices.Contains(t.writes, w.key) && !isOmitted {
 			want = append(want, ts)
 		}
 	}

@@ -15,6 +15,9 @@ import (
 type keyState struct {
 	writer  *Transaction // nil if there is none, or if it was not retained
 	version txn.Timestamp
+	// oldest is the version of the last write that was not an idle SetIfAbsent. A shard need not log those, so the key
+	// may have any version from oldest on.
+	oldest  txn.Timestamp
 	present bool
 	expires txn.Timestamp // the first timestamp at which the key is absent, or 0
 	value   uint64
@@ -34,9 +37,12 @@ func (s *keyState) at(ts txn.Timestamp) keyState {
 // write applies a write, and reports whether it fits the value before it.
 func (s *keyState) write(w *Write, ts txn.Timestamp, writer *Transaction) (fits bool) {
 	before, e := s.at(ts), w.Entry
-	*s = keyState{writer: writer, version: ts, present: !w.Delete, value: w.Value}
+	*s = keyState{writer: writer, version: ts, oldest: ts, present: !w.Delete, value: w.Value}
 	if e == nil {
 		return true
+	}
+	if before.present && e.Kind == txn.SetIfAbsent {
+		s.oldest = before.oldest
 	}
 	if before.present && e.Kind != txn.Put && e.Kind != txn.Delete { // an atomic operation keeps the expiry
 		s.expires = before.expires
@@ -183,7 +189,8 @@ func (s *keyState) matches(read Read) bool {
 	if !s.present || !read.Present {
 		return s.present == read.Present
 	}
-	return (read.Version == s.version || read.AnyVersion) && (read.Value == 0 || s.value == 0 || read.Value == s.value) &&
+	hasVersion := read.AnyVersion || s.oldest <= read.Version && read.Version <= s.version
+	return hasVersion && (read.Value == 0 || s.value == 0 || read.Value == s.value) &&
 		(read.Bytes == nil || s.bytes == nil || bytes.Equal(*read.Bytes, s.bytes))
 }
 

@@ -282,7 +282,11 @@ func (r *run) addSetIfAbsentStep(key, value string, ttl time.Duration) {
 		if !present {
 			c = cell{value, s.after(ttl)}
 		}
+		last, isWritten := s.events[eventID{keyFeed, s.ts, key}]
 		s.set(key, c.value, c.expires)
+		if present && (!isWritten || last.isIdle) {
+			s.markIdle(keyFeed, key)
+		}
 	})
 }
 

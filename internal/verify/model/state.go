@@ -48,6 +48,8 @@ type state struct {
 	expiring map[string]txn.Timestamp
 	rows     map[int]row
 	nodes    map[string]node // by path
+	// rowsBefore has the rows as they were before ts.
+	rowsBefore map[int]row
 	// replaced has the earlier cells of the keys that were written at ts, or nil for those that were absent.
 	replaced map[string]*cell
 	// sessionEnds has the latest expiry of every session.
@@ -179,6 +181,18 @@ func (s *state) remove(key string) {
 	s.remember(key)
 	s.drop(key)
 	s.emit(keyFeed, key, describeValue(false, ""))
+	if _, wasPresent := s.beforeWrites(key); !wasPresent {
+		s.markIdle(keyFeed, key)
+	}
+}
+
+// markIdle makes the last event of a subject optional, because its write has left the key as it was. A shard reports
+// such a write only beside a concurrent one.
+func (s *state) markIdle(name feed, subject string) {
+	id := eventID{name, s.ts, subject}
+	e := s.events[id]
+	e.isIdle = true
+	s.events[id] = e
 }
 
 func (s *state) remember(key string) {
@@ -206,6 +220,7 @@ func (s *state) advance(to txn.Timestamp) {
 	for s.ts < to {
 		s.emitTreeEvents()
 		s.endMoment()
+		s.rowsBefore = maps.Clone(s.rows)
 		clear(s.replaced)
 		clear(s.overwritten)
 		clear(s.bounded)

@@ -83,6 +83,9 @@ func (r *run) writeRow(ctx context.Context) error {
 		return r.addResult("delete a row", next.ID, nil, players.Delete(ctx, r.tx, next.ID), func(s *state) any {
 			if _, exists := s.rows[next.ID]; exists {
 				s.emit(tableFeed, fmt.Sprint(next.ID), describeRowEvent(true, row{ID: next.ID}))
+				if _, wasPresent := s.rowsBefore[next.ID]; !wasPresent {
+					s.markIdle(tableFeed, fmt.Sprint(next.ID))
+				}
 			}
 			delete(s.rows, next.ID)
 			return nil

@@ -30,6 +30,7 @@ type event struct {
 	expired  bool
 	subject  string
 	change   string
+	isIdle   bool // see state.markIdle
 }
 
 // String is for messages.
@@ -94,7 +95,7 @@ func (w *Workload) watchKeys(ctx context.Context, c *client) {
 }
 
 func keyEvent(e clerk.Event) event {
-	return event{e.Timestamp, e.Mark, e.Expired, e.OID, describeValue(e.Present, string(e.Bytes))}
+	return event{e.Timestamp, e.Mark, e.Expired, e.OID, describeValue(e.Present, string(e.Bytes)), false}
 }
 
 func (w *Workload) watchTable(ctx context.Context, c *client) {
@@ -104,7 +105,7 @@ func (w *Workload) watchTable(ctx context.Context, c *client) {
 		if e.Progress {
 			return event{mark: e.Mark}
 		}
-		return event{e.Timestamp, e.Mark, false, fmt.Sprint(e.Row.ID), describeRowEvent(e.Deleted, e.Row)}
+		return event{e.Timestamp, e.Mark, false, fmt.Sprint(e.Row.ID), describeRowEvent(e.Deleted, e.Row), false}
 	})
 }
 
@@ -115,7 +116,7 @@ func (w *Workload) watchTree(ctx context.Context, c *client) {
 		if e.Kind == tree.Progress {
 			return event{mark: e.Mark}
 		}
-		return event{e.Timestamp, e.Mark, false, e.Path + " " + string(e.Kind), describeNode(e.Node)}
+		return event{e.Timestamp, e.Mark, false, e.Path + " " + string(e.Kind), describeNode(e.Node), false}
 	})
 }
 
@@ -143,6 +144,7 @@ func (s *state) emitTreeEvents() {
 // check compares a segment with all events of its feed.
 func (s *segment) check(all map[eventID]event) (compared int, err error) {
 	var got, want []event
+	isReported := map[eventID]bool{}
 	for i, e := range s.events {
 		if i > 0 && e.ts < s.events[i-1].ts {
 			return 0, fmt.Errorf("the watch of the %s returned\n\t%v after\n\t%v", s.feed, e, s.events[i-1])
@@ -150,13 +152,15 @@ func (s *segment) check(all map[eventID]event) (compared int, err error) {
 		if e.ts <= s.to {
 			e.mark = 0
 			got = append(got, e)
+			isReported[eventID{s.feed, e.ts, e.subject}] = true
 		}
 	}
 	for id, e := range all {
 		if s.keysOnly && e.change != describeValue(false, "") {
 			e.change = describeValue(true, "")
 		}
-		if id.feed == s.feed && e.ts > s.from && e.ts <= s.to {
+		if id.feed == s.feed && e.ts > s.from && e.ts <= s.to && (!e.isIdle || isReported[id]) {
+			e.isIdle = false
 			want = append(want, e)
 		}
 	}

@@ -294,11 +294,12 @@ func (chk *checker) sent(t *txn.Transaction) {
 	}
 	a.readOnly = a.readOnly || len(t.Writes) == 0
 	for _, write := range check.WritesOf(t.Writes) {
-		if slices.ContainsFunc(a.writes, func(other check.Write) bool { return other.OID == write.OID }) {
-			continue
+		if !a.hasLogged(write.OID) {
+			a.writes = append(a.writes, write)
 		}
-		a.writes = append(a.writes, write)
-		written := observation{oid: write.OID, value: string(write.Entry.Value)}
+	}
+	for _, write := range slices.Concat(t.Writes, chk.cluster.requested.of(t.Attempt)) {
+		written := observation{oid: write.OID, value: string(write.Value)}
 		if number := written.writer(); number > 0 {
 			a.run = chk.cluster.runs[number-1]
 		}
@@ -334,7 +335,7 @@ func (chk *checker) checkAttempts() {
 		if slices.ContainsFunc(a.writes, func(w check.Write) bool { return w.Entry.Kind > txn.Delete }) {
 			c.covered[EventChange]++
 		}
-		if len(a.writes) == 0 { // see addReadOnlyRuns
+		if len(a.writes)+len(c.requested.of(a.Attempt)) == 0 { // see addReadOnlyRuns
 			continue
 		}
 		if a.run == nil {
@@ -442,6 +443,7 @@ func (chk *checker) history() (recorded []check.Transaction) {
 		t := check.Transaction{
 			Name: fmt.Sprintf("run %d", a.run.number), TS: a.TS, Start: a.run.start, End: a.run.end, Reads: chk.reads(a.run.seen), Writes: a.writes,
 		}
+		t.Reads = append(t.Reads, chk.idleReads(a)...)
 		a.restoreBounds()
 		chk.addScans(&t, a.run.scans, false)
 		chk.addDeletedRanges(&t, a)
@@ -501,8 +503,11 @@ func (a *attempt) restoreBounds() {
 	}
 }
 
-// wrote reports whether these are the attempt's writes, in key order.
+// wrote reports whether these are the attempt's writes, in key order. It ignores those that may have been idle.
 func (a *attempt) wrote(writes []txn.WriteEntry) bool {
+	writes = slices.DeleteFunc(slices.Clone(writes), func(w txn.WriteEntry) bool {
+		return (w.Kind == txn.Delete || w.Kind == txn.SetIfAbsent) && !a.hasLogged(w.OID)
+	})
 	slices.SortFunc(a.writes, func(a, b check.Write) int { return strings.Compare(a.OID, b.OID) })
 	return slices.EqualFunc(a.writes, writes, func(logged check.Write, reported txn.WriteEntry) bool {
 		return logged.OID == reported.OID && logged.Entry.Kind == reported.Kind && logged.Entry.Lasts == reported.Lasts && string(logged.Entry.Value) == string(reported.Value)

@@ -68,6 +68,7 @@ type cluster struct {
 	clerkOptions map[*clerk.Clerk]clerk.Options
 	// The arguments of the clerks' hooks.
 	hookCommitted map[txn.Attempt]clerk.Committed
+	requested     requestedWrites
 	hookViewed    map[txn.Timestamp]clerk.Viewed
 
 	covered      Coverage
@@ -110,6 +111,7 @@ func runSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) Re
 func newCluster(seed uint64, params Params, options virtual.Options) *cluster {
 	return &cluster{
 		params: params, world: virtual.New(options), random: virtual.NewRandom(seed, 101), trace: options.Trace != nil,
+		requested:     requestedWrites{},
 		hookCommitted: map[txn.Attempt]clerk.Committed{}, hookViewed: map[txn.Timestamp]clerk.Viewed{},
 		clerkOptions: map[*clerk.Clerk]clerk.Options{},
 	}

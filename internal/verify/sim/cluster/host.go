@@ -87,7 +87,7 @@ func (h *host) start() {
 
 // run opens the recorded replicas, the coordinator's first, and then sends heartbeats. It returns only after a failure.
 func (h *host) run(p *virtual.Process) (err error) {
-	if h.sessions, err = newSessions(p); err != nil {
+	if h.sessions, err = h.cluster.newSessions(p); err != nil {
 		return err
 	}
 	h.redirectWatchers()

@@ -249,15 +249,15 @@ func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler rpc.Handle
 		n.hosted.Handover, _ = handler.(rpc.HandoverPreparer)
 		return n.host.sessions.AddReplica(*n.hosted)
 	}
-	sessions, err := newSessions(p)
+	sessions, err := n.cluster.newSessions(p)
 	if err != nil {
 		return err
 	}
 	return sessions.AddReplica(*n.hosted)
 }
 
-func newSessions(p *virtual.Process) (*rpc.StreamServer, error) {
-	sessions, err := rpc.NewStreamServer(rpc.Options{Cluster: clusterID(), Env: p})
+func (c *cluster) newSessions(p *virtual.Process) (*rpc.StreamServer, error) {
+	sessions, err := rpc.NewStreamServer(rpc.Options{Cluster: clusterID(), Env: p, RequestObserver: c.requested.observe})
 	if err == nil {
 		sessions.RegisterSessionService(p)
 	}
