@@ -35,6 +35,7 @@ func TestTurnsBlockOthersBriefly(t *testing.T) {
 		{"endless retry", delayByAnEndlessRetry, 1000, rules("turns.RuleTurnIgnoresHopelessRun")},
 		{"shared key", delayAtASharedKey, 40, rules("control.RuleRarelyWrittenIsShared")},
 		{"retry only reads", delayByAReadingRetry, 60, rules("control.RuleRetryExpectsItsWrites")},
+		{"renewal in a crowd", delayOfARenewalInACrowd, 400, rules("turns.RuleLateRenewalGoesFirst")},
 		{"renewal", delayOfARenewal, 400, rules("turns.RuleLateRenewalGoesFirst")},
 	})
 }
@@ -168,6 +169,13 @@ func delayByAReadingRetry(s *turnStage) (delay float64) {
 
 func delayOfARenewal(s *turnStage) float64 {
 	s.occupy(s.a, s.between(700*ms, 1000*ms))
+	return millis(s.commit(s.startIn(callopt.MarkRenewal(s.t.Context()), s.own, 0, rewrite(s.a))).took)
+}
+
+// delayOfARenewalInACrowd has so many older calls in its own clerk that the clerk holds its read back.
+func delayOfARenewalInACrowd(s *turnStage) float64 {
+	s.startMany(250, s.own, 0, intend(s.a), think(5*ms))
+	time.Sleep(4 * ms)
 	return millis(s.commit(s.startIn(callopt.MarkRenewal(s.t.Context()), s.own, 0, rewrite(s.a))).took)
 }
 

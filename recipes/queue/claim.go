@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/recipes/internal/cleanup"
 )
 
@@ -169,7 +170,7 @@ func (j *Job) Extend(ctx context.Context, timeout time.Duration) error {
 	if err := checkTimeout(timeout); err != nil {
 		return err
 	}
-	return j.reschedule(ctx, func(*record) time.Duration { return timeout })
+	return j.reschedule(callopt.MarkRenewal(ctx), func(*record) time.Duration { return timeout })
 }
 
 // Retry ends a failed attempt. The item is delivered again after the delay, or is dead if this was its last attempt. The text of

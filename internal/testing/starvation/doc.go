@@ -14,6 +14,9 @@
 // why it has failed, what it may have waited for, and whether it has ended with its contexts. scene_test.go draws the
 // scenes, and promises_test.go has the exact conditions.
 //
+// A siege has a tree's session, a lease or a queue's claim, whose holder renews it while a crowd takes turns at its key.
+// The holder must keep it; see siege_test.go.
+//
 // The search ends with the number of seeds for each outcome, and for each broken promise. A failing seed prints what it
 // has drawn, and what has happened. A seed does not fix the order of goroutines, so a failure may need several attempts
 // to recur.

@@ -41,6 +41,9 @@ const (
 	endsWithContext promise = "a wait ends with its own context"
 )
 
+// outlivesCrowd is the promise of a siege.
+const outlivesCrowd promise = "a session, lease or claim outlives a crowd at its key"
+
 // target is what an action uses.
 type target struct {
 	kind    actionKind

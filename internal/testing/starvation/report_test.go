@@ -151,6 +151,15 @@ func (t *totals) addScene(s *scene, transactions, waiting int, found map[promise
 	}
 }
 
+func (t *totals) addSiege(s *siege, isLost bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.counts["siege: "+string(s.holding)]++
+	if isLost {
+		t.broken[outlivesCrowd] = append(t.broken[outlivesCrowd], s.seed)
+	}
+}
+
 func (t *totals) add(s *stage, result outcome, isDisturbed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

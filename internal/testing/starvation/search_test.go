@@ -40,6 +40,7 @@ func TestSearch(t *testing.T) {
 				}
 				start("program", runProgram)
 				start("scene", runScene)
+				start("siege", runSiege)
 			}
 		})
 		fmt.Printf("%s: %v", backend, counts)

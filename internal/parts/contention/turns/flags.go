@@ -54,6 +54,9 @@ func (c *Call) Request(isRead bool, at Moment) Flags {
 		flags.Place = PlaceNone
 	case isRead && (c.run.mode == learn || c.run.mode == try):
 		flags.LimitsWait = true
+	case c.options.IsRenewal && flags.Place == PlaceByAge: // rule: LateRenewalGoesFirst
+		flags.LimitsWait = true // a request that waits keeps its place, also while the clerk holds it back
+		flags.WaitMax = c.priority + c.options.RenewalDelay - at.Now
 	case at.Deadline != 0:
 		flags.LimitsWait = true
 		flags.WaitMax = c.timeToWait(at)
