@@ -3,6 +3,7 @@ package clerk_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -87,6 +88,8 @@ func TestRulesOfOneState(t *testing.T) {
 		{"scans", "clerk.RuleSpansOverlap", pairIsEqual(1, scansKey, scansKey)},
 		{"changed read", "clerk.RuleAdvanceKeepsReads", pairIsEqual(1, getsKey, getsKey)},
 		{"begin", "clerk.RuleSpansOverlap", abortedPairIsEqual},
+		{"begin, gets", "clerk.RuleBeginIsFresh", beginSeesEarlierWrite(getsKey, getsKey)},
+		{"begin, scan first", "clerk.RuleBeginIsFresh", beginSeesEarlierWrite(scansKey, getsKey)},
 		{"cache", "clerk.RuleSpansOverlap", cachedPairIsEqual},
 		{"failed read", "clerk.RuleFailedReadIsForgotten", failedReadShowsNothing},
 		{"snapshot", "clerk.RuleSnapshotNarrowsState", cacheAgreesWithSnapshot},
@@ -126,6 +129,19 @@ func abortedPairIsEqual(s *stateStage) bool {
 	before := s.number(tx.GetMulti, "a")
 	s.bump("a", "b")
 	return before == s.number(tx.GetMulti, "b")
+}
+
+// beginSeesEarlierWrite writes b after a, and changes both between their reads. The state cannot advance then.
+func beginSeesEarlierWrite(first, second readOfKey) func(*stateStage) bool {
+	return func(s *stateStage) bool {
+		s.bump("a")
+		s.bump("b")
+		tx := s.reader.Begin()
+		defer tx.Abort()
+		first(s.readerStage, tx, "a")
+		s.bump("a", "b")
+		return second(s.readerStage, tx, "b") == 1
+	}
 }
 
 func cachedPairIsEqual(s *stateStage) bool {
@@ -266,4 +282,33 @@ func lostWriteEndsRun(s *stateStage, tx *clerk.Txn) bool {
 	require.NoError(s, s.cluster.Kill(1, primary))
 	_, err = tx.Get(s.Context(), "b")
 	return errors.Is(err, clerk.ErrAborted)
+}
+
+func TestBeginIsFreshInEveryMode(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newStateStage(t, c)
+		for _, mode := range []clerk.Concurrency{clerk.Speculative, clerk.Optimistic} {
+			require.NoError(t, errors.Join(s.other.Delete(t.Context(), "a"), s.other.Delete(t.Context(), "b")))
+			s.reader = clustertest.ClerkWith(t, c, clerk.Options{Concurrency: mode})
+			require.True(t, beginSeesEarlierWrite(getsKey, scansKey)(s), mode)
+		}
+	})
+}
+
+// The reads of a transaction from Begin are guards, but it does not abort for keys that changed before it read them.
+func TestBeginAbortsOnlyForItsOwnReads(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		s := newStateStage(t, c)
+		unchanged, changed := s.reader.Begin(), s.reader.Begin()
+		s.number(changed.GetMulti, "key 0")
+		for i := range 40 {
+			key := fmt.Sprint("key ", i)
+			s.bump(key)
+			require.Equal(t, 1, s.number(unchanged.GetMulti, key), key)
+		}
+		_, err := unchanged.Commit(t.Context())
+		require.NoError(t, err)
+		_, err = changed.Commit(t.Context())
+		require.ErrorIs(t, err, clerk.ErrAborted)
+	})
 }

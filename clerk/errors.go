@@ -129,7 +129,7 @@ func (notFoundError) Unwrap() error { return ErrNotFound }
 //     Optimistic.
 //   - A write that has passed validation counts as a change, even if a failover or an overload takes it back.
 //   - A value can be stale when it is read. That needs a replaced primary that still responds, or an undecided writer
-//     and a Speculative or Optimistic clerk.
+//     in a call of Update that is Speculative or Optimistic.
 type AbortedError struct {
 	// Attempt is the last attempt, or zero if no attempt was sent.
 	Attempt txn.Attempt

@@ -13,7 +13,7 @@ import (
 
 // By default, a run reads the newest values, and each response has a span: the timestamps whose snapshots contain its
 // values. If that overlaps the span of the earlier reads, the function gets the values without another request. Any
-// state will do, even a stale one, because the commit validates the reads.
+// state will do for Update, even a stale one, because it validates the reads. See readsSnapshot for Begin.
 //
 // Otherwise the function gets values from a snapshot, as with consistent reads. If the new values are too recent for
 // the run's state, that state first advances.
@@ -21,7 +21,7 @@ import (
 // askForSpans precedes a read of the newest values. Their spans should reach the last timestamp that the clerk knew at
 // the first read. A later one could be above the run's prefetched timestamp, and so reject its own commit.
 func (t *Txn) askForSpans() {
-	if t.run.HoldUntil == 0 { // rule: HoldPrecedesPrefetch (true)
+	if t.run.HoldUntil == 0 && t.view.at == 0 { // rule: HoldPrecedesPrefetch (true)
 		t.run.HoldUntil, _ = t.clerk.router.LastTimestamp()
 	}
 	t.run.HoldUntil = max(t.run.HoldUntil, t.view.span.From, 1)
@@ -95,8 +95,8 @@ func (t *Txn) prepareSnapshot(ctx context.Context, newest *Txn) error {
 		}
 	}
 	before := t.view.at
-	// An undecided writer may have returned before the transaction began. Only Update can afford to miss it.
-	mayMissWriter := t.isManual() && t.view.advances == 0
+	// Without a span, the values may lack an undecided writer that has returned. Only Update can afford to miss it.
+	mayMissWriter := t.isManual() && newest.set.SpanBeyond(&t.set).From == 0
 	if before == 0 || mayMissWriter || !newest.set.IsBelow(before+1) { // rule: NewerValuesAdvanceState
 		if err := t.catchUp(ctx, newest); err != nil {
 			return err
@@ -118,7 +118,7 @@ func (t *Txn) catchUp(ctx context.Context, newest *Txn) error {
 		return err
 	}
 	// The function has seen writes that were not replicated yet, and a change of term may have taken them back.
-	move := viewMove{txn: t, to: t.view.span.From}
+	move := t.newMove(t.view.span.From)
 	ahead := t.startReadAhead(ctx, move.to, newest.set.Reads.Keys())
 	defer ahead.stop()
 	changed, err := move.check(ctx)

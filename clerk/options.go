@@ -72,8 +72,8 @@ type Options struct {
 	// Cached bytes are shared, so a function that modifies a value that it has read corrupts other transactions.
 	CacheBytes int
 	// ConsistentReads makes every transaction, and every run of a function of Update, read one committed state that
-	// existed after it began. Set it if functions often write nothing. By default, the state of a run that does not
-	// commit may be older.
+	// existed after it began. Set it if functions often write nothing. By default, the state of a run of Update that
+	// does not commit may be older.
 	//
 	// A run without writes and conditions is then ordered at that state and not validated. So it is not retried, and
 	// its reads are no guard: their keys may have changed by the time that it returns. The same applies if a function

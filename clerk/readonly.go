@@ -70,6 +70,19 @@ func (t *Txn) commitReadOnly(ctx context.Context, all workset.Content) (txn.Time
 		return t.finishCommit(txn.Attempt{ID: t.clerk.newID(0), Number: 1, TS: t.view.at}, all), nil
 	}
 	t.timestamps.dropUnusable()
+	round, aborted := t.validateReadOnly(ctx, all)
+	if aborted == nil {
+		return t.finishCommit(round.attempt, all), nil
+	}
+	t.recordAbort(aborted, round.newest)
+	if aborted.Cause == nil && aborted.Verdict.Reason == txn.ConditionFailed {
+		return 0, t.explainRejection(ctx, aborted)
+	}
+	return 0, aborted
+}
+
+// validateReadOnly repeats rounds until one passes, or shows that the transaction must abort. It returns the last one.
+func (t *Txn) validateReadOnly(ctx context.Context, all workset.Content) (readOnlyRound, *AbortedError) {
 	aborted := &AbortedError{}
 	pause := t.clerk.options.BackoffMin
 	for rejections := 0; ; {
@@ -78,7 +91,7 @@ func (t *Txn) commitReadOnly(ctx context.Context, all workset.Content) (txn.Time
 		case err != nil:
 			aborted.Cause = err
 		case round.result == readsValid:
-			return t.finishCommit(round.attempt, all), nil
+			return round, nil
 		case round.err == nil:
 			rejections++
 			aborted = &AbortedError{Attempt: round.attempt, Verdict: round.verdict}
@@ -97,11 +110,7 @@ func (t *Txn) commitReadOnly(ctx context.Context, all workset.Content) (txn.Time
 		default:
 		}
 		if aborted.Cause != nil || round.result == readsConflict || rejections == commit.DefaultAttemptsMax {
-			t.recordAbort(aborted, round.newest)
-			if aborted.Cause == nil && aborted.Verdict.Reason == txn.ConditionFailed {
-				return 0, t.explainRejection(ctx, aborted)
-			}
-			return 0, aborted
+			return round, aborted
 		}
 	}
 }

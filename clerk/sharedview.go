@@ -150,6 +150,7 @@ func (v *sharedView) read(ctx context.Context, r sharedRead) error {
 				return nil
 			}
 			if mustAdvance && v.mayAdvance() {
+				t.view.hasExpired = t.view.hasExpired || failure != nil
 				return t.advance(ctx, t.beginAuxiliary())
 			}
 			isFinal = true

@@ -1,13 +1,17 @@
 package clerk
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync/atomic"
 
 	"github.com/viewline/viewline/clerk/internal/control"
 	"github.com/viewline/viewline/clerk/internal/link"
+	"github.com/viewline/viewline/clerk/internal/workset"
+	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/txn"
 )
@@ -23,10 +27,90 @@ const comparedKeysMax = 32
 //     further request.
 //   - Otherwise the turn is an ordinary read, whose values the function never sees. One more round then compares the
 //     earlier reads with the new snapshot, and reads the keys of the turn from it.
+//
+// That round could outlast the history in a long run. So once a snapshot of the run has expired, the shards validate
+// the earlier reads from their fingerprints instead, as for a commit. That takes one request at any age, but a round
+// of its own.
 type viewMove struct {
 	txn    *Txn
 	to     txn.Timestamp
 	prints []uint64 // of the compared keys of an offer, as the function has seen them
+	// keys and scans are the reads of the run that check has to compare.
+	keys  []string
+	scans []*workset.Scan
+}
+
+func (t *Txn) newMove(to txn.Timestamp) *viewMove {
+	return &viewMove{txn: t, to: to, keys: t.set.Reads.Keys(), scans: t.set.Scans}
+}
+
+// chooseTarget sets the new snapshot, which follows the reads of an auxiliary transaction. It may already find a read
+// of the run that has changed, and then returns its key.
+func (m *viewMove) chooseTarget(ctx context.Context, after *Txn) (changed string, err error) {
+	t := m.txn
+	after.timestamps.dropUnusable()
+	defer t.lock.reclaim(t.lock.lend())
+	if t.view.hasExpired { // rule: LongRunIsValidated
+		if fixed := m.takeFixedReads(); len(fixed.Reads)+len(fixed.Scans) > 0 {
+			return m.validate(ctx, fixed)
+		}
+	}
+	m.to, _, err = after.timestamps.take(ctx)
+	return "", err
+}
+
+// takeFixedReads returns the reads that must be unchanged. It leaves those to check that a renewal may have changed,
+// because only their values show that.
+func (m *viewMove) takeFixedReads() (fixed workset.Content) {
+	t := m.txn
+	m.keys = t.tolerant.renewableKeys(&t.set)
+	slices.Sort(m.keys)
+	for _, oid := range slices.Sorted(slices.Values(t.set.Reads.Keys())) {
+		if _, isRenewable := slices.BinarySearch(m.keys, oid); !isRenewable {
+			read, _ := t.set.Reads.Get(oid)
+			fixed.Reads = append(fixed.Reads, read.Entry)
+		}
+	}
+	m.scans = nil
+	for _, scan := range t.set.Scans {
+		if isRenewable(scan) {
+			m.scans = append(m.scans, scan)
+		} else {
+			fixed.Scans = append(fixed.Scans, scan)
+		}
+	}
+	return fixed
+}
+
+// validate makes the new snapshot a timestamp at which the shards have found some reads unchanged, or returns a key
+// that has changed. Like a snapshot, it waits for undecided writers.
+func (m *viewMove) validate(ctx context.Context, reads workset.Content) (changed string, err error) {
+	t := m.txn
+	defer t.run.Watch.Start(link.StageReads).End()
+	check := t.beginAuxiliary()
+	defer check.Abort()
+	check.call = nil // the log of slow calls must not take this for the commit
+	check.control = control.Unqueued{Plain: control.Plain{Shared: &t.clerk.controls}}
+	for pause := t.clerk.options.BackoffMin; ; pause = min(2*pause, t.clerk.options.BackoffMax) {
+		t.control.Observe(control.Event{Kind: control.Reading})
+		round, aborted := check.validateReadOnly(ctx, reads)
+		switch {
+		case aborted == nil:
+			m.to = round.attempt.TS
+			return "", nil
+		case ctx.Err() != nil:
+			return "", t.clerk.link.Unavailable(ctx, cmp.Or(aborted.Last, ctxerr.Cause(ctx)))
+		case errors.Is(aborted.Cause, ErrOverloaded):
+			return "", t.clerk.link.Unavailable(ctx, aborted.Cause)
+		case aborted.Cause != nil:
+			return "", aborted.Cause
+		case aborted.Verdict.Reason == txn.TooOld:
+			return "", ErrSnapshotTooOld
+		case aborted.Verdict.Reason == txn.StaleRead && len(aborted.Verdict.OIDs) > 0: // rule: ValidationKeepsReads
+			return aborted.Verdict.OIDs[0], nil
+		}
+		_ = t.clerk.link.Backoff(ctx, pause) // it fails only if ctx has ended
+	}
 }
 
 // requestOffer returns the offer for the read of a turn to fill, or nil if the run could not use one.
@@ -115,15 +199,15 @@ func (m *viewMove) check(ctx context.Context) (changed string, err error) {
 // checks returns a function for each kind of read that the run has. They may run concurrently.
 func (m *viewMove) checks() (checks []func(context.Context) (changed string, err error)) {
 	t := m.txn
-	if t.set.Reads.Len() > 0 {
+	if len(m.keys) > 0 {
 		checks = append(checks, func(ctx context.Context) (string, error) {
 			check := t.checkAt(m.to).unwatched()
-			return check.findChangedKey(ctx, t.set.Reads.Keys(), check.hasChanged)
+			return check.findChangedKey(ctx, m.keys, check.hasChanged)
 		})
 	}
-	if len(t.set.Scans) > 0 {
+	if len(m.scans) > 0 {
 		checks = append(checks, func(ctx context.Context) (string, error) {
-			return t.checkAt(m.to).unwatched().findChangedScan(ctx, t.set.Scans)
+			return t.checkAt(m.to).unwatched().findChangedScan(ctx, m.scans)
 		})
 	}
 	if t.view.shared != nil { // rule: AdvanceKeepsSharedReads

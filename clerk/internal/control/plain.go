@@ -6,6 +6,7 @@ import (
 
 	"github.com/viewline/viewline/clerk/internal/link"
 	"github.com/viewline/viewline/clerk/internal/workset"
+	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/parts/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -70,3 +71,9 @@ func (Plain) EndRun(Outcome) {}
 
 // End does nothing.
 func (Plain) End(_ context.Context, result error) error { return result }
+
+// Unqueued is Plain for the validation of reads whose run continues. No reservation blocks it, not even that of the run.
+type Unqueued struct{ Plain }
+
+// Annotate puts the request first in every queue.
+func (Unqueued) Annotate(request *pb.Request) { request.Priority = uint64(callopt.RenewalPriority) }

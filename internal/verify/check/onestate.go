@@ -106,6 +106,8 @@ type Search struct {
 	Initial State
 	// Committed and Lost are in timestamp order. A lost transaction has passed validation, but has not committed.
 	Committed, Lost []Change
+	// NotBefore excludes the states before this timestamp.
+	NotBefore txn.Timestamp
 	// BranchesMax limits the combinations of lost transactions that are followed at a time. The search keeps those with
 	// the fewest and the most.
 	BranchesMax int
@@ -126,7 +128,12 @@ func (s *Search) Finds(holds func(State) bool) bool {
 		if i < len(s.Committed) {
 			until = s.Committed[i].TS
 		}
-		fits := func(b branch) bool { return b.holdsBefore(until, holds) }
+		fits := func(b branch) bool {
+			if from < s.NotBefore {
+				b.state = b.state.at(s.NotBefore)
+			}
+			return until > s.NotBefore && b.holdsBefore(until, holds)
+		}
 		if slices.ContainsFunc(branches, fits) {
 			return true
 		}

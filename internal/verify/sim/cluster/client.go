@@ -52,6 +52,7 @@ type run struct {
 	ts            txn.Timestamp // the commit timestamp reported to the caller, or 0
 	isReadOnly    bool
 	isJudged      bool          // it must see one state, even if it does not commit
+	isManual      bool          // it is from Begin
 	returned      uint64        // when its function returned, or 0
 	snapshot      txn.Timestamp // of its consistent reads, or 0
 	stamps        stampPlan

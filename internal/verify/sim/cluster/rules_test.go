@@ -86,6 +86,8 @@ func commonMutants() []mutant {
 		{"history.RuleRecentDeltas", restartsFromFiles, omit.Of("history.RuleRecentDeltas")},
 		{"history.RuleExpiryOfReader", atomicOps, omit.Of("history.RuleExpiryOfReader")},
 		{"history.RuleConditionIsRead", atomicOps, omit.Of("history.RuleConditionIsRead")},
+		{"history.RuleIdleNeedsDecidedWriters", atomicOps, omit.Of("history.RuleIdleNeedsDecidedWriters")},
+		{"history.RuleIdleDeleteIsRead", atomicOps, omit.Of("history.RuleIdleDeleteIsRead")},
 		{"history.RuleAddMayCommit", boundedAdds, omit.Of("history.RuleAddMayCommit")},
 		{"history.RuleLaterBounds", boundedAdds, omit.Of("history.RuleLaterBounds")},
 		{"history.RuleWholeTransactions", watchedKeys, omit.Of("history.RuleWholeTransactions")},
@@ -93,6 +95,7 @@ func commonMutants() []mutant {
 
 		{"history.RuleSpanRaisesReadTimestamps", successiveReads, omit.Of("history.RuleSpanRaisesReadTimestamps")},
 		{"history.RuleNoSpanWithUndecidedWriter", successiveReads, omit.Of("history.RuleNoSpanWithUndecidedWriter")},
+		{"clerk.RuleBeginIsFresh", successiveReads, omit.Of("clerk.RuleBeginIsFresh")},
 		{"history.RuleSpanFollowsDeletes", successiveReads, omit.Of("history.RuleSpanFollowsDeletes")},
 	}
 }

@@ -20,6 +20,8 @@ import (
 // A run that does not commit must have seen one state too, if its clerk promises that. The checker searches the logs
 // for that state. It may include the writes of a lost attempt: one that every participant has validated, and that was
 // then taken back by a change of term, by a full log, or by the abort of a stalled chain.
+//
+// The state of a run from Begin must also have every commit that was acknowledged before it began, and no lost attempt.
 
 const (
 	// readPauseMax limits the pause between two successive reads.
@@ -68,6 +70,8 @@ func (c *cluster) readSuccessively(ctx context.Context, p *virtual.Process, tx *
 func (c *cluster) readAndAbort(ctx context.Context, p *virtual.Process, k *clerk.Clerk) {
 	u := &call{reported: outcomeAborted}
 	r := c.beginRun(u, k)
+	r.isJudged = true
+	r.isManual = true
 	tx := k.Begin()
 	defer tx.Abort()
 	err := c.readSuccessively(ctx, p, tx, r)
@@ -236,8 +240,16 @@ func (chk *checker) checkRuns(recorded []check.Transaction) {
 		seen := chk.readsOf(r)
 		holds := func(s check.State) bool { return s.Matches(seen.Reads, seen.Ranges) }
 		search := check.Search{Committed: changesFor(&seen, r.returned, committed), BranchesMax: branchesMax}
+		if r.isManual {
+			search.NotBefore = lastAcknowledged(committed, r.start)
+		}
 		if search.Finds(holds) {
 			continue
+		}
+		if r.isManual {
+			c.problem("run %d from Begin did not see one state from timestamp %d on: it read %v and scanned %v",
+				r.number, search.NotBefore, r.seen, r.scans)
+			return
 		}
 		if lost == nil {
 			lost = chk.findLost()
@@ -250,6 +262,16 @@ func (chk *checker) checkRuns(recorded []check.Transaction) {
 		}
 		c.judged.sawLost++
 	}
+}
+
+// lastAcknowledged returns the highest timestamp of the commits that had returned before a time, or 0.
+func lastAcknowledged(committed []writer, before uint64) (last txn.Timestamp) {
+	for _, w := range committed {
+		if w.End != 0 && w.End < before {
+			last = max(last, w.TS)
+		}
+	}
+	return last
 }
 
 // changesFor restricts writers to the keys that a run has read, and omits those that began after it had returned.
