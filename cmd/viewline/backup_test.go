@@ -92,7 +92,7 @@ func TestBackupUsage(t *testing.T) {
 		{"backup x --rate NaN", "invalid --rate NaN"},
 		{"restore x --at yesterday", `invalid --at "yesterday": must be a time`},
 		{"restore x --backend raft", "--backend needs a directory"},
-		{"restore x --into=", "--into needs a directory"},
+		{"restore x --into=", "--into is empty"},
 		{"restore x --into y --shards=-1", "--shards must be from 1"},
 		{"backup list s3:///x", "need s3://BUCKET/PREFIX"},
 		{"init --for-restore --join 1 --address 127.0.0.1:7101", "--for-restore cannot be used with --join"},

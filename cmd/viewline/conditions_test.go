@@ -144,7 +144,7 @@ func TestUsageOfConditionsAndRanges(t *testing.T) {
 		{"put k v --if-absent --if-value 1", "exactly one of"},
 		{"put k v --if-absent=false", "exactly one of"},
 		{"put k v --if-key other", "exactly one of"},
-		{"put k v --if-version=", "--if-version: the version"},
+		{"put k v --if-version=x", "--if-version: the version"},
 		{"delete a b --if-absent", "--if-key"},
 		{"txn --if-absent", "--if-key"},
 		{"delete --prefix a --if-key k --if-absent", "takes no condition"},

@@ -21,7 +21,7 @@ func TestGatewayRejectsBadFlags(t *testing.T) {
 		{"gateway --listen 7080", cli.ExitUsage, "not HOST:PORT"},
 		{"gateway --tls-cert a.crt", cli.ExitUsage, "must be used together"},
 		{"gateway --tls-cert a.crt --tls-key a.key", cli.ExitUsage, "a.crt"},
-		{"gateway --idempotency-prefix=", cli.ExitUsage, "1 to 1024 bytes"},
+		{"gateway --idempotency-prefix=" + strings.Repeat("p", 1025), cli.ExitUsage, "1 to 1024 bytes"},
 		{"gateway --idempotency-ttl 0", cli.ExitUsage, "must be positive"},
 		{"gateway --allow-host db:7080", cli.ExitUsage, "only the name"},
 	} {

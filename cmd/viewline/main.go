@@ -20,6 +20,8 @@
 //  1. In one of the packages above, create NAME.go with a method `func (a *app) NAMECommand() *cobra.Command`, and add it
 //     to that package's Commands. List its name in groupByTask, which selects the section of the help.
 //  2. Define flags on the command. Each one can then also be set with the environment variable VIEWLINE_FLAG_NAME.
+//     Empty and repeated values are refused; see cli.AllowEmpty and cli.Overridable. If the command only reads, or has
+//     arguments that may be empty, list it in exempt.
 //  3. Connect with a.WithClerk to use keys or, in admincmd, with a.withGroups and a.DialOptions to use package
 //     internal/admin/operator. Both apply --coordinators, the credentials and --timeout. Parse and print keys with a.KeyFormat.
 //  4. Print the result with a.WriteJSON if a.Output is "json", and otherwise with a.WriteTable or to a.Out. Warnings and

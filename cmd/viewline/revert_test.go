@@ -135,11 +135,11 @@ func TestRevertUsage(t *testing.T) {
 		{"revert a --at 1 --age 1s", "cannot be used together"},
 		{"revert a --at noon", "must be a time"},
 		{"revert a --backup b --at=", "--at is empty"},
-		{"revert a --backup= --age 1s", "the location is empty"},
+		{"revert a --backup= --age 1s", "--backup is empty"},
 		{"revert a --age -1s", "must be positive"},
 		{"revert a --age 1s --other-cluster", "requires --backup"},
 		{"revert viewline/idempotency/x --age 1s", "are skipped"},
-		{"revert --all --skip= --age 1s", "are skipped"},
+		{"revert --all --skip= --age 1s", "--skip is empty"},
 		{"revert a --resume d", "pass neither"},
 		{"revert --undo d --age 1s", "pass neither"},
 		{"revert --undo d --skip a", "--skip"},
@@ -151,7 +151,7 @@ func TestRevertUsage(t *testing.T) {
 		{"revert a --age 1s --exact --only-missing", "keeps newer writes"},
 		{"revert a --age 1s --batch-kib 0", "must be 1 to 16384"},
 		{"delete a --save d", "requires --prefix"},
-		{"delete --prefix a --save=", "and a directory"},
+		{"delete --prefix a --save=", "--save is empty"},
 	})
 }
 

@@ -37,7 +37,10 @@ number of keys and shards. Each group of replicas runs Viewstamped Replication o
   viewline demo     watch a cluster survive failures
 
 Flags can also be set with environment variables: --log-level is VIEWLINE_LOG_LEVEL. The exceptions,
-such as --prefix, are marked "command line only" in the help of their commands.
+such as --prefix, are marked "command line only" in the help of their commands. An empty variable
+counts as unset. An empty flag is an error unless its help gives that a meaning. So is a flag with two
+different values, except for lists and for settings such as --timeout, whose last value counts.
+With VIEWLINE_DRY_RUN=true, a command that would change something makes a dry run or refuses to run.
 
 ` + cli.ExitCodesHelp,
 		Args: cli.RejectUnknownCommand,
@@ -58,7 +61,28 @@ such as --prefix, are marked "command line only" in the help of their commands.
 	root.AddCommand(testcmd.Commands(a)...)
 	root.AddCommand(versionCommand(a))
 	groupByTask(root)
+	exempt(root)
 	return root
+}
+
+// exempt marks the commands to which a check of cli.Run does not apply.
+func exempt(root *cobra.Command) {
+	const (
+		takeKeysOrValues = "get, put, add, delete, scan, watch, where, lock, revert"
+		onlyRead         = "get, scan, watch, export, verify, where, outcome, status, health, txns, hot, trace, console, " +
+			"version, nodes, nodes list, shard, shard list, shard top, member, member list, user, user list, " +
+			"user show, cert, cert show, backup list, backup verify"
+		servers = "start, node, coordinator, shardserver, gateway"
+	)
+	mark := func(paths string, exemption func(*cobra.Command)) {
+		for path := range strings.SplitSeq(paths, ", ") {
+			command, _, _ := root.Find(strings.Fields(path)) // the command exists
+			exemption(command)
+		}
+	}
+	mark(takeKeysOrValues, cli.AllowEmptyArguments)
+	mark(onlyRead+", "+servers, cli.IgnoreDryRun)
+	cli.IgnoreDryRun(root)
 }
 
 // groupByTask divides the commands into the sections of the help.

@@ -25,7 +25,8 @@ func runStart(ctx context.Context, t *testing.T, out, errs io.Writer, flags ...s
 		t.Setenv(name, "set") // start then leaves the runtime's settings alone
 	}
 	t.Setenv("VIEWLINE_COORDINATORS", "127.0.0.1:9001")
-	arguments := append([]string{"start", "--dir", tempdir.New(t), "--listen", "127.0.0.1:9001"}, flags...)
+	t.Setenv("VIEWLINE_DIR", tempdir.New(t))
+	arguments := append([]string{"start", "--listen", "127.0.0.1:9001"}, flags...)
 	ended := make(chan int, 1)
 	go func() { ended <- run(ctx, arguments, cli.Streams{Out: out, Err: errs, Network: network}) }()
 	return ended

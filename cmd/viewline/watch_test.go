@@ -71,5 +71,5 @@ func testWatch(t *testing.T, c *cluster.Cluster) {
 	require.Contains(t, execute(t, "", "watch").err, "nothing to watch")
 	require.Equal(t, cli.ExitUsage, execute(t, "", "watch").code)
 	require.Equal(t, cli.ExitUsage, execute(t, "", "watch", "a", "--from", "9000000000000000000").code)
-	require.Equal(t, cli.ExitRefused, execute(t, "", "watch", "--key", "").code)
+	require.Equal(t, cli.ExitUsage, execute(t, "", "watch", "--key", "").code)
 }

@@ -31,6 +31,8 @@ func addInheritedLayoutFlags(flags *pflag.FlagSet, layout *provision.StoreLayout
 	for _, name := range []string{"shards", "backend", "placement"} {
 		flags.Lookup(name).DefValue = "as recorded"
 	}
+	cli.AllowEmpty(flags, "backend", "as recorded")
+	cli.Overridable(flags, "shards", "backend", "log", "placement") // the chart appends restore.extraArgs
 	return names
 }
 

@@ -113,6 +113,7 @@ func (a *app) revertCommand() *cobra.Command {
 	flags := command.Flags()
 	j.isSet = flags.Changed
 	flags.StringVar(&j.prefix, "prefix", "", "the same as the argument PREFIX")
+	cli.AllowEmpty(flags, "prefix", "only with --all")
 	flags.BoolVar(&j.all, "all", false, "revert every key")
 	flags.StringArrayVar(&j.skip, "skip", nil, "leave the keys with this `prefix`; may be repeated")
 	flags.StringVar(&j.at, "at", "", "return to this time or timestamp")
@@ -141,11 +142,6 @@ func planningFlags() []string {
 }
 
 func (j *revertJob) parse(arguments []string) error {
-	for _, flag := range [][2]string{{"at", j.at}, {"save", j.saveTo}, {"resume", j.resume}, {"undo", j.undo}} {
-		if j.isSet(flag[0]) && flag[1] == "" { // probably an unset shell variable
-			return cli.Usagef("--%s is empty", flag[0])
-		}
-	}
 	switch {
 	case j.demandsExact() && j.mode.OnlyMissing:
 		return cli.Usagef("--exact cannot be used with --only-missing, which keeps newer writes")

@@ -296,7 +296,7 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, given func(flag st
 			strings.Join(a.Coordinators, ", "), objects, f.Prefix)
 		return existing.target, func() error { return nil }, nil
 	}
-	if _, set := os.LookupEnv(cli.EnvName("coordinators")); set {
+	if os.Getenv(cli.EnvName("coordinators")) != "" {
 		fmt.Fprintf(a.Err, "using a temporary cluster; to benchmark yours, pass --coordinators %s\n", strings.Join(a.Coordinators, ","))
 	}
 	binary, err := os.Executable()

@@ -53,7 +53,7 @@ func (a *app) surveyExisting(ctx context.Context) (*existingCluster, error) {
 // noteIgnoredFlags names the given flags that have no effect on an existing cluster.
 func (a *app) noteIgnoredFlags(given func(flag string) bool, hashTags bool) {
 	for _, flag := range temporaryFlags() {
-		_, inherited := os.LookupEnv(cli.EnvName(flag)) // it may be set for other commands
+		inherited := os.Getenv(cli.EnvName(flag)) != "" // it may be set for other commands
 		if given(flag) && !inherited && (flag != "placement" || !hashTags) {
 			fmt.Fprintf(a.Err, "--%s is ignored: it applies only to a temporary cluster\n", flag)
 		}

@@ -117,6 +117,7 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.IntVar(&f.Keys, "keys", 100_000,
 		"number of keys, smallbank customers, tpcc items or metadata directories; "+
 			"by default, --kind counter and add use one, and metadata 1000")
+	cli.Overridable(flags, "keys") // the size of a synthetic load
 	flags.IntVar(&f.ValueBytes, "value-bytes", 128, "value size in bytes")
 	flags.DurationVar(&f.WarmUp, "warm-up", 0, "time to run the load before measuring")
 	flags.DurationVar(&f.Duration, "duration", 5*time.Second, "measured time of each run")

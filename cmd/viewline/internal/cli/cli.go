@@ -69,6 +69,7 @@ func (s *Streams) WithProgramName(text string) string {
 type App struct {
 	Streams
 	arguments    []string // the command line
+	parsed       []string // the same, as the parser gets it
 	Coordinators []string
 	// CoordinatorsExplicit is set if --coordinators was on the command line, rather than from the environment or the
 	// default.
@@ -107,7 +108,8 @@ func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(
 	a.Out = out
 	root := newRoot(a)
 	a.configure(root)
-	root.SetArgs(protectNegativeNumbers(root, arguments))
+	a.parsed = protectNegativeNumbers(root, arguments)
+	root.SetArgs(a.parsed)
 	command, err := root.ExecuteContextC(ctx)
 	if a.queuedOut != nil {
 		err = errors.Join(a.queuedOut.flush(), err)
@@ -139,14 +141,7 @@ func (a *App) Report(err error, command string) int {
 // configure adds the global flags and the usage error handling to a complete command tree.
 func (a *App) configure(root *cobra.Command) {
 	root.SilenceErrors, root.SilenceUsage = true, true
-	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		a.CoordinatorsExplicit, a.OutputExplicit = cmd.Flags().Changed("coordinators"), cmd.Flags().Changed("output")
-		if err := setFromEnvironment(cmd.Flags(), os.LookupEnv); err != nil {
-			return err
-		}
-		a.token = grants.TrimToken(a.token)
-		return a.validate()
-	}
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return a.completeFlags(cmd) }
 	root.SetIn(a.In)
 	root.SetOut(a.Out)
 	root.SetErr(a.Err)
@@ -160,10 +155,31 @@ func (a *App) configure(root *cobra.Command) {
 	flags.BoolVar(&a.Insecure, "insecure", false, "allow plaintext connections on non-loopback addresses (VIEWLINE_INSECURE)")
 	flags.StringVar(&a.token, "token", "", "authenticate with a token from viewline user token; only ca.crt of --identity is then used (VIEWLINE_TOKEN)")
 	flags.StringVar(&a.Identity, "identity", "", "use TLS with the ca.crt, tls.crt and tls.key in this directory (VIEWLINE_IDENTITY)")
+	AllowEmpty(flags, "identity", "no TLS")
+	Overridable(flags, "output", "timeout")
 	root.SetHelpCommand(helpCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	wrapArgumentErrors(root)
+}
+
+// completeFlags checks the command line, and adds the flags from the environment.
+func (a *App) completeFlags(cmd *cobra.Command) error {
+	if cmd.DisableFlagParsing { // a shell asks for completions
+		return nil
+	}
+	if err := checkArguments(cmd, a.parsed); err != nil {
+		return err
+	}
+	a.CoordinatorsExplicit, a.OutputExplicit = cmd.Flags().Changed("coordinators"), cmd.Flags().Changed("output")
+	if err := setFromEnvironment(cmd.Flags(), os.Getenv); err != nil {
+		return err
+	}
+	a.token = grants.TrimToken(a.token)
+	if a.token == "" && cmd.Flags().Changed("token") { // the command would use the certificate instead
+		return Usagef("--token or %s is blank", EnvName("token"))
+	}
+	return cmp.Or(a.validate(), checkDryRun(cmd))
 }
 
 // validate checks the global flags.

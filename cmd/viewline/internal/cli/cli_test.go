@@ -23,14 +23,13 @@ func TestFlagsOverrideTheEnvironment(t *testing.T) {
 	variable := flags.Int("rounds", 1, "")
 	neither := flags.String("listen", "standard", "")
 	require.NoError(t, flags.Parse([]string{"--log-level", "warn"}))
-	lookup := func(name string) (string, bool) {
-		value, ok := map[string]string{"VIEWLINE_LOG_LEVEL": "debug", "VIEWLINE_ROUNDS": "3"}[name]
-		return value, ok
+	lookup := func(name string) string {
+		return map[string]string{"VIEWLINE_LOG_LEVEL": "debug", "VIEWLINE_ROUNDS": "3"}[name]
 	}
 	require.NoError(t, setFromEnvironment(flags, lookup))
 	require.Equal(t, []any{"warn", 3, "standard"}, []any{*both, *variable, *neither})
 	flags.Int("accounts", 1, "")
-	err := setFromEnvironment(flags, func(string) (string, bool) { return "many", true })
+	err := setFromEnvironment(flags, func(string) string { return "many" })
 	code, _ := Classify(err, "viewline")
 	require.Equal(t, ExitUsage, code)
 }
@@ -115,7 +114,7 @@ func TestCommandLineOnlyFlagsIgnoreTheEnvironment(t *testing.T) {
 	flags := pflag.NewFlagSet("delete", pflag.ContinueOnError)
 	prefix := flags.Bool("prefix", false, "")
 	CommandLineOnly(flags, "prefix")
-	require.NoError(t, setFromEnvironment(flags, func(string) (string, bool) { return "true", true }))
+	require.NoError(t, setFromEnvironment(flags, func(string) string { return "true" }))
 	require.False(t, *prefix)
 }
 

@@ -45,18 +45,6 @@ func (a *App) WarnOfIgnoredVariables(flags *pflag.FlagSet) {
 	})
 }
 
-// RefuseDryRunVariable fails if the environment may ask for a dry run, which the command would ignore.
-func RefuseDryRunVariable(flags *pflag.FlagSet) error {
-	name := EnvName("dry-run")
-	text := strings.TrimSpace(os.Getenv(name))
-	isDryRun, err := strconv.ParseBool(text)
-	if text == "" || (err == nil && !isDryRun) || flags.Changed("dry-run") {
-		return nil
-	}
-	return Usagef("%s is %q, but this command does not take it from the environment; nothing was changed: "+
-		"unset it, or pass --dry-run or --dry-run=false", name, text)
-}
-
 // aliasOf is the annotation with the other name of a flag.
 const aliasOf = "alias"
 
@@ -73,13 +61,14 @@ func Alias(flags *pflag.FlagSet, name, alias string) {
 	})
 }
 
-// setFromEnvironment sets every flag that is not on the command line from its environment variable. VIEWLINE_HELP
-// and VIEWLINE_VERSION are ignored, because such names are common for other purposes.
-func setFromEnvironment(flags *pflag.FlagSet, lookup func(string) (string, bool)) error {
+// setFromEnvironment sets every flag that is not on the command line from its environment variable, unless that
+// is empty. VIEWLINE_HELP and VIEWLINE_VERSION are ignored, because such names are common for other purposes.
+func setFromEnvironment(flags *pflag.FlagSet, lookup func(string) string) error {
 	var failure error
 	flags.VisitAll(func(flag *pflag.Flag) {
-		value, ok := lookup(EnvName(flag.Name))
-		if !ok || flag.Changed || flag.Name == "help" || flag.Name == "version" || flag.Annotations[commandLineOnly] != nil || failure != nil {
+		value := lookup(EnvName(flag.Name))
+		isIgnored := flag.Name == "help" || flag.Name == "version" || flag.Annotations[commandLineOnly] != nil
+		if value == "" || flag.Changed || isIgnored || failure != nil {
 			return
 		}
 		if err := flags.Set(flag.Name, value); err != nil {

@@ -34,9 +34,15 @@ func (c *call) parseClientCall() (*clientCall, error) {
 		return nil, nil
 	}
 	parsed, age := &clientCall{}, time.Duration(0)
+	fields := map[string]string{}
 	for field := range strings.SplitSeq(strings.Join(values, ","), ",") {
 		var err error
-		switch name, value, hasValue := strings.Cut(strings.TrimSpace(field), "="); name {
+		name, value, hasValue := strings.Cut(strings.TrimSpace(field), "=")
+		if earlier, isRepeated := fields[name]; isRepeated && earlier != value {
+			return nil, refusef("%s: the field %.50q is repeated", callHeader, name)
+		}
+		fields[name] = value
+		switch name {
 		case "id":
 			parsed.id = value
 		case "age":

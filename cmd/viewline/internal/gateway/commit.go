@@ -159,11 +159,6 @@ func (r *commitRequest) compile() (steps []step, err error) {
 }
 
 func (c *call) commit() error {
-	for _, name := range []string{"If-Match", "If-None-Match"} {
-		if c.r.Header[name] != nil {
-			return errorf(codeInvalid, "%s applies only to /v1/keys; use expect", name)
-		}
-	}
 	var request commitRequest
 	body, err := c.readBody(bodyBytesMax)
 	if err != nil {

@@ -197,19 +197,14 @@ func (c *call) serve() error {
 	if err != nil {
 		return err
 	}
-	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
-		return errorf(codeInvalid, "malformed query: %v", err)
-	}
-	for name, values := range c.query {
-		if !slices.Contains(route.parameters, name) {
-			return refusef("unknown query parameter %.50q; this operation has %q", name, route.parameters)
-		}
-		if len(values) > 1 && name != "key" && name != "prefix" {
-			return errorf(codeInvalid, "query parameter %s is repeated", name)
-		}
+	if err := c.parseQuery(route); err != nil {
+		return err
 	}
 	if route.public {
 		return route.handle(c)
+	}
+	if err := c.checkHeaders(); err != nil {
+		return err
 	}
 	if c.timeout, err = c.durationHeader(timeoutHeader); err != nil {
 		return err
@@ -227,7 +222,7 @@ func (c *call) serve() error {
 	}
 	defer c.clerks.release(entry)
 	c.entry, c.clerk = entry, entry.clerk
-	return c.checkRecord(route.handle(c))
+	return c.checkRecord(c.handle(route))
 }
 
 func (c *call) findRoute() (*route, error) {
@@ -305,7 +300,7 @@ func (c *call) durationHeader(name string) (time.Duration, error) {
 		return 0, nil
 	}
 	value, err := time.ParseDuration(values[0])
-	if err != nil || value <= 0 || len(values) > 1 {
+	if err != nil || value <= 0 {
 		return 0, refusef("send one %s with a positive duration, such as 10m", name)
 	}
 	return value, nil

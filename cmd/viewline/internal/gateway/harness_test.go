@@ -111,6 +111,14 @@ func (f *fixture) open(method, path, body string, headers ...string) *http.Respo
 	return r
 }
 
+// optional returns a header for open, unless its value is empty.
+func optional(name, value string) []string {
+	if value == "" {
+		return nil
+	}
+	return []string{name + ": " + value}
+}
+
 // do sends a request, and requires a status.
 func (f *fixture) do(status int, method, path, body string, headers ...string) response {
 	f.t.Helper()

@@ -63,10 +63,10 @@ type recordSlot struct {
 // knows how long its retries are safe, whatever the settings of the gateways that it reaches.
 func (c *call) recordSlot() (recordSlot, error) {
 	keys := c.r.Header[idempotencyHeader]
-	if len(keys) != 1 { // a proxy may have added one to this copy
+	if keys == nil {
 		return recordSlot{}, refusef("send one %s of 1 to %d bytes", idempotencyHeader, idempotencyKeyBytesMax)
 	}
-	if keys[0] == "" || len(keys[0]) > idempotencyKeyBytesMax {
+	if len(keys[0]) > idempotencyKeyBytesMax {
 		return recordSlot{}, uncommittedError{errorf(codeInvalid, "send one %s of 1 to %d bytes",
 			idempotencyHeader, idempotencyKeyBytesMax)}
 	}

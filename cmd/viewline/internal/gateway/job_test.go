@@ -70,7 +70,7 @@ func (c *remoteCall) think(d time.Duration) {
 // increment returns the last response. The first read has the given turn, which may be empty.
 func (c *remoteCall) increment(turn string, think time.Duration) response {
 	for {
-		r := c.post("/v1/read", `{"keys": ["hot"]}`, turnHeader+": "+turn)
+		r := c.post("/v1/read", `{"keys": ["hot"]}`, optional(turnHeader, turn)...)
 		if r.status != http.StatusOK {
 			return r
 		}
@@ -225,7 +225,7 @@ func TestARequestIsNotPendingWhileAShardIsUnreachable(t *testing.T) {
 		c := f.newCall(time.Hour)
 		c.poll = draw.between(time.Second, 20*time.Second)
 		for _, turn := range []string{"", newTurn} {
-			r := c.once("/v1/read", `{"keys": ["hot"]}`, turnHeader+": "+turn)
+			r := c.once("/v1/read", `{"keys": ["hot"]}`, optional(turnHeader, turn)...)
 			require.Equal(t, http.StatusServiceUnavailable, r.status, r.body)
 		}
 		r := c.once("/v1/commit", addToHot, "Idempotency-Key: 1")

@@ -130,7 +130,7 @@ type preconditions struct{ match, noneMatch string }
 func (c *call) preconditions() preconditions {
 	list := func(name string) string {
 		if values := c.r.Header[name]; values != nil {
-			return strings.Join(values, ",") + "," // an empty If-Match, as from an unset variable, must not mean "always"
+			return strings.Join(values, ",") + "," // idempotency records cover this text
 		}
 		return ""
 	}
@@ -161,7 +161,7 @@ func (p preconditions) matchFault(tag string) string {
 	case tag == "":
 		return "If-Match: the key is absent"
 	}
-	return "If-Match: the key's ETag is " + tag + ", including the quotes"
+	return "If-Match: the key's ETag is " + tag
 }
 
 // noneMatchFault says why If-None-Match fails, or returns "".

@@ -353,7 +353,7 @@ func TestATokenCommitsOnlyOnceAndInItsTurn(t *testing.T) {
 			return nil
 		}))
 
-		for _, token := range []string{used, c.turn, "nonsense"} {
+		for _, token := range []string{used, c.turn} {
 			require.Empty(t, other.do(200, "POST", "/v1/read", `{"keys": ["k"]}`, turnHeader+": "+token).field("turn"))
 			other.do(200, "POST", "/v1/release", "", turnHeader+": "+token)
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -53,7 +54,7 @@ func (c *call) parseWatch() (r watchRequest, err error) {
 			return r, errorf(codeInvalid, "keys_only must be true or false")
 		}
 	}
-	if after := cmp.Or(c.r.Header.Get("Last-Event-ID"), c.query.Get("after")); after != "" || c.query.Has("after") {
+	for _, after := range slices.Concat(c.query["after"], c.r.Header.Values("Last-Event-ID")) { // the header is newer
 		if err := r.after.UnmarshalText([]byte(after)); err != nil {
 			return r, errorf(codeInvalid, "after or Last-Event-ID: %v", err)
 		}

@@ -60,7 +60,7 @@ func TestWatchResumesWithWholeTransactions(t *testing.T) {
 		}
 		last := ""
 		for i, at := range commits {
-			s := gateways[i%2].watch("?prefix=w/&key=x&after="+start, "Last-Event-ID: "+last)
+			s := gateways[i%2].watch("?prefix=w/&key=x&after="+start, optional("Last-Event-ID", last)...)
 			data := fmt.Sprintf(`{"at":%q,"changes":[{"key":"w/%d","value":"a\nb"},{"key":"x","value":""}]}`, at, i)
 			require.Equal(t, event{"change", data, at}, s.next("change"))
 			last = at

@@ -11,7 +11,8 @@ import (
 
 const conditionHelp = `With --if-value, --if-absent or --if-version, the command has an effect only if the key meets that
 condition. Otherwise the exit code is 9. --if-key applies the condition to another key, such as that
-of viewline lock. viewline get --versions prints a key's version; that of an absent key is 0.`
+of viewline lock. viewline get --versions prints a key's version; that of an absent key is 0.
+For several conditions, use the expect steps of viewline txn.`
 
 // conditionFlags make a write conditional.
 type conditionFlags struct {
@@ -28,6 +29,7 @@ func (a *app) addConditionFlags(command *cobra.Command) *conditionFlags {
 	flags.BoolVar(&f.isAbsent, "if-absent", false, "require the key to be absent")
 	flags.StringVar(&f.version, "if-version", "", "require the key to have this version")
 	flags.StringVar(&f.key, "if-key", "", "the key that must meet the condition")
+	cli.AllowEmpty(flags, "if-value", "an empty value")
 	cli.CommandLineOnly(flags, "if-value", "if-absent", "if-version", "if-key")
 	return f
 }

@@ -65,11 +65,8 @@ func (a *app) deleteCommand() *cobra.Command {
   viewline delete --prefix "" --all     # every key`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			if err := cli.RefuseDryRunVariable(cmd.Flags()); err != nil {
-				return err
-			}
-			if cmd.Flags().Changed("save") && (saveTo == "" || !prefix) {
-				return cli.Usagef("--save requires --prefix, and a directory")
+			if cmd.Flags().Changed("save") && !prefix {
+				return cli.Usagef("--save requires --prefix")
 			}
 			if prefix && condition.isSet() {
 				return cli.Usagef("--prefix takes no condition, because it may need several transactions")

@@ -75,6 +75,7 @@ With -o json, the result has the fields keys, bytes and timestamp. With -, only 
 		},
 	}
 	command.Flags().StringVar(&prefix, "prefix", "", "export only the keys with this prefix")
+	cli.AllowEmpty(command.Flags(), "prefix", "all keys")
 	command.Flags().StringVar(&format, "format", "", "jsonl or csv (default: the extension of FILE, or jsonl if it has none)")
 	from = a.addSnapshotFlags(command)
 	cli.CommandLineOnly(command.Flags(), "prefix", "format")

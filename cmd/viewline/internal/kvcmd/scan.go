@@ -86,6 +86,7 @@ func (a *app) scanCommand() *cobra.Command {
 	addVersionsFlag(command, &versions)
 	command.Flags().BoolVar(&count, "count", false, "print only the number of keys, up to --limit")
 	command.Flags().StringVar(&prefix, "prefix", "", "the same as the argument PREFIX")
+	cli.AllowEmpty(command.Flags(), "prefix", "all keys")
 	cli.CommandLineOnly(command.Flags(), "count", "prefix")
 	return command
 }

@@ -53,6 +53,7 @@ func addSelectionFlags(command *cobra.Command) *selectionFlags {
 	flags.IntVar(&f.options.Limit, "limit", 0, "maximum number of keys to list (0: no limit)")
 	flags.BoolVar(&f.options.Reverse, "reverse", false, "list in descending key order")
 	flags.BoolVar(&f.options.KeysOnly, "keys-only", false, "list keys without their values")
+	cli.AllowEmpty(flags, "page", "the first page")
 	cli.CommandLineOnly(flags, "start", "end", "page", "delimiter", "limit", "reverse", "keys-only")
 	return f
 }

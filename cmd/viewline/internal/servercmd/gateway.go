@@ -98,6 +98,7 @@ requires --identity, --tls-cert and --tls-key, or else --insecure.
 	flags.StringVar(&f.http.address, "listen", "127.0.0.1:7080", "listen on this HOST:PORT; port 0 picks a free port (VIEWLINE_LISTEN)")
 	flags.StringVar(&f.certificate, "tls-cert", "", "serve HTTPS with the certificate chain in this PEM file; reloaded when it changes (VIEWLINE_TLS_CERT)")
 	flags.StringVar(&f.key, "tls-key", "", "PEM file with the private key of --tls-cert (VIEWLINE_TLS_KEY)")
+	cli.Overridable(flags, "listen") // the chart passes it before its extraArgs
 	f.http.add(flags)
 	f.process.addLogAndDrain(flags, "warn")
 	return command

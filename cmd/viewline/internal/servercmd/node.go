@@ -36,12 +36,12 @@ type nodeFlags struct {
 	backupMaxAge        maxAgeFlag
 }
 
-// maxAgeFlag is a duration that may be empty, as an unset variable of a Compose file is.
+// maxAgeFlag is a duration of at least a second, or 0.
 type maxAgeFlag struct{ time.Duration }
 
 // Set implements pflag.Value.
 func (f *maxAgeFlag) Set(text string) error {
-	age, err := time.ParseDuration(cmp.Or(strings.TrimSpace(text), "0"))
+	age, err := time.ParseDuration(strings.TrimSpace(text))
 	if err != nil || age != 0 && age < time.Second {
 		return errors.New("must be a duration of at least 1s, such as 26h, or 0 for none")
 	}

@@ -102,6 +102,9 @@ that runs it, and exits with code 3.`,
 	f.console.add(flags)
 	f.join.add(flags)
 	f.addProcess(flags, "warn")
+	// The chart passes these before its extraArgs.
+	cli.Overridable(flags, "listen", "admin", "advertise", "expect", "backend", "shards", "leases", "election-timeout")
+	cli.Overridable(flags, "memory", "history", "log-level")
 	return command
 }
 

@@ -65,7 +65,8 @@ differs from the file.`,
 	command.Flags().StringVar(&o.expect, "expect", "", "compare the output of the scripts with this file")
 	cli.CommandLineOnly(command.Flags(), "expect")
 	command.Flags().StringVar(&o.historyFile, "history-file", defaultHistoryFile,
-		`where to keep typed lines; "" keeps none (VIEWLINE_HISTORY_FILE)`)
+		`where to keep typed lines (VIEWLINE_HISTORY_FILE)`)
+	cli.AllowEmpty(command.Flags(), "history-file", "nowhere")
 	return command
 }
 
