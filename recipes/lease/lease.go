@@ -60,13 +60,16 @@ var (
 	ErrHeld = errors.New("lease: already held")
 	// ErrFree is returned by Owner if the lease is not held.
 	ErrFree = errors.New("lease: not held")
+	// ErrNotLease is returned by Acquire and TryAcquire if the lease's key exists without a time to live, so that
+	// waiting would never end.
+	ErrNotLease = errors.New("lease: the key exists without a TTL, so it is no lease")
 	// ErrOptions is returned by New for invalid options.
 	ErrOptions = errors.New("lease: invalid options")
 )
 
 // The causes of a Term's end, which context.Cause returns for its Context.
 var (
-	// ErrLost means that the lease could not be renewed in time.
+	// ErrLost means that the lease could not be renewed in time, or that its key was deleted or replaced.
 	ErrLost = errors.New("lease: lost")
 	// ErrReleased means that Release was called.
 	ErrReleased = errors.New("lease: released")
@@ -117,7 +120,7 @@ func (l *Lease) newValue() []byte { return []byte(l.options.Owner + " " + rand.T
 
 // Acquire blocks until the caller is first in the queue and the lease is free, and then takes the lease. The returned
 // Term is valid, and is renewed in the background until it is released, even after ctx ends. Acquire returns ErrLost if
-// the cluster repeatedly responds too slowly to keep a term of Options.Lasts.
+// the cluster repeatedly responds too slowly to keep a term of Options.Lasts, and ErrNotLease for a permanent key.
 //
 // If ctx ends first, the error wraps ctx.Err(). Acquire then waits up to 100 ms to leave the queue; that, and the release of a lease
 // that was taken at that very moment, continue in the background.

@@ -34,6 +34,10 @@ type Term struct {
 
 // Context returns a context that ends with the term, before another caller can acquire the lease. Its cause is an ErrLost or
 // ErrReleased then. It has the values of the context that was passed to Acquire.
+//
+// If someone deletes or replaces the lease's key, another caller may acquire the lease at once. The context then ends
+// a few round trips later, or at the next renewal if the key cannot be watched; a process watches at most 1,024. The
+// cause also matches clerk.ErrCondition.
 func (t *Term) Context() context.Context { return termContext{t.ctx, t} }
 
 // termContext checks the clock on every use: in a process that was suspended, the holder may run before the term's timer does.
@@ -104,11 +108,12 @@ func (t *Term) confirm(ctx context.Context, began time.Time) (time.Time, error) 
 func (t *Term) start(ctx context.Context, began time.Time) {
 	t.ctx, t.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	t.deadline.Store(new(began.Add(t.validity())))
+	go t.watchKey()
 	go func() {
 		t.keepAlive(began)
 		if t.failure = context.Cause(t.ctx); !errors.Is(t.failure, ErrReleased) {
 			close(t.done)
-			t.abandon(nil) // a renewal may have committed without a response
+			t.abandonAfterMargin()
 			return
 		}
 		defer close(t.done)

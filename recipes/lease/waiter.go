@@ -160,12 +160,16 @@ func (w *waiter) inspect(ctx context.Context) (state queueState, err error) {
 	}
 	w.dead = map[uint64]bool{}
 	err = w.lease.clerk.View(ctx, func(s *clerk.Snapshot) error {
-		values, err := s.GetMulti(ctx, w.lease.name, w.queueKey)
+		objects, err := s.Objects(ctx, w.lease.name, w.queueKey)
 		if err != nil {
 			return err
 		}
-		state.at, state.held = s.Timestamp(), values[0].Present
-		ahead := decodeIDs(values[1].Bytes)
+		key, held := objects[w.lease.name]
+		if held && key.Expires == 0 {
+			return ErrNotLease
+		}
+		state.at, state.held = s.Timestamp(), held
+		ahead := decodeIDs(objects[w.queueKey].Value)
 		if index := slices.Index(ahead, w.id); index >= 0 {
 			state.queued, ahead = true, ahead[:index]
 		}
