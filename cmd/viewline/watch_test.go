@@ -73,3 +73,9 @@ func testWatch(t *testing.T, c *cluster.Cluster) {
 	require.Equal(t, cli.ExitUsage, execute(t, "", "watch", "a", "--from", "9000000000000000000").code)
 	require.Equal(t, cli.ExitUsage, execute(t, "", "watch", "--key", "").code)
 }
+
+func TestTooManyRangesGetTheirOwnHint(t *testing.T) {
+	got := execute(t, "", strings.Fields("watch"+strings.Repeat(" prefix", 65))...)
+	require.Equal(t, cli.ExitRefused, got.code)
+	require.Contains(t, got.err, "the limit is 64\n  watch a common prefix")
+}

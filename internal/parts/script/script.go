@@ -6,6 +6,7 @@ package script
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/viewline/viewline/internal/base/text/keytext"
 	"github.com/viewline/viewline/internal/base/text/textfile"
+	"github.com/viewline/viewline/internal/parts/wire"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -25,6 +27,8 @@ const (
 	StepsMax = txn.TxnKeysMax
 	// LineBytesMax is the maximum line length. It fits a quoted value of 1 MiB in which every byte is escaped.
 	LineBytesMax = 5 << 20
+	// stepBytesMax limits the keys and values of all steps, which include those that later steps replace.
+	stepBytesMax = 4 * txn.TxnBytesMax
 )
 
 // ErrSyntax matches every SyntaxError.
@@ -106,19 +110,28 @@ type Script struct {
 	Warnings []string
 }
 
-// Parse parses a whole script, in UTF-8, or in UTF-16 with a byte-order mark. It returns a *SyntaxError or the reader's
-// error.
+// Parse parses a whole script, in UTF-8, or in UTF-16 with a byte-order mark. It returns a *SyntaxError, the reader's
+// error, or a *txn.LimitError as soon as the steps so far cannot commit.
 func Parse(r io.Reader) (Script, error) { return parse(r, false) }
 
 // ParseTextKeys is Parse for a script whose keys are in the text form of package keytext.
 func ParseTextKeys(r io.Reader) (Script, error) { return parse(r, true) }
 
 func parse(r io.Reader, textKeys bool) (Script, error) {
-	var s Script
-	if err := EachLine(r, func(number int, text string) error { return s.add(number, text, textKeys) }); err != nil {
-		return Script{}, err
+	p := parser{textKeys: textKeys}
+	if err := EachLine(r, p.add); err != nil {
+		return Script{}, cmp.Or(p.exceeded, err)
 	}
-	return s, nil
+	return p.Script, nil
+}
+
+// parser collects the steps of a script.
+type parser struct {
+	Script
+	textKeys  bool
+	size      Size
+	stepBytes int
+	exceeded  error // a limit, which is no syntax error
 }
 
 // EachLine calls visit for each line of a script, in the encodings of Parse. It returns an error of visit as a
@@ -139,8 +152,8 @@ func EachLine(r io.Reader, visit func(number int, text string) error) error {
 	return lines.Err()
 }
 
-func (s *Script) add(number int, text string, textKeys bool) error {
-	line, err := Split(text, textKeys)
+func (p *parser) add(number int, text string) error {
+	line, err := Split(text, p.textKeys)
 	if err != nil || len(line.words) == 0 {
 		return err
 	}
@@ -148,12 +161,21 @@ func (s *Script) add(number int, text string, textKeys bool) error {
 	if err != nil {
 		return err
 	}
-	if len(s.Steps) == StepsMax {
+	if len(p.Steps) == StepsMax {
 		return fmt.Errorf("more than %d steps", StepsMax)
 	}
 	step.Line = number
-	s.Steps = append(s.Steps, step)
-	s.Warnings = append(s.Warnings, line.Warnings(number)...)
+	// Parts of the line would keep all of it in memory, including its comment.
+	step.Verb = Verb(strings.Clone(string(step.Verb)))
+	step.OID, step.Value = strings.Clone(step.OID), strings.Clone(step.Value)
+	p.stepBytes += len(step.OID) + len(step.Value)
+	err = cmp.Or(p.size.Add(step), wire.CheckLimit("bytes of a script's keys and values", p.stepBytes, stepBytesMax))
+	if err != nil {
+		p.exceeded = fmt.Errorf("line %d of the script: %w", number, err)
+		return err
+	}
+	p.Steps = append(p.Steps, step)
+	p.Warnings = append(p.Warnings, line.Warnings(number)...)
 	return nil
 }
 

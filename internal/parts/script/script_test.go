@@ -2,6 +2,7 @@ package script
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -125,7 +126,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		s, err := Parse(strings.NewReader(text))
 		if err != nil {
-			require.ErrorIs(t, err, ErrSyntax)
+			require.NotEqual(t, errors.Is(err, ErrSyntax), errors.Is(err, txn.ErrLimit), err)
 			return
 		}
 		var again strings.Builder

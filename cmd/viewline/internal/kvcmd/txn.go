@@ -109,7 +109,7 @@ func (a *app) readScript(arguments []string) (script.Script, error) {
 		parse = script.ParseTextKeys
 	}
 	parsed, err := parse(source)
-	if err != nil && !errors.Is(err, script.ErrSyntax) {
+	if err != nil && !errors.Is(err, script.ErrSyntax) && !errors.Is(err, txn.ErrLimit) {
 		err = cli.Usagef("cannot read the script: %w", err)
 	}
 	return parsed, err

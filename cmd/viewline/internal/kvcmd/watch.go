@@ -65,6 +65,9 @@ the commit timestamp, and mark, the resolved timestamp to pass to --from.`,
 				}
 				ranges = append(ranges, clerk.Key(key))
 			}
+			if err := txn.CheckWatch(len(ranges)); err != nil {
+				return cli.WithHint(err, "watch a common prefix instead, or run several watches")
+			}
 			from, err := cli.ParseMoment("from", fromText)
 			if err != nil {
 				return err

@@ -41,9 +41,10 @@ applies to each command except watch. Ctrl-C cancels the line or the running com
 and aborts an open transaction.
 
 All scripts are checked before the first one runs: for syntax (exit code 1) and sizes (3). A tree's
-refusals, such as KEY NOT FOUND, are output, but after a refused write, commit fails (4). Any other
-error stops the scripts, with its usual exit code. With --expect, the exit code is 8 if the output
-differs from the file.`,
+refusals, such as KEY NOT FOUND, are output. A refused write also stops the scripts (3), except in
+*.tst and with --expect; in a transaction, it makes commit fail (4). Any other error stops the
+scripts, with its usual exit code. With --expect, the exit code is 8 if the output differs from the
+file.`,
 		Example: `  viewline shell
   viewline shell --tree config
   viewline shell setup.tst check.tst --expect check.out`,

@@ -15,6 +15,8 @@ import (
 type mode struct {
 	tree     bool
 	textKeys bool // --key-format text
+	// stopsAtRefusal is set in a script that is no test: a write that the tree refuses is then an error.
+	stopsAtRefusal bool
 }
 
 // verb is a command of the shell.

@@ -41,7 +41,9 @@ func loadBatch(a *cli.App, o options, files []string) (*batch, error) {
 		files = []string{"-"}
 	}
 	for _, file := range files {
-		m := mode{tree: o.tree != "" || strings.EqualFold(filepath.Ext(file), ".tst"), textKeys: a.KeyFormat == cli.TextKeys}
+		isTest := strings.EqualFold(filepath.Ext(file), ".tst")
+		m := mode{tree: o.tree != "" || isTest, textKeys: a.KeyFormat == cli.TextKeys}
+		m.stopsAtRefusal = !isTest && o.expect == ""
 		if err := b.parse(a, file, m); err != nil {
 			return nil, err
 		}
@@ -91,7 +93,7 @@ func (b *batch) read(a *cli.App, file string, visit func(number int, text string
 // parse adds the statements of one script, which must end every transaction that it begins.
 func (b *batch) parse(a *cli.App, file string, m mode) error {
 	open, begun := false, ""
-	var size transactionSize
+	var size script.Size
 	var exceeded error // a limit has its own exit code, so it is not returned as a syntax error
 	err := b.read(a, file, func(number int, text string) error {
 		st, err := m.parse(text)
@@ -100,14 +102,17 @@ func (b *batch) parse(a *cli.App, file string, m mode) error {
 		}
 		st.position = fmt.Sprintf("%s:%d", displayName(file), number)
 		if !open {
-			begun, size = st.position, transactionSize{}
+			begun, size = st.position, script.Size{}
 		} else if st.name() == "exit" {
 			return errors.New("exit in a transaction: commit or abort first")
 		}
 		for _, warning := range st.line.Warnings(number) {
 			b.warnings = append(b.warnings, displayName(file)+": "+warning)
 		}
-		if err := cmp.Or(st.checkSizes(), size.add(st.step)); err != nil {
+		if err = st.checkSizes(); err == nil && st.step.Verb != "" {
+			err = size.Add(st.step)
+		}
+		if err != nil {
 			exceeded = cli.WithHint(fmt.Errorf("%s: %w", st.position, err), "nothing was run")
 			return err
 		}

@@ -143,8 +143,34 @@ func TestRejectedWriteBlocksTheCommit(t *testing.T) {
 		require.Contains(t, u.press(strings.ReplaceAll(move, "\n", "\r")), "a line of this transaction has failed")
 		u.exit()
 
-		got = f.shell(t, "set /none v\nbegin\nset /none v\nabort\nbegin\nget /none\nget /old\ncommit\n", "--tree", "t")
-		require.Equal(t, result{out: "KEY NOT FOUND\nKEY NOT FOUND\nABORTED\nKEY NOT FOUND\nv\nCOMMITTED\n"}, got)
+		got = f.shell(t, "begin\nset /none v\nabort\nbegin\nget /none\nget /old\ncommit\n", "--tree", "t")
+		require.Equal(t, result{out: "KEY NOT FOUND\nABORTED\nKEY NOT FOUND\nv\nCOMMITTED\n"}, got)
+	})
+}
+
+func TestARefusedWriteStopsAScriptThatIsNoTest(t *testing.T) {
+	withCluster(t, cluster.BackendVR, func(t *testing.T, f fixture) {
+		for write, word := range map[string]string{
+			"create /a/b v": "NO PARENT", "set /a v": "KEY NOT FOUND", "remove /a": "KEY NOT FOUND",
+			"rename /a /b": "KEY NOT FOUND", "create a v": "MALFORMED KEY",
+		} {
+			text, whole := write+"\necho later\n", result{out: word + "\nlater \n"}
+			got := f.shell(t, text, "--tree", "t")
+			require.Equal(t, result{cli.ExitRefused, word + "\n", got.err}, got)
+			require.Contains(t, got.err, "stdin:1: ")
+			require.Equal(t, whole, f.shell(t, "", writeFile(t, "a.tst", text)))
+			require.Equal(t, whole, f.shell(t, text, "--tree", "t", "--expect", writeFile(t, "out", whole.out)))
+		}
+	})
+}
+
+func TestADeepPathNamesTheLimit(t *testing.T) {
+	withCluster(t, cluster.BackendVR, func(t *testing.T, f fixture) {
+		for _, format := range []string{"get %s", "create %s v"} {
+			got := f.shell(t, fmt.Sprintf(format, strings.Repeat("/a", 61)), "--tree", "t")
+			require.Equal(t, "MALFORMED KEY\n", got.out)
+			require.Contains(t, got.err, "depth of a path is 61, the limit is 60")
+		}
 	})
 }
 

@@ -54,13 +54,28 @@ func (s *session) execute(ctx context.Context, st *statement) error {
 	}
 	err := st.run(s, bounded, st)
 	if word := refusalWord(err); word != "" {
-		s.lastFailure = err
-		if s.tx != nil && s.refusedWrite == nil && st.writesNode() {
-			s.refusedWrite = st
-		}
-		return s.print(word)
+		return s.reportRefusal(st, word, err)
 	}
 	return cli.InterruptedRequest(ctx, err)
+}
+
+// reportRefusal prints the word for a statement that the tree has refused. In a transaction, a refused write fails at
+// the commit.
+func (s *session) reportRefusal(st *statement, word string, refusal error) error {
+	s.lastFailure = refusal
+	if s.tx != nil && s.refusedWrite == nil && st.writesNode() {
+		s.refusedWrite = st
+	}
+	if err := s.print(word); err != nil {
+		return err
+	}
+	if s.tx == nil && st.writesNode() && st.mode.stopsAtRefusal {
+		return cli.NewError(cli.ExitRefused, refusal.Error(), "the earlier lines have run, and the later ones have not")
+	}
+	if limit, isLimit := errors.AsType[*txn.LimitError](refusal); isLimit { // the word does not name it
+		fmt.Fprintln(s.Err, limit)
+	}
+	return nil
 }
 
 func (s *session) begin(context.Context, *statement) error {
