@@ -1,4 +1,4 @@
-//go:build e2e && unix
+//go:build e2e && linux
 
 package main
 
@@ -70,7 +70,7 @@ func TestLockRunsACommand(t *testing.T) {
 
 	// An interrupt keeps the lease until the command has finished.
 	holder := s.begin(`exec $V lock job --ttl 1h -- sh -c '
-		trap "echo >interrupted" TERM; echo $VIEWLINE_LOCK_TOKEN >second
+		trap "echo >interrupted" INT; echo $VIEWLINE_LOCK_TOKEN >second
 		until [ -e finish ]; do sleep 0.05; done; exit 7'`)
 	require.Greater(t, s.await("second"), s.await("first"))
 	require.NoError(t, holder.Signal(syscall.SIGINT))
@@ -80,13 +80,11 @@ func TestLockRunsACommand(t *testing.T) {
 	s.requireExit(0, s.begin(`touch finish`))
 	s.requireExit(7, holder)
 
-	// Neither a hangup nor job control leaves the command without its lease. A second interrupt kills it.
+	// A hangup does not leave the command without its lease. A second interrupt kills it.
 	holder = s.begin(`exec $V lock job --ttl 1h -- sh -c '
-		trap "echo >hung-up" TERM; echo >third; while true; do sleep 0.05; done'`)
+		trap "echo >hung-up" HUP; trap "" TERM; echo >third; while true; do sleep 0.05; done'`)
 	s.await("third")
-	for _, signal := range []syscall.Signal{syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGHUP} {
-		require.NoError(t, holder.Signal(signal))
-	}
+	require.NoError(t, holder.Signal(syscall.SIGHUP))
 	s.await("hung-up")
 	require.NoError(t, holder.Signal(syscall.SIGTERM))
 	s.requireExit(128+int(syscall.SIGKILL), holder)
@@ -112,12 +110,67 @@ func TestLockLetsTheChildrenOfACommandFinish(t *testing.T) {
 	s.requireExit(0, s.begin(`rm started`))
 	holder := s.begin(`exec $V lock job -- sh -c 'sh -c "$WORKER" sh $$; true'`)
 	s.await("started")
-	require.NoError(t, holder.Signal(syscall.SIGINT))
+	require.NoError(t, syscall.Kill(holder.Pid(), syscall.SIGTERM))
 	s.requireExit(128+int(syscall.SIGTERM), holder)
 	require.FileExists(t, filepath.Join(s.directory, "stopped"))
 
-	// A process that does not finish is killed, or it would keep the pipe open.
-	s.requireExit(0, s.begin(`$V lock job -- sh -c 'sleep 9999 &' | cat`))
+	// A daemon keeps the lease. If lock ends it, the command's success does not count.
+	holder = s.begin(`exec $V lock job -- sh -c 'setsid sleep 9999 &' 2>messages`)
+	require.Contains(t, s.await("messages"), "waiting for the processes")
+	s.requireExit(cli.ExitCondition, s.begin(`$V lock job --wait 0 -- true`))
+	require.NoError(t, holder.Signal(syscall.SIGTERM))
+	s.requireExit(128+int(syscall.SIGTERM), holder)
+}
+
+// The command leaves a daemon that ignores signals. The next holder fails if that still runs.
+func TestNoDescendantOutlivesALock(t *testing.T) {
+	f := newFleet(t, "vr")
+	t.Setenv("DAEMON", `trap "" HUP INT TERM; echo $$ >daemon; exec sleep 9999`)
+	for name, end := range map[string]string{
+		"SIGKILL":               `kill -9 $FRONT`,
+		"SIGKILL of the group":  `kill -9 -$FRONT`,
+		"SIGKILL of the keeper": `kill -9 $(cat keeper)`,
+		"SIGABRT":               `kill -ABRT $FRONT`,
+		"two interrupts":        `kill -TERM $FRONT; kill -HUP $FRONT`,
+		"a deleted key":         `$V delete job; while kill -0 $FRONT; do sleep 0.05; done`,
+	} {
+		t.Log(name)
+		s := scripts{f, t.TempDir()}
+		holder := s.begin(`exec $V lock job -- sh -c 'echo $PPID >keeper; (setsid sh -c "$DAEMON" &); sleep 9999'`)
+		t.Setenv("FRONT", fmt.Sprint(holder.Pid()))
+		s.await("daemon")
+		s.requireExit(0, s.begin(end+`
+			$V lock job -- sh -c '! grep -s "^State:.[^Z]" /proc/$(cat daemon)/status'`))
+		require.Error(t, holder.Wait(), name)
+	}
+}
+
+func TestLockChangesNothingForItsCommand(t *testing.T) {
+	s := scripts{newFleet(t, "vr"), t.TempDir()}
+	s.requireExit(0, s.begin(`echo 'echo "$1" >&3' >plain; chmod +x plain; $V lock job -- ./plain "a b" 3>out`))
+	require.Equal(t, "a b\n", s.await("out"), "a script without #! runs, and inherits descriptors")
+
+	// The command is a part of the job, which keeps its lease while it is stopped.
+	holder := s.begin(`exec $V lock job --ttl 1h -- sh -c 'trap "echo >interrupts" INT
+		cut -d " " -f 5 /proc/$$/stat >group; echo $PPID >keeper; while true; do sleep 0.05; done'`)
+	require.Equal(t, fmt.Sprintln(holder.Pid()), s.await("group"))
+	s.await("keeper")
+	s.requireExit(0, s.begin(`k=$(cat keeper); until [ $(cut -d " " -f 6 /proc/$k/stat) = $k ]; do sleep 0.05; done`))
+	require.NoError(t, holder.Suspend(t.Context()))
+	s.requireExit(0, s.begin(`grep -q "^State:.[^T]" /proc/$(cat keeper)/status`))
+	require.NoError(t, holder.Resume())
+	require.NoError(t, syscall.Kill(holder.Pid(), syscall.SIGINT))
+	s.await("interrupts")
+	require.NoError(t, holder.Signal(syscall.SIGKILL))
+	s.requireExit(0, s.begin(`$V lock job -- true`))
+}
+
+func TestLockRefusesToWaitForEver(t *testing.T) {
+	s := scripts{newFleet(t, "vr"), t.TempDir()}
+	s.requireExit(cli.ExitRefused, s.begin(`$V put config x; $V lock config --wait 0 -- true`))
+	s.requireExit(0, s.begin(`$V lock a -- $V lock b -- true`))
+	s.requireExit(cli.ExitCondition, s.begin(`$V lock a -- $V lock b -- $V lock a -- true 2>messages`))
+	require.Contains(t, s.await("messages"), "an enclosing viewline lock")
 }
 
 func TestLockReportsALossAfterTheLastRenewal(t *testing.T) {

@@ -3,6 +3,11 @@ package cli
 import (
 	"fmt"
 	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
 )
 
 // ExitStatus is the exit code of a child process. A command that returns it exits with that code, and prints nothing.
@@ -17,4 +22,24 @@ func (a *App) ConnectStreams(child *exec.Cmd) {
 	if file, isFile := fileOf(a.Out); isFile {
 		child.Stdout = file
 	}
+}
+
+// ConnectionVariables returns the environment variables with which a child reaches the same cluster, as the same user
+// and with the same notation of keys. Unlike a command line, they are hidden from other users.
+func (a *App) ConnectionVariables(flags *pflag.FlagSet) (variables []string, err error) {
+	identity := a.Identity
+	if identity != "" {
+		if identity, err = filepath.Abs(identity); err != nil { // the child may change its directory
+			return nil, err
+		}
+	}
+	for name, value := range map[string]string{
+		"coordinators": strings.Join(a.Coordinators, ","), "identity": identity, "token": a.token,
+		"insecure": strconv.FormatBool(a.Insecure),
+	} {
+		if flags.Changed(name) {
+			variables = append(variables, EnvName(name)+"="+value)
+		}
+	}
+	return append(variables, EnvName("key-format")+"="+a.KeyFormat.String()), nil
 }

@@ -3,12 +3,15 @@ package cli
 import (
 	"bytes"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
@@ -126,4 +129,22 @@ func TestALongCellWidensNoOtherRow(t *testing.T) {
 	rows := [][]any{{"a", "b" + longCellMarker}, {long, long}, {"c", "d"}}
 	require.NoError(t, app.WriteTable([]string{"key", "value"}, rows))
 	require.Equal(t, "KEY  VALUE\na    b"+longCellMarker+"\n"+long+"    "+long+"\nc    d\n", out.String())
+}
+
+func TestAChildGetsTheFlagsOfTheConnection(t *testing.T) {
+	t.Chdir(t.TempDir())
+	directory, err := os.Getwd()
+	require.NoError(t, err)
+	var got []string
+	line := strings.Fields("--coordinators a:1,b:1 --identity tls --token secret --insecure --timeout 1s")
+	require.Equal(t, ExitOK, Run(t.Context(), line, Streams{}, func(a *App) *cobra.Command {
+		return &cobra.Command{RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			got, err = a.ConnectionVariables(cmd.Flags())
+			return err
+		}}
+	}))
+	require.ElementsMatch(t, []string{
+		"VIEWLINE_COORDINATORS=a:1,b:1", "VIEWLINE_IDENTITY=" + filepath.Join(directory, "tls"),
+		"VIEWLINE_TOKEN=secret", "VIEWLINE_INSECURE=true", "VIEWLINE_KEY_FORMAT=raw",
+	}, got)
 }

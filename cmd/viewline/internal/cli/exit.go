@@ -30,6 +30,7 @@ import (
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/parts/script"
 	"github.com/viewline/viewline/manage"
+	"github.com/viewline/viewline/recipes/lease"
 	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
 )
@@ -204,6 +205,7 @@ func resultErrors() []errorClass {
 		{[]error{operator.ErrRestoreBlocked}, ExitUnavailable, "start the unreachable nodes, and retry"},
 		{[]error{operator.ErrRestoreNotEnded}, ExitUnavailable, "start the unreachable nodes, and retry: the data is restored, and they only need to be notified"},
 		{[]error{clerk.ErrCondition}, ExitCondition, "nothing was written"},
+		{[]error{lease.ErrNotLease}, ExitRefused, "the command was not run; choose another name, or delete that key"},
 		{[]error{clerk.ErrUnfit, clerk.ErrBounds}, ExitRefused, ""},
 		{[]error{txn.ErrMemory}, ExitRefused, "nothing was written; delete keys, or raise --memory (memory in node.toml); viewline status shows which shard is full"},
 		{

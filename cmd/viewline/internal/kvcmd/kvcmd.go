@@ -23,7 +23,7 @@ type app struct{ *cli.App }
 // Commands returns the commands of this package.
 func Commands(shared *cli.App) []*cobra.Command {
 	a := &app{shared}
-	return []*cobra.Command{
+	return append(a.lockHelpers(),
 		a.getCommand(),
 		a.scanCommand(),
 		a.watchCommand(),
@@ -38,7 +38,7 @@ func Commands(shared *cli.App) []*cobra.Command {
 		a.importCommand(),
 		a.loadCommand(),
 		a.verifyCommand(),
-	}
+	)
 }
 
 // jsonEntry is a key and its value in JSON output. ValueBase64 is set for every value, so that scripts can read all

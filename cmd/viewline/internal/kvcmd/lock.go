@@ -3,70 +3,82 @@ package kvcmd
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"slices"
 	"strings"
-	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/supervise"
 	"github.com/viewline/viewline/internal/base/ctxerr"
-	"github.com/viewline/viewline/internal/base/sys/proc"
 	"github.com/viewline/viewline/recipes/lease"
 )
 
 const (
 	// A term ends a tenth of the TTL before its lease. A command has 1/graceShare of the TTL to stop by itself.
 	graceShare = 20
-	// lingerMax is how long the processes that a command leaves behind may take to finish, such as a tee of its output.
-	lingerMax = 5 * time.Second
-	// repeatWindow is how long copies of a signal count as one interrupt. The command timeout sends two.
-	repeatWindow = time.Second
-	// signalExitBase is what shells add to the number of the signal that has ended a command.
-	signalExitBase = 128
+	// enclosingVariable lists the fingerprints of the terms under which a command runs, however deeply nested.
+	enclosingVariable = "VIEWLINE_LOCK_ENCLOSING"
 )
 
 var (
 	errLockBusy = cli.NewError(cli.ExitCondition, "the lease was not acquired within --wait",
 		"the command was not run; viewline get NAME shows the holder")
+	errLockNested = cli.NewError(cli.ExitCondition, "an enclosing viewline lock holds this lease, and waits for this one",
+		"the command was not run; omit the inner lock, or give it another name")
 	errLockLost = cli.NewError(cli.ExitCondition, "the command has lost its lease",
 		"it may have done some or all of its work; if the cluster was slow, pass a longer --ttl")
 )
 
-const lockHelp = `Wait for the lease at the key NAME, run COMMAND, and release the lease when that exits. Callers get
-the lease in their order of arrival, also in package recipes/lease. It is renewed while the command
-runs, and expires --ttl after a crash. The exit code is that of the command. Processes that remain in
-its process group are killed after 5 seconds, before the release.
+const lockHelp = `Wait for the lease at the key NAME, run COMMAND, and release the lease when that and all processes that
+it has started have ended, including daemons. Callers get the lease in their order of arrival, also in
+package recipes/lease. It is renewed meanwhile, and expires --ttl after a crash. The exit code is that
+of the command, but never 0 if viewline has signalled one of its other processes. It is 9 when --wait
+has passed, and 3 if NAME is a key without a TTL.
 
-If the lease is lost, the command's process group gets SIGTERM, and SIGKILL before another caller can
-get the lease. The exit code is then 9, as it is when --wait has passed. An interrupt also sends
-SIGTERM, and another one a second later SIGKILL; the lease is held until the command exits. The
-command cannot open /dev/tty, and Ctrl-Z has no effect. It gets --coordinators and --key-format as
-VIEWLINE_COORDINATORS and VIEWLINE_KEY_FORMAT.
+SIGINT, SIGTERM, SIGHUP and SIGQUIT are passed on to those processes, and another one a second later
+kills them. So does SIGKILL of viewline. Ctrl-C and Ctrl-Z act on the command as they do without a
+lock, and a stopped job keeps its lease. If the lease cannot be renewed, the processes get SIGTERM,
+and SIGKILL before another caller can get it. If its key is deleted or replaced, they get SIGKILL at
+once. The exit code is then 9.
 
-If viewline is paused or killed, the command or its children may outlive the lease. So fence their
-writes with these variables:
+That holds on Linux. Elsewhere, viewline knows only the command's process group and cannot kill it
+after a SIGKILL, the command cannot open /dev/tty, and Ctrl-Z has no effect.
+
+The command gets --coordinators, --identity, --token, --insecure and --key-format as variables, such
+as VIEWLINE_COORDINATORS.
+
+The command can still outlive the lease: briefly if the key is deleted, and for longer if the machine
+is paused, if all processes of viewline are paused or killed, or if it runs as another user. So fence
+its writes with these variables:
   VIEWLINE_LOCK_KEY, VIEWLINE_LOCK_VALUE   pass them to --if-key and --if-value
   VIEWLINE_LOCK_TOKEN                      for other systems; it is higher for each new holder`
 
-// lockJob is a call of viewline lock.
+// lockRequest is the command line of viewline lock.
+type lockRequest struct {
+	Name, Key string // as given, and parsed
+	Options   lease.Options
+	Wait      time.Duration
+	IsTimed   bool     // --wait is set
+	Words     []string // the command
+	Variables []string // the global flags that the command needs
+}
+
+// lockJob holds the lease of a request.
 type lockJob struct {
 	*app
-	options lease.Options
-	wait    time.Duration
-	isTimed bool // --wait is set
+	lockRequest
 }
 
 func (a *app) lockCommand() *cobra.Command {
-	j := lockJob{app: a}
+	var r lockRequest
 	command := &cobra.Command{
 		Use: "lock NAME -- COMMAND [ARGUMENT...]", Short: "Run a command while holding a lease",
 		Long: lockHelp,
@@ -81,50 +93,77 @@ func (a *app) lockCommand() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			a.WarnOfIgnoredVariables(cmd.Flags())
-			if j.options.Lasts < lease.LastsMin || j.wait < 0 {
+			if r.Options.Lasts < lease.LastsMin || r.Wait < 0 {
 				return cli.Usagef("--ttl must be at least %v, and --wait must not be negative", lease.LastsMin)
 			}
-			j.isTimed = cmd.Flags().Changed("wait")
-			return j.run(cmd.Context(), arguments[0], arguments[1:])
+			oids, err := a.KeyFormat.ParseKeys(arguments[0])
+			if err != nil {
+				return err
+			}
+			if _, err := exec.LookPath(arguments[1]); err != nil {
+				return cli.Usage(err)
+			}
+			if r.Variables, err = a.ConnectionVariables(cmd.Flags()); err != nil {
+				return err
+			}
+			host, _ := os.Hostname() // empty if it is unknown
+			r.Options.Owner = cmp.Or(r.Options.Owner, fmt.Sprintf("%s/%d", host, os.Getpid()))
+			r.Name, r.Key, r.Words, r.IsTimed = arguments[0], oids[0], arguments[1:], cmd.Flags().Changed("wait")
+			return a.runLock(cmd.Context(), r)
 		},
 	}
 	flags := command.Flags()
-	flags.DurationVar(&j.options.Lasts, "ttl", lease.DefaultLasts, "how long others wait after the holder crashes")
-	flags.DurationVar(&j.wait, "wait", 0, "give up if the lease is still held after this time (default: never)")
-	flags.StringVar(&j.options.Owner, "owner", "", "the holder's name in the lease's value (default: HOST/PID)")
+	flags.DurationVar(&r.Options.Lasts, "ttl", lease.DefaultLasts, "how long others wait after the holder crashes")
+	flags.DurationVar(&r.Wait, "wait", 0, "give up if the lease is still held after this time (default: never)")
+	flags.StringVar(&r.Options.Owner, "owner", "", "the holder's name in the lease's value (default: HOST/PID)")
 	cli.CommandLineOnly(flags, "ttl", "wait", "owner")
 	return command
 }
 
-func (j lockJob) run(ctx context.Context, name string, words []string) error {
-	oids, err := j.KeyFormat.ParseKeys(name)
-	if err != nil {
-		return err
-	}
-	if _, err := exec.LookPath(words[0]); err != nil {
-		return cli.Usage(err)
-	}
+// run returns when no process of the command is left.
+func (j lockJob) run(ctx context.Context, interrupts <-chan supervise.Interrupt) error {
+	const notRun = "the command was not run"
+	ctx, stopCancelling := cancelAtInterrupt(ctx, interrupts)
+	defer stopCancelling()
 	c, err := j.Dial(ctx)
 	if err != nil {
-		return cli.Interrupted(ctx, err, "the command was not run")
+		return cli.Interrupted(ctx, err, notRun)
 	}
 	defer func() { _ = c.Close() }() // a release that is still pending ends with the TTL
-	term, err := j.acquire(ctx, c, oids[0])
+	term, err := j.acquire(ctx, c)
 	if err != nil {
-		return cli.Interrupted(ctx, err, "the command was not run")
+		return cli.Interrupted(ctx, err, notRun)
 	}
-	command := exec.Command(words[0], words[1:]...)
-	command.Env = append(os.Environ(), "VIEWLINE_LOCK_KEY="+name, "VIEWLINE_LOCK_VALUE="+string(term.Value()),
-		fmt.Sprintf("VIEWLINE_LOCK_TOKEN=%d", uint64(term.Token())), "VIEWLINE_KEY_FORMAT="+j.KeyFormat.String())
-	if j.CoordinatorsExplicit {
-		command.Env = append(command.Env, "VIEWLINE_COORDINATORS="+strings.Join(j.Coordinators, ","))
+	stopCancelling()
+	result := cli.Interrupted(ctx, ctx.Err(), notRun)
+	if result == nil {
+		result = j.runCommand(term, interrupts)
 	}
-	result := j.supervise(ctx, term.Context(), command)
 	return cmp.Or(j.release(ctx, term), result)
 }
 
-func (j lockJob) acquire(ctx context.Context, c *clerk.Clerk, oid string) (*lease.Term, error) {
-	l, err := lease.New(c, oid, j.options)
+// cancelAtInterrupt returns a context that ends at an interrupt. After stop, it takes no more from the channel.
+func cancelAtInterrupt(ctx context.Context, interrupts <-chan supervise.Interrupt) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	stopping, stopped := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(stopped)
+		select {
+		case <-interrupts:
+			cancel()
+		case <-stopping:
+		}
+	}()
+	return ctx, func() {
+		select {
+		case stopping <- struct{}{}:
+		case <-stopped:
+		}
+	}
+}
+
+func (j lockJob) acquire(ctx context.Context, c *clerk.Clerk) (*lease.Term, error) {
+	l, err := lease.New(c, j.Key, j.Options)
 	if err != nil {
 		return nil, err
 	}
@@ -135,9 +174,12 @@ func (j lockJob) acquire(ctx context.Context, c *clerk.Clerk, oid string) (*leas
 	if !errors.Is(err, lease.ErrHeld) {
 		return term, err
 	}
+	if err := j.refuseNesting(bounded, c); err != nil {
+		return nil, err
+	}
 	waiting := ctx
-	if j.isTimed {
-		waiting, cancel = context.WithTimeout(ctx, j.wait)
+	if j.IsTimed {
+		waiting, cancel = context.WithTimeout(ctx, j.Wait)
 		defer cancel()
 	}
 	j.Notice.Start("waiting for the lease")
@@ -149,81 +191,69 @@ func (j lockJob) acquire(ctx context.Context, c *clerk.Clerk, oid string) (*leas
 	return term, err
 }
 
-// release fails if the lease was lost after its last renewal. It only warns of other failures, because the command's
-// result counts.
+func termFingerprint(value []byte) string { return fmt.Sprintf("%.16x", sha256.Sum256(value)) }
+
+// refuseNesting fails if this process runs under the lease's current term, which would never end.
+func (j lockJob) refuseNesting(ctx context.Context, c *clerk.Clerk) error {
+	enclosing := strings.Fields(os.Getenv(enclosingVariable))
+	if len(enclosing) == 0 {
+		return nil
+	}
+	switch value, err := c.Get(ctx, j.Key); {
+	case errors.Is(err, clerk.ErrNotFound):
+		return nil
+	case err == nil && slices.Contains(enclosing, termFingerprint(value)):
+		return errLockNested
+	default:
+		return err
+	}
+}
+
+// release fails if the lease was lost. It only warns of other failures, because the command's result counts.
 func (j lockJob) release(ctx context.Context, term *lease.Term) error {
 	if term.Context().Err() != nil {
-		return nil
+		return fmt.Errorf("%w: %s", errLockLost, ctxerr.Cause(term.Context()).Error())
 	}
 	ctx, cancel := j.WithTimeout(context.WithoutCancel(ctx))
 	defer cancel()
 	if err := term.Release(ctx); errors.Is(err, lease.ErrLost) {
 		return fmt.Errorf("%w: %s", errLockLost, err.Error())
 	} else if err != nil {
-		fmt.Fprintf(j.Err, "warning: the lease was not released, and ends within %v: %v\n", j.options.Lasts, err)
+		fmt.Fprintf(j.Err, "warning: the lease was not released, and ends within %v: %v\n", j.Options.Lasts, err)
 	}
 	return nil
 }
 
-// supervise runs a command until it exits, or until the context held ends. It leaves no process of its group behind.
-// A signal that ended or suspended this process would let the command continue without the lease, so it handles those.
-func (j lockJob) supervise(ctx, held context.Context, command *exec.Cmd) error {
-	interrupts := make(chan os.Signal, 2)
-	defer close(interrupts)
-	handled := []os.Signal{os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
-	signal.Notify(interrupts, slices.DeleteFunc(handled, signal.Ignored)...) // as nohup ignores SIGHUP
-	defer signal.Stop(interrupts)
-	proc.RefuseSuspension()
-	grace := j.options.Lasts / graceShare
-	j.ConnectStreams(command)
-	command.WaitDelay = grace
-	child, err := proc.Start(command, proc.Options{Session: true})
-	if err != nil {
-		return cli.Usage(err)
-	}
-	defer child.KillGroup()
-	terminate := sync.OnceFunc(func() {
-		if child.Signal(syscall.SIGTERM) != nil { // Windows has no such signal
-			child.KillGroup()
-		}
+// runCommand returns the error that passes on the command's exit code.
+func (j lockJob) runCommand(term *lease.Term, interrupts <-chan supervise.Interrupt) error {
+	command := exec.Command(j.Words[0], j.Words[1:]...)
+	command.Env = slices.Concat(os.Environ(), j.Variables, []string{
+		"VIEWLINE_LOCK_KEY=" + j.Name,
+		"VIEWLINE_LOCK_VALUE=" + string(term.Value()),
+		fmt.Sprintf("VIEWLINE_LOCK_TOKEN=%d", uint64(term.Token())),
+		enclosingVariable + "=" + strings.TrimSpace(os.Getenv(enclosingVariable)+" "+termFingerprint(term.Value())),
 	})
-	defer context.AfterFunc(ctx, terminate)()
-	go relayInterrupts(interrupts, terminate, child.KillGroup)
-	child.AwaitGroup(held, lingerMax)
-	if held.Err() == nil {
-		return exitStatusOf(command.ProcessState)
+	j.ConnectStreams(command)
+	result, err := supervise.Job{
+		Command: command, Interrupts: interrupts, Held: term.Context(),
+		Grace: func() time.Duration {
+			if errors.Is(ctxerr.Cause(term.Context()), clerk.ErrCondition) { // another caller may have the lease already
+				return 0
+			}
+			return j.Options.Lasts / graceShare
+		},
+		Waiting: func() { // a blocked standard error must not delay a kill
+			go fmt.Fprintln(j.Err, "viewline: waiting for the processes that the command has left running")
+		},
+	}.Run()
+	switch {
+	case err != nil:
+		return cli.Usage(err)
+	case result.CutShort:
+		return cli.NewError(result.Status, "the command succeeded, but its other processes were signalled",
+			"their work may be incomplete")
+	case result.Status != 0:
+		return cli.ExitStatus(result.Status)
 	}
-	terminate()
-	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
-	defer cancel()
-	child.AwaitGroup(stopping, lingerMax)
-	child.KillGroup()
-	<-child.Exited()
-	return fmt.Errorf("%w: %s", errLockLost, ctxerr.Cause(held).Error())
-}
-
-// relayInterrupts calls terminate at the first interrupt, and kill at later ones, until the channel is closed.
-func relayInterrupts(interrupts <-chan os.Signal, terminate, kill func()) {
-	first, isOpen := <-interrupts
-	if !isOpen {
-		return
-	}
-	began := time.Now()
-	terminate()
-	for next := range interrupts {
-		if next != first || time.Since(began) >= repeatWindow {
-			kill()
-		}
-	}
-}
-
-// exitStatusOf returns the error that passes on the exit code of a command.
-func exitStatusOf(state *os.ProcessState) error {
-	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		return cli.ExitStatus(signalExitBase + int(status.Signal()))
-	}
-	if state.Success() {
-		return nil
-	}
-	return cli.ExitStatus(state.ExitCode())
+	return nil
 }

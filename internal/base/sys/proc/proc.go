@@ -185,26 +185,13 @@ func sendAll(pids []int, signal syscall.Signal) (err error) {
 // Resume sends SIGCONT.
 func (p *Process) Resume() error { return p.Signal(sigContinue) }
 
-// AwaitGroup waits until the child has exited and its process group is empty, or ctx is done. It waits at most linger
-// for the rest of the group, because an orphan that is never reaped stays in it.
-func (p *Process) AwaitGroup(ctx context.Context, linger time.Duration) {
-	select {
-	case <-p.exited:
-	case <-ctx.Done():
+// SignalGroup is like Signal, but also reaches the rest of the group after the child has exited. Stop calling it once it
+// fails, because the group's number may then be reused.
+func (p *Process) SignalGroup(signal syscall.Signal) error {
+	if !p.Running() && runtime.GOOS == "windows" { // which signals only the child
+		return os.ErrProcessDone
 	}
-	ctx, cancel := context.WithTimeout(ctx, linger)
-	defer cancel()
-	for ctx.Err() == nil && send(p.pid, 0) == nil {
-		time.Sleep(time.Millisecond)
-	}
-}
-
-// KillGroup kills the child's process group, also if the child has exited. In that case call it at once: the group's
-// number may be reused when its last process is gone.
-func (p *Process) KillGroup() {
-	if p.Running() || runtime.GOOS != "windows" { // which signals only the child
-		_ = send(p.pid, syscall.SIGKILL) // it fails if no process is left
-	}
+	return send(p.pid, signal)
 }
 
 // Close kills the child unless it has exited, waits for it, and closes Stdout. It can be called more than once.
