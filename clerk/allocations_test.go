@@ -78,7 +78,7 @@ func clerkAllocations() (objects int64) {
 	for _, record := range records {
 		for _, pc := range record.Stack() {
 			name := runtime.FuncForPC(pc - 1).Name()
-			if strings.Contains(name, "probingStream") { // it passes each frame on to gRPC
+			if strings.Contains(name, "checkedSession") { // it passes each frame on to gRPC
 				break
 			}
 			if strings.Contains(name, "viewline/clerk.") || strings.Contains(name, "viewline/clerk/internal/") {

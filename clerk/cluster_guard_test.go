@@ -114,11 +114,11 @@ func TestCheckFindsExactlyTheStaleReads(t *testing.T) {
 }
 
 func readersOf(t *testing.T, c *clerk.Clerk, prefix string) []*clerk.Txn {
-	readers := []*clerk.Txn{c.Begin()}
+	readers := []*clerk.Txn{clerk.BeginSpeculative(c)}
 	_, err := readers[0].GetMulti(t.Context(), prefix+"1", prefix+"2")
 	require.NoError(t, err)
 	for _, options := range []clerk.ScanOptions{{Reverse: true}, {KeysOnly: true}, {Limit: 1}} {
-		tx := c.Begin()
+		tx := clerk.BeginSpeculative(c)
 		require.NoError(t, scanner(t.Context(), tx, prefix, options)())
 		readers = append(readers, tx)
 	}
@@ -167,7 +167,7 @@ func TestEveryReadEndsWithTheContextOfUpdate(t *testing.T) {
 func TestEveryReadEndsAStaleRun(t *testing.T) {
 	runWorkerWith(t, clerk.Speculative, "", func(t *testing.T, w *worker) {
 		for kind := range 4 {
-			tx := w.clerk.Begin()
+			tx := clerk.BeginSpeculative(w.clerk)
 			read := w.repeatableReads(within(t), t, tx)[kind]
 			require.NoError(t, untilChecked(read))
 			require.NoError(t, w.clerk.Add(within(t), "key", 1))
@@ -182,7 +182,7 @@ func TestCheckToleratesRenewals(t *testing.T) {
 	runWorkerWith(t, clerk.Speculative, omit.Of("clerk.RuleCheckToleratesRenewals"), func(t *testing.T, w *worker) {
 		ctx := within(t)
 		for _, root := range []string{"/worker", "/"} { // a get of the node, and a scan that finds it
-			tx := w.clerk.Begin()
+			tx := clerk.BeginSpeculative(w.clerk)
 			for _, err := range w.tree.In(tx).Walk(ctx, root) {
 				require.NoError(t, err)
 			}

@@ -97,12 +97,14 @@ func manyGetsTakeTwoRoundTrips(s *readerStage) bool {
 	keys := numberedKeys(100)
 	s.bump(keys...)
 	time.Sleep(time.Second)
-	took := func(c *clerk.Clerk) time.Duration {
+	took := func(c *clerk.Clerk) (duration time.Duration) {
 		s.number(c.GetMulti, onShard(c, 1, "connect"))
 		s.number(c.GetMulti, onShard(c, 2, "connect"))
-		tx := c.Begin()
-		defer tx.Abort()
-		return together(len(keys), func(i int) { assert.Equal(s, 1, s.number(tx.GetMulti, keys[i])) })
+		require.NoError(s, c.Update(s.Context(), func(tx *clerk.Txn) error {
+			duration = together(len(keys), func(i int) { assert.Equal(s, 1, s.number(tx.GetMulti, keys[i])) })
+			return nil
+		}))
+		return duration
 	}
 	return took(s.other) <= 2*roundTrip && took(s.reader) <= 3*roundTrip // that also needs a timestamp
 }

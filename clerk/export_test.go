@@ -7,3 +7,6 @@ func RecordedKeys(tx *Txn) (count int) {
 	}
 	return count + tx.set.Reads.Len()
 }
+
+// BeginSpeculative starts a transaction that reads like a run of Update with a Speculative clerk.
+func BeginSpeculative(c *Clerk) *Txn { return c.newTxn(noView) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -26,8 +27,11 @@ func found(value []byte) func(*pb.Request) *pb.Response {
 			}}}
 		}
 		var values []*pb.Value
-		for range request.GetRead().GetOids() {
+		for range slices.Concat(request.GetRead().GetOids(), request.GetSnapshot().GetOids()) {
 			values = append(values, &pb.Value{Present: true, Value: value, Version: 1})
+		}
+		if request.GetSnapshot() != nil {
+			return &pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: values}}}
 		}
 		return &pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: values}}}
 	}

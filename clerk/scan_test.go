@@ -202,19 +202,29 @@ func TestCostOfALimitedScan(t *testing.T) {
 			f.maps <- m
 			c := dialFake(t, f)
 			time.Sleep(time.Second)
-			tx, began, count := c.Begin(), time.Now(), 0
-			defer tx.Abort()
-			for object, err := range tx.Scan(t.Context(), Range{}, ScanOptions{Limit: limit, KeysOnly: true}) {
-				require.NoError(t, err)
-				require.Equal(t, fmt.Sprintf("%04d", count), object.OID)
-				count++
-			}
+			began, count := time.Now(), 0
+			runAndAbort(t, c, func(tx *Txn) {
+				for object, err := range tx.Scan(t.Context(), Range{}, ScanOptions{Limit: limit, KeysOnly: true}) {
+					require.NoError(t, err)
+					require.Equal(t, fmt.Sprintf("%04d", count), object.OID)
+					count++
+				}
+			})
 			require.Equal(t, limit, count)
 			require.Equal(t, test.trips, int64(time.Since(began)/f.far), name)
 			time.Sleep(time.Second)
 			require.LessOrEqual(t, sent.Load(), test.sentMax, name)
 		})
 	}
+}
+
+// runAndAbort calls a function in a run of Update that neither commits nor validates.
+func runAndAbort(t *testing.T, c *Clerk, read func(*Txn)) {
+	require.Error(t, c.Update(t.Context(), func(tx *Txn) error {
+		read(tx)
+		tx.Abort()
+		return ErrClosed
+	}))
 }
 
 // scanFarShards scans two distant shards without a limit, stops after count keys, and returns the round trips.
@@ -224,15 +234,16 @@ func scanFarShards(t *testing.T, count int, shard func(*pb.Request) *pb.Response
 		f.maps <- halves()
 		c := dialFake(t, f)
 		time.Sleep(time.Second)
-		tx, began := c.Begin(), time.Now()
-		defer tx.Abort()
-		for _, err := range tx.Scan(t.Context(), Range{To: "v"}, ScanOptions{KeysOnly: true}) {
-			require.NoError(t, err)
-			count--
-			if count == 0 {
-				break
+		began := time.Now()
+		runAndAbort(t, c, func(tx *Txn) {
+			for _, err := range tx.Scan(t.Context(), Range{To: "v"}, ScanOptions{KeysOnly: true}) {
+				require.NoError(t, err)
+				count--
+				if count == 0 {
+					break
+				}
 			}
-		}
+		})
 		require.Zero(t, count)
 		trips = int(time.Since(began) / f.far)
 		time.Sleep(time.Second)

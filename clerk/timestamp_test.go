@@ -73,15 +73,15 @@ func TestTimestampIsPrefetchedWithTheFirstRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startTimestampShard(t)
 		require.True(t, s.change(t, c, "a"))
-		tx := c.Begin()
-		for _, oid := range []string{"a", "b"} {
-			_, err := tx.Get(t.Context(), oid)
-			require.NoError(t, err)
-			synctest.Wait()
-			require.Equal(t, uint64(2), s.issued())
-		}
-		_, err := tx.Commit(t.Context())
-		require.NoError(t, err)
+		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
+			for _, oid := range []string{"a", "b"} {
+				_, err := tx.Get(t.Context(), oid)
+				require.NoError(t, err)
+				synctest.Wait()
+				require.Equal(t, uint64(2), s.issued())
+			}
+			return nil
+		}))
 		require.NoError(t, c.Put(t.Context(), "a", nil))
 		require.Equal(t, []uint64{1, 2, 3}, s.attempts)
 	})

@@ -127,8 +127,7 @@ func newPlayground(script *Script) *playground {
 	}
 	const seed = 1
 	options := virtual.Options{Seed: seed, Network: params.Network, Codec: wire.BytesCodec{}, StepsMax: playStepsMax}
-	world := virtual.New(options)
-	p := &playground{cluster: &cluster{params: params, world: world, random: virtual.NewRandom(seed, 101)}}
+	p := &playground{cluster: newCluster(seed, params, options)}
 	p.network.playground, p.gate = p, &p.network
 	p.params.sink = &eventSink{deliver: p.record}
 	p.build()
