@@ -184,10 +184,19 @@ func (chk *checker) checkRacingReads(recorded []check.Transaction) {
 	}
 }
 
-// fitsAround reports whether the observation shows the version that was written at ts, or the one that it replaced.
+// fitsAround reports whether the observation shows the version just before ts, or the one at ts. After an idle write,
+// they are the same.
 func (o *observation) fitsAround(versions []keyVersion, ts txn.Timestamp) bool {
-	at := slices.IndexFunc(versions, func(v keyVersion) bool { return v.from == ts })
-	return at > 0 && slices.ContainsFunc(versions[at-1:at+1], func(v keyVersion) bool {
+	before, after := keyVersion{}, keyVersion{}
+	for _, v := range versions {
+		if v.from < ts {
+			before = v
+		}
+		if v.from <= ts {
+			after = v
+		}
+	}
+	return slices.ContainsFunc([]keyVersion{before, after}, func(v keyVersion) bool {
 		if !v.present || v.expires <= ts {
 			return !o.present
 		}
