@@ -160,19 +160,25 @@ func (t *tracing) setState(update traceUpdate) error {
 // faults returns an event if an update loses or regains a node. Without it, a replay would show a dead node in its last state.
 func (t *tracing) faults(update traceUpdate) []trace.Event {
 	before, followed := t.states[update.address]
-	e := trace.Event{Kind: trace.KindFault, Time: time.Now().UnixMicro(), Node: update.address}
 	switch {
 	case !followed, t.filter.Txn != "", len(t.filter.Kinds) > 0 && !slices.Contains(t.filter.Kinds, trace.KindFault):
 		return nil
 	case update.err == nil && t.lost[update.address]:
-		e.Fault = &trace.Fault{Type: "reconnect", Text: fmt.Sprintf("Node %s responds again.", update.address)}
 	case update.err != nil && before == nil && !errors.Is(update.err, operator.ErrDenied):
-		e.Fault = &trace.Fault{Type: "disconnect", Text: fmt.Sprintf("Node %s has stopped responding.", update.address)}
 	default:
 		return nil
 	}
 	t.lost[update.address] = update.err != nil
-	return []trace.Event{e}
+	return []trace.Event{ConnectionEvent(update.address, update.err == nil, time.Now().UnixMicro())}
+}
+
+// ConnectionEvent returns the event of a node that has stopped or begun to respond, at a time in microseconds.
+func ConnectionEvent(address string, responds bool, micros int64) trace.Event {
+	fault := &trace.Fault{Type: "disconnect", Text: fmt.Sprintf("Node %s has stopped responding.", address)}
+	if responds {
+		fault = &trace.Fault{Type: "reconnect", Text: fmt.Sprintf("Node %s responds again.", address)}
+	}
+	return trace.Event{Kind: trace.KindFault, Time: micros, Node: address, Fault: fault}
 }
 
 // newEvents returns the events of an update without the history that was delivered before.

@@ -257,6 +257,102 @@ pageTest("a past verdict stays, or is not known", async (page) => {
   }
 });
 
+const atSecond = (second) => 1.8e15 + second * 1e6;
+
+/** Returns the report of a replica of shard 1, whose primary is replica 1 in view 0 and replica 2 afterwards. */
+function reportOf(second, replica, changed, view = 0) {
+  const state = { changed, status: "normal", epoch: 0, view, primary: view ? 2 : 1, members: [1, 2, 3], op: 0, commit: 0, checkpoint: 0 };
+  return { kind: "replica", time: atSecond(second), node: `n${replica}:1`, group: 1, replica, state };
+}
+
+function faultOf(second, type, subject) {
+  return { kind: "fault", time: atSecond(second), group: 0, ...subject, fault: { type, text: `A ${type} at ${second} s.` } };
+}
+
+/** Returns a poll of shard 1, in which replica 1 responds only if the shard is whole. */
+function pollOf(second, health, primary) {
+  const point = { time: atSecond(second), commits: 0, aborts: 0, health, sentence: "As polled." };
+  const replicas = [1, 2, 3].map((replica) => ({ replica, address: `n${replica}:1`, reachable: replica > 1 || health === "whole" }));
+  return { kind: "summary", series: [point], summary: { ...point, nodes: [], groups: [{ group: 1, health, primary, spare: 0, replicas }] } };
+}
+
+const FAILOVER = [
+  ...[1, 2, 3].map((replica) => reportOf(0, replica, "current")),
+  faultOf(1.5, "crash", { group: 1, replica: 1 }), reportOf(2.5, 2, "view", 1), reportOf(2.5, 3, "view", 1),
+];
+const FAILOVER_POLLS = [pollOf(1, "whole", 1), pollOf(2, "waiting", 0), pollOf(3, "reduced", 2)];
+
+for (const [when, polls] of [
+  ["", FAILOVER_POLLS],
+  [", also after a reload", [{ ...pollOf(33, "reduced", 2), series: [...FAILOVER_POLLS, pollOf(33, "reduced", 2)].flatMap((p) => p.series) }]],
+]) {
+  pageTest(`the headline agrees with the rows at each event${when}`, async (page) => {
+    await openStream(page, [...FAILOVER, ...polls]);
+    await see(page, "h1", "Degraded");
+    for (const [second, verdict] of [[1.5, "No primary"], [2.5, "Degraded"]]) {
+      await page.evaluate(`scrubTo(${atSecond(second)}); drawNow()`);
+      assert.equal(await textOf(page, "h1"), verdict, `at ${second} s`);
+      assert.match(await region(page, "Groups").textContent(), new RegExp(`Shard 1${verdict}`), `at ${second} s`);
+    }
+    await page.getByRole("slider", { name: "Time" }).fill("0");
+    assert.equal(await textOf(page, "h1"), "Healthy", "the time bar begins before the outage");
+  });
+}
+
+pageTest("trimmed events change no replica at any time", async (page) => {
+  await page.goto(playground.url);
+  const node = { node: "n1:1" };
+  const lines = [
+    ...[1, 2, 3].map((replica) => reportOf(0, replica, "current")), faultOf(1, "crash", { group: 1, replica: 3 }),
+    faultOf(2, "disconnect", node), reportOf(3, 1, "current"), reportOf(4, 1, "progress"),
+  ];
+  for (const laterChanges of [0, 3000]) {
+    const roles = await page.evaluate(`{
+      const timeline = new Timeline();
+      const later = (count, body) => Array.from({ length: count }, (_, i) => ({ time: ${atSecond(5)} + i, group: 2, ...body }));
+      timeline.receive([...${JSON.stringify(lines)}, ...later(${laterChanges}, { fault: { type: "restart" } })]);
+      timeline.receive(later(LIVE_EVENTS_MAX, { entry: { type: "advance" } }));
+      timeline.catchUp();
+      [${[2.5, 3.5, 6].map(atSecond)}].map((time) => {
+        timeline.seek(time);
+        const [group] = describeGroups(timeline.model);
+        return group.replicas.map((replica) => roleOf(group, replica)).join();
+      });
+    }`);
+    assert.equal(roles.at(-1), "primary,backup,crashed");
+    if (!laterChanges) assert.deepEqual(roles.slice(0, 2), ["no response,backup,crashed", "primary,backup,crashed"]);
+  }
+});
+
+pageTest("a node that hangs adds events", async (page, open) => {
+  const node = await serve("start", "--console", "--listen", "127.0.0.1:0", "--dir", join(directory, "hung"));
+  try {
+    await page.goto(node.url);
+    const address = await region(page, "Nodes").locator("code").textContent();
+    await open("console", "--coordinators", address);
+    await see(region(page, "Recent events"), "button", "is the primary");
+    node.child.kill("SIGSTOP");
+    await see(region(page, "Recent events"), "button", "has stopped responding");
+    node.child.kill("SIGCONT");
+    await see(region(page, "Recent events"), "button", "responds again");
+    await see(page, "h1", "Healthy");
+  } finally {
+    node.child.kill("SIGCONT");
+    await node.stop();
+  }
+});
+
+pageTest("long keys have different labels, and a hash is marked", async (page, open) => {
+  const [long, cut] = ["long".repeat(20), "cut".repeat(43).slice(0, 128)];
+  const keys = ["a", `b${long}1`, `b${long}2`, `c${long}1`, `c${long}2`, `${cut}…0123456789ab`, `${cut}…ba9876543210`];
+  await open("console", recordCommits("labels.jsonl", keys.map((key, i) => [1, `c-${i}-1`, { writes: [key] }])));
+  await click(page, "Keys");
+  await see(region(page, "Hottest keys"), "code", /cu… \(hash 0123456789ab\)$/);
+  assert.deepEqual(await page.locator(".heat code").allTextContents(), [
+    "a", "blon…ong1", "blon…ong2", "clong…ong1", "clong…ong2", "cutcu…cu… (hash 0123456789ab)", "cutcu…cu… (hash ba9876543210)",
+  ]);
+});
+
 pageTest("a live store counts all keys of a transaction, and keeps long keys apart", async (page, open) => {
   await open("start", "--console", "--listen", "127.0.0.1:0", "--dir", join(directory, "counts"));
   const address = await region(page, "Nodes").locator("code").textContent();

@@ -67,11 +67,12 @@ type Source struct {
 	summary *Summary
 	series  window[Point]
 	events  window[trace.Event]
-	// changes are the changes of view, status and membership that have left events.
+	// changes are the faults, and the changes of view, status and membership, that have left events.
 	changes                 window[trace.Event]
 	latencies               latencies
 	longestWait             *Wait // since the last summary
 	streams                 map[string]error
+	silence                 silence
 	subscribers, heartbeats int // heartbeats counts the subscribers that want them
 }
 
@@ -202,6 +203,7 @@ func (s *Source) publish(summary *Summary) {
 	summary.Latency = s.latencies.next()
 	summary.LongestWait, s.longestWait = s.longestWait, nil
 	summary.setTraceErrors(s.streams)
+	s.keep(s.silence.update(summary, s.streams))
 	s.summary = summary
 	s.series.add(seriesMax, summary.Point)
 	s.notify()
@@ -214,13 +216,18 @@ func (s *Source) addEvents(events []trace.Event) error {
 		s.latencies.add(events[i].Request)
 		s.longestWait = longerWait(s.longestWait, &events[i])
 	}
+	s.keep(events)
+	s.notify()
+	return nil
+}
+
+// keep adds events to the history. The caller holds mu.
+func (s *Source) keep(events []trace.Event) {
 	for _, e := range s.events.add(eventsMax, events...) {
-		if e.State != nil && e.State.Changed != trace.ChangedProgress {
+		if e.Fault != nil || e.State != nil && e.State.Changed != trace.ChangedProgress {
 			s.changes.add(changesMax, e)
 		}
 	}
-	s.notify()
-	return nil
 }
 
 func (s *Source) setStreams(streams map[string]error) error {

@@ -11,7 +11,8 @@ const TICKS_MAX = 6000;
  * @typedef {object} GroupModel
  * @property {Map<number, ReplicaModel>} replicas
  * @property {Map<number, string>} stopped "crashed" or "paused", by replica
- * @property {Set<number>} disconnected the replicas on nodes whose trace has failed
+ * @property {Set<number>} disconnected the replicas on nodes that have stopped responding
+ * @property {number} changedAt the time of its last fault, or change of view, status or members
  * @property {Map<number, number>} partitions the number of active ones, by replica
  * @property {Map<number, Entry[]>} proposed by op-number; different views may propose the same one
  * @property {Map<number, Entry>} applied
@@ -86,7 +87,7 @@ class Model {
   group(id) {
     return ensure(this.groups, id, () => ({
       replicas: new Map(), stopped: new Map(), partitions: new Map(), proposed: new Map(), applied: new Map(), lastMessage: new Map(),
-      disconnected: new Set(), recent: [], heartbeats: [], threshold: 0,
+      disconnected: new Set(), recent: [], heartbeats: [], threshold: 0, changedAt: 0,
     }));
   }
 
@@ -132,6 +133,7 @@ class Model {
       group.viewChange = e;
     }
     if (!isChange(e)) return;
+    group.changedAt = Math.max(group.changedAt, e.time);
     pushBounded(group.recent, e, RECENT_MAX);
     const leads = state.status === "normal" && state.primary === e.replica;
     const troubled = state.status === "recovering" || state.status === "stopped";
@@ -158,19 +160,30 @@ class Model {
   /** @param {TraceEvent} e @param {Fault} fault */
   applyFault(e, fault) {
     pushBounded(this.notable, e, RECENT_MAX);
-    for (const { replicas, disconnected } of fault.type === "disconnect" ? this.groups.values() : []) {
-      for (const [replica, { event }] of replicas) if (event.node === e.node) disconnected.add(replica);
-    }
+    if (fault.type === "disconnect" || fault.type === "reconnect") this.applyConnection(e, fault.type === "reconnect");
     if (!e.replica && (e.node || e.group === 0)) return; // it concerns a node, a clerk or the load
     const group = this.group(e.group);
     const replica = e.replica ?? 0;
     const partitions = group.partitions.get(replica) ?? 0;
     pushBounded(group.recent, e, RECENT_MAX);
+    group.changedAt = Math.max(group.changedAt, e.time);
     if (fault.type === "crash") group.stopped.set(replica, "crashed");
     else if (fault.type === "pause" && !group.stopped.has(replica)) group.stopped.set(replica, "paused");
     else if (fault.type === "restart" || (fault.type === "resume" && group.stopped.get(replica) === "paused")) group.stopped.delete(replica);
     else if (fault.type === "partition") group.partitions.set(replica, partitions + 1);
     else if (fault.type === "heal") group.partitions.set(replica, Math.max(0, partitions - 1));
+  }
+
+  /** Marks all replicas of the event's node. @param {TraceEvent} e @param {boolean} responds */
+  applyConnection(e, responds) {
+    for (const group of this.groups.values()) {
+      for (const [replica, { event }] of group.replicas) {
+        if (event.node !== e.node) continue;
+        group.changedAt = Math.max(group.changedAt, e.time);
+        if (responds) group.disconnected.delete(replica);
+        else group.disconnected.add(replica);
+      }
+    }
   }
 }
 

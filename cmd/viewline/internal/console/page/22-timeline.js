@@ -8,13 +8,20 @@ const POLL_VALID_FOR = 3 * SECOND;
 const NAMES_MAX = 200_000;
 const UNPAIRED_MAX = 4000;
 
-/** Bounds a live stream. Of the events that it removes, it keeps the latest changes and each replica's last state.
+/** Reports whether an event can begin or end a condition of a replica or a node. @param {TraceEvent} e */
+function isLasting(e) {
+  return Boolean(e.fault || (e.state && e.state.changed !== "progress"));
+}
+
+/** Bounds a live stream. The model must have the same replicas without the events that it removes. So it keeps the
+ * latest lasting events, and the last state or fault of each type for each replica and node.
  * @param {TraceEvent[]} events */
 function trimEvents(events) {
   if (events.length <= LIVE_EVENTS_MAX) return events;
   const old = events.slice(0, -LIVE_EVENTS_MAX * 0.8);
-  const states = new Map(old.filter((e) => e.state).map((e) => [`${e.group} ${e.replica}`, e]));
-  const kept = new Set([...old.filter(isChange).slice(-CHANGES_MAX), ...states.values()]);
+  const subject = (/** @type {TraceEvent} */ e) => [e.node, e.group, e.replica, e.state?.changed, e.fault?.type].join();
+  const last = new Map(old.filter((e) => e.state || e.fault).map((e) => [subject(e), e]));
+  const kept = new Set([...old.filter(isLasting).slice(-CHANGES_MAX), ...last.values()]);
   return old.filter((e) => kept.has(e)).concat(events.slice(old.length));
 }
 
@@ -38,6 +45,8 @@ class Timeline {
   count = 0;
   now = 0;
   start = 0;
+  /** The page has messages and requests from this time on. The polls of a live cluster can begin earlier. */
+  trafficStart = 0;
   end = 0;
   /** The events that get a mark on the time bar. @type {TraceEvent[]} */
   marks = [];
@@ -158,7 +167,8 @@ class Timeline {
   #measure() {
     const firsts = [this.events.find((e) => !e.state && !e.fault) ?? [], this.summaries.slice(0, 1)].flat();
     const first = firsts.sort((a, b) => a.time - b.time).at(0) ?? this.events.at(0);
-    this.start = first && isWallClock(first.time) ? first.time : 0;
+    this.trafficStart = first && isWallClock(first.time) ? first.time : 0;
+    this.start = Math.min(this.trafficStart, this.series.at(0)?.time ?? Infinity);
     this.end = this.events.reduce((end, e) => Math.max(end, e.time), this.summaries.at(-1)?.time ?? 0);
     this.marks = this.events.filter((e) => e.fault || (isChange(e) && e.state?.status === "normal" && e.state.primary === e.replica));
   }

@@ -6,6 +6,8 @@ const HEAT_ROWS_MIN = 6;
 const HEAT_ROWS_MAX = 24;
 const CUT_KEY_BYTES_MIN = 124; // see trace.Key
 
+/** @typedef {{health?: string, sentence?: string}} ClusterVerdict */
+
 /** Describes a group from its events. polled adds which replicas respond. @param {number} id @param {GroupModel} model @param {Group} [polled] @returns {Group} */
 function describeGroup(id, model, polled) {
   const newest = [...model.replicas.values()].map((r) => r.state).sort((a, b) => compareViews(b, a) || b.commit - a.commit).at(0);
@@ -28,13 +30,30 @@ function describeGroup(id, model, polled) {
   return { ...polled, group: id, health, spare: Math.max(0, spare), primary, replicas };
 }
 
-/** Describes all groups. Events are more recent than a summary, unless some are missing. @param {Model} model @param {Summary} [summary] */
+/** Describes all groups. A poll knows more than the events, so its verdict on a group holds until that changes.
+ * @param {Model} model @param {Summary} [summary] */
 function describeGroups(model, summary) {
   if (!summary) return [...model.groups].filter(([, g]) => g.replicas.size > 0).sort(([a], [b]) => a - b).map(([id, g]) => describeGroup(id, g));
   return (summary.groups ?? []).map((polled) => {
     const traced = model.groups.get(polled.group);
-    return traced?.replicas.size && !summary.errors?.trace ? describeGroup(polled.group, traced, polled) : polled;
+    if (!traced?.replicas.size || summary.errors?.trace) return polled;
+    const described = describeGroup(polled.group, traced, polled);
+    return traced.changedAt > summary.time ? described : { ...polled, replicas: described.replicas };
   });
+}
+
+/** Returns the groups and the verdict on them, which must not contradict each other.
+ * @param {Model} model @param {Point} [point] the poll of a live cluster @param {Summary} [summary] its details
+ * @returns {{groups: Group[], verdict?: ClusterVerdict}} */
+function assessCluster(model, point, summary) {
+  const groups = describeGroups(model, summary);
+  if (summary) {
+    const agrees = groups.every((group, i) => group.health === summary.groups?.[i].health);
+    return { groups, verdict: agrees ? summary : assessGroups(groups) };
+  }
+  const hasChanged = point && [...model.groups.values()].some((group) => group.changedAt > point.time);
+  if (!isLive() || hasChanged) return { groups, verdict: assessGroups(groups) };
+  return { groups: groups.map((group) => ({ ...group, health: "unknown" })), verdict: point };
 }
 
 /** Returns the view of a group's primary, or else the highest one. @param {Group} group */
@@ -127,7 +146,7 @@ function isAmbiguous(key) {
 /** Counts the requests for each key up to the position, and those of one metric by column of time. unnamed counts the
  * uses of keys that the events do not identify.
  * @param {Timeline} timeline @param {KeyMetric} metric @param {number} columns */
-function countKeys({ events, count, start, end }, metric, columns) {
+function countKeys({ events, count, trafficStart: start, end }, metric, columns) {
   /** @type {Map<string, KeyTraffic>} */
   const keys = new Map();
   let unnamed = 0;

@@ -38,7 +38,7 @@ const ui = {
 /**
  * What one redraw shows. The server keeps the points of earlier polls, but only the page keeps their summaries.
  * @typedef {{timeline: Timeline, model: Model, now: number, point?: Point, summary?: Summary, groups: Group[],
- *   name: TxnNamer}} Frame
+ *   verdict?: ClusterVerdict, name: TxnNamer}} Frame
  * @returns {Frame}
  */
 function currentFrame() {
@@ -47,10 +47,8 @@ function currentFrame() {
   const [point, received] = [pollAt(timeline.series, now), pollAt(timeline.summaries, now)];
   const summary = received && received.time >= (point?.time ?? 0) ? received : undefined;
   if (summary) markMissingOutcomes(model, summary);
-  let groups = describeGroups(model, summary);
-  // The events of a live cluster do not show a node that hangs.
-  if (isLive() && !summary) groups = groups.map((group) => ({ ...group, health: "unknown" }));
-  return { timeline, model, now, point: summary ?? point, summary, groups, name: (id) => timeline.txnName(id) };
+  const { groups, verdict } = assessCluster(model, point, summary);
+  return { timeline, model, now, point: summary ?? point, summary, groups, verdict, name: (id) => timeline.txnName(id) };
 }
 
 function isLive() {

@@ -50,7 +50,7 @@ function panel(title, { hint, tools }, ...content) {
     h("header", h("div", h("h2", title), hint && h("p.hint", hint)), tools), content);
 }
 
-/** The answer to a screen's main question. @param {Tone} tone @param {string} title @param {...unknown} content */
+/** The answer to a screen's main question. @param {Tone} tone @param {unknown} title @param {...unknown} content */
 function headline(tone, title, ...content) {
   return h("section.headline", { class: tone }, h("span.emblem", icon(tone)), h("div.words", h("h1", title), content));
 }
@@ -166,4 +166,16 @@ function sequenceDiagram(label, lanes, rows) {
     ], () => selectEvent(event), { ...props, "aria-label": spoken });
   };
   return h("div.sequence", h("div.lanes", lanes.map((lane) => h("span", h("b", lane)))), h("div", listProps(label), rows.map(drawRow)));
+}
+
+/** Reports whether a node has cut a key, and added a hash; see trace.Key. @param {string} key */
+function isCut(key) {
+  return /…[0-9a-f]{12}$/.test(key) && new TextEncoder().encode(key).length > CUT_KEY_BYTES_MIN;
+}
+
+/** Returns the text of a key, in which the hash of a cut one cannot be taken for its end. @param {string} key */
+function keyText(key, hasHash = isCut(key)) {
+  if (!hasHash) return key;
+  const end = key.lastIndexOf("…") + 1;
+  return [key.slice(0, end), h("span.hint", { title: "The key is longer. This is a hash of it." }, ` (hash ${key.slice(end)})`)];
 }
