@@ -61,8 +61,14 @@ func Open(address string, options Options) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
+	sections, err := selectedProfile(query)
+	if err != nil {
+		return nil, err
+	}
+	region, bundle := sections.defaults()
 	if options.Transport == nil {
-		if options.Transport, err = transportOf(endpoint.Scheme == "https"); err != nil {
+		bundle = cmp.Or(os.Getenv("AWS_CA_BUNDLE"), bundle)
+		if options.Transport, err = transportOf(endpoint.Scheme == "https", bundle); err != nil {
 			return nil, err
 		}
 	}
@@ -74,7 +80,7 @@ func Open(address string, options Options) (*Bucket, error) {
 	if prefix := strings.Trim(parsed.Path, "/"); prefix != "" {
 		b.prefix = prefix + "/"
 	}
-	region := cmp.Or(query.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
+	region = cmp.Or(query.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), region)
 	connect := func(region string) (*minio.Client, error) {
 		// minio-go needs a second attempt to correct the region. All other retries are those of Bucket.retry.
 		return minio.New(endpoint.Host, &minio.Options{
@@ -137,26 +143,25 @@ func endpointOf(text string, insecure bool) (*url.URL, error) {
 	return endpoint, nil
 }
 
-// transportOf returns a transport that also trusts the authorities in AWS_CA_BUNDLE.
-func transportOf(secure bool) (*http.Transport, error) {
+// transportOf returns a transport that also trusts the authorities in a file, if one is named.
+func transportOf(secure bool, file string) (*http.Transport, error) {
 	transport, err := minio.DefaultTransport(secure)
 	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
-	file := os.Getenv("AWS_CA_BUNDLE")
 	if file == "" || !secure {
 		return transport, nil
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("%w: AWS_CA_BUNDLE: %w", ErrAddress, err)
+		return nil, fmt.Errorf("%w: AWS_CA_BUNDLE or ca_bundle: %w", ErrAddress, err)
 	}
 	roots, err := x509.SystemCertPool()
 	if err != nil {
 		roots = x509.NewCertPool()
 	}
 	if !roots.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%w: AWS_CA_BUNDLE: there is no certificate in %s", ErrAddress, file)
+		return nil, fmt.Errorf("%w: AWS_CA_BUNDLE or ca_bundle: there is no certificate in %s", ErrAddress, file)
 	}
 	transport.TLSClientConfig.RootCAs = roots
 	return transport, nil

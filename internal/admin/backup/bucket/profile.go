@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
 	"github.com/aws/aws-sdk-go-v2/service/sso"
+	"github.com/aws/aws-sdk-go-v2/service/ssooidc"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
@@ -75,6 +76,27 @@ func sharedPath(variable, name string) string {
 	return path
 }
 
+// selectedProfile returns the profile if the address asks for its credentials, and otherwise nil.
+func selectedProfile(query url.Values) (profile, error) {
+	if query.Get("credentials") != "profile" {
+		return nil, nil
+	}
+	sections, err := loadProfile()
+	if err != nil {
+		return nil, fmt.Errorf("%w: profile %q: %w", ErrAddress, profileName(), err)
+	}
+	return sections, nil
+}
+
+// defaults returns the profile's region and file of authorities. The address and the environment override them.
+func (p profile) defaults() (region, bundle string) {
+	for _, section := range p {
+		region = cmp.Or(region, section.Region)
+		bundle = cmp.Or(bundle, section.CustomCABundle)
+	}
+	return region, bundle
+}
+
 // configuredEndpoint returns the user's endpoint, with the precedence of Amazon's tools, or "" if there is none. An
 // empty variable counts as unset.
 func configuredEndpoint(query url.Values) (endpoint string, err error) {
@@ -83,12 +105,9 @@ func configuredEndpoint(query url.Values) (endpoint string, err error) {
 		return query.Get("endpoint"), nil
 	}
 	endpoint = cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
-	if query.Get("credentials") != "profile" {
-		return endpoint, nil
-	}
-	sections, err := loadProfile()
+	sections, err := selectedProfile(query)
 	if err != nil {
-		return "", fmt.Errorf("%w: profile %q: %w", ErrAddress, profileName(), err)
+		return "", err
 	}
 	for _, section := range sections {
 		if ignore == "" && aws.ToBool(section.IgnoreConfiguredEndpoints) {
@@ -123,17 +142,30 @@ func (p profile) retrieve(ctx context.Context, client *http.Client) (aws.Credent
 		"or sso_role_name; check AWS_PROFILE, AWS_SHARED_CREDENTIALS_FILE and AWS_CONFIG_FILE")
 }
 
-// signOn exchanges the token that `aws sso login` has cached.
+// signOn exchanges the token that `aws sso login` has cached. It refreshes the token of an sso_session.
 func signOn(ctx context.Context, section config.SharedConfig, client *http.Client) (aws.Credentials, error) {
-	options := sso.Options{Region: section.SSORegion, HTTPClient: client}
-	if section.SSOSession != nil {
-		options.Region = section.SSOSession.SSORegion
+	region := section.SSORegion
+	var tokens *ssocreds.SSOTokenProvider
+	if session := section.SSOSession; session != nil {
+		cached, err := ssocreds.StandardCachedTokenFilepath(session.Name)
+		if err != nil {
+			return aws.Credentials{}, err
+		}
+		region = session.SSORegion
+		issuer := ssooidc.Options{Region: region, HTTPClient: client, BaseEndpoint: endpointIn("AWS_ENDPOINT_URL_SSO_OIDC")}
+		tokens = ssocreds.NewSSOTokenProvider(ssooidc.New(issuer), cached)
 	}
-	if endpoint := os.Getenv("AWS_ENDPOINT_URL_SSO"); endpoint != "" {
-		options.BaseEndpoint = &endpoint
+	portal := sso.New(sso.Options{Region: region, HTTPClient: client, BaseEndpoint: endpointIn("AWS_ENDPOINT_URL_SSO")})
+	useTokens := func(o *ssocreds.Options) { o.SSOTokenProvider = tokens }
+	return ssocreds.New(portal, section.SSOAccountID, section.SSORoleName, section.SSOStartURL, useTokens).Retrieve(ctx)
+}
+
+// endpointIn returns the value of a variable, or nil for the default endpoint.
+func endpointIn(variable string) *string {
+	if endpoint := os.Getenv(variable); endpoint != "" {
+		return &endpoint
 	}
-	cacheKey := cmp.Or(section.SSOSessionName, section.SSOStartURL)
-	return ssocreds.New(sso.New(options), section.SSOAccountID, section.SSORoleName, cacheKey).Retrieve(ctx)
+	return nil
 }
 
 // profileProvider gives minio-go the credentials of the selected profile.

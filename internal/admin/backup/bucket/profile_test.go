@@ -135,17 +135,20 @@ func TestCredentialsOfAProfile(t *testing.T) {
 	)
 	for name, c := range map[string]struct {
 		config, credentials string
-		fails               bool
+		fails, hasExpired   bool
 	}{
-		"keys":                {credentials: "[p]\n" + keys},
-		"upper case":          {credentials: "[p]\nAWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a#b\n"},
-		"keys in config":      {config: p + keys},
-		"quoted name":         {config: "[profile \"p\"]\n" + keys},
-		"quoted in one file":  {config: "[profile 'p']\n" + keys, credentials: "[p]\n"},
-		"process":             {config: p + "credential_process = $HOME/helper\n"},
-		"quoted argument":     {config: p + "credential_process = echo '" + output + "'\n"},
-		"single sign-on":      {config: p + signOn + portal},
-		"sign-on session":     {config: p + signOn + "sso_session = start\n[sso-session start]\n" + portal},
+		"keys":               {credentials: "[p]\n" + keys},
+		"upper case":         {credentials: "[p]\nAWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a#b\n"},
+		"keys in config":     {config: p + keys},
+		"quoted name":        {config: "[profile \"p\"]\n" + keys},
+		"quoted in one file": {config: "[profile 'p']\n" + keys, credentials: "[p]\n"},
+		"process":            {config: p + "credential_process = $HOME/helper\n"},
+		"quoted argument":    {config: p + "credential_process = echo '" + output + "'\n"},
+		"single sign-on":     {config: p + signOn + portal},
+		"sign-on session":    {config: p + signOn + "sso_session = start\n[sso-session start]\n" + portal},
+		"expired session": {
+			config: p + signOn + "sso_session = start\n[sso-session start]\n" + portal, hasExpired: true,
+		},
 		"no profile":          {fails: true},
 		"no keys":             {config: p + "region = r\n", fails: true},
 		"no secret":           {credentials: "[p]\naws_access_key_id = id\n", fails: true},
@@ -155,6 +158,11 @@ func TestCredentialsOfAProfile(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			services := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if c.hasExpired && r.URL.Path == "/token" {
+					fmt.Fprint(w, `{"accessToken": "t", "expiresIn": 3600}`)
+					return
+				}
+				assert.Equal(t, "t", r.Header.Get("X-Amz-Sso_bearer_token"))
 				assert.Equal(t, "/federation/credentials", r.URL.Path)
 				assert.Contains(t, c.config, signOn)
 				fmt.Fprint(w, `{"roleCredentials": {"accessKeyId": "id", "secretAccessKey": "a#b"}}`)
@@ -163,7 +171,7 @@ func TestCredentialsOfAProfile(t *testing.T) {
 			useConfig(t, c.config)
 			for _, variable := range []string{
 				"AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_ENDPOINT_URL",
-				"AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL_SSO",
+				"AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL_SSO", "AWS_ENDPOINT_URL_SSO_OIDC",
 			} {
 				t.Setenv(variable, services.URL)
 			}
@@ -171,8 +179,13 @@ func TestCredentialsOfAProfile(t *testing.T) {
 			token, err := ssocreds.StandardCachedTokenFilepath("start")
 			require.NoError(t, err)
 			require.NoError(t, os.MkdirAll(filepath.Dir(token), 0o700))
+			cached := `{"accessToken": "t", "expiresAt": "2999-01-01T00:00:00Z"}`
+			if c.hasExpired {
+				cached = `{"accessToken": "old", "expiresAt": "2001-01-01T00:00:00Z", "refreshToken": "r", "clientId": "c",
+					"clientSecret": "s"}`
+			}
 			for path, text := range map[string]string{
-				token: `{"accessToken": "t", "expiresAt": "2999-01-01T00:00:00Z"}`,
+				token: cached,
 				filepath.Join(os.Getenv("HOME"), ".aws", "credentials"): c.credentials,
 				filepath.Join(os.Getenv("HOME"), "helper"):              "#!/bin/sh\necho '" + output + "'\n",
 			} {
@@ -188,5 +201,23 @@ func TestCredentialsOfAProfile(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, "id a#b", got.AccessKeyID+" "+got.SecretAccessKey)
 		})
+	}
+}
+
+func TestRegionAndAuthoritiesOfAProfile(t *testing.T) {
+	signatures := make(chan string, 1)
+	endpoint := serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		signatures <- r.Header.Get("Authorization")
+	}))
+	useConfig(t, "[profile p]\naws_access_key_id = id\naws_secret_access_key = secret\nregion = from-profile\n"+
+		"ca_bundle = "+os.Getenv("AWS_CA_BUNDLE")+"\n")
+	t.Setenv("AWS_CA_BUNDLE", "")
+	t.Setenv("AWS_DEFAULT_REGION", "")
+	for variable, want := range map[string]string{"": "/from-profile/", "from-variable": "/from-variable/"} {
+		t.Setenv("AWS_REGION", variable)
+		b, err := Open("s3://backups?credentials=profile&endpoint="+endpoint, Options{})
+		require.NoError(t, err)
+		require.NoError(t, b.Write(t.Context(), "x", nil))
+		require.Contains(t, <-signatures, want)
 	}
 }
