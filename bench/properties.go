@@ -63,7 +63,7 @@ func ParseYCSBFile(r io.Reader) (YCSBFile, error) {
 	}
 	setters, used := p.setters(), false
 	err := eachProperty(r, func(key, value string) error {
-		if set, known := setters[strings.ToLower(key)]; known {
+		if set, known := setters[key]; known {
 			used = true
 			return set(value)
 		}
@@ -241,8 +241,17 @@ func editDistance(a, b string) int {
 // eachProperty reads a Java property file.
 func eachProperty(r io.Reader, take func(key, value string) error) error {
 	var text []byte
+	isContinued := false
 	err := eachLine(r, func(line string) error {
-		text = fmt.Appendln(text, line)
+		// The library joins the lines of a value, but not those of a name.
+		line = strings.TrimLeft(line, " \t\f")
+		isComment := !isContinued && strings.IndexAny(line, "#!") == 0
+		isContinued = !isComment && (len(line)-len(strings.TrimRight(line, `\`)))%2 == 1
+		if isContinued {
+			text = append(text, line[:len(line)-1]...)
+		} else {
+			text = fmt.Appendln(text, line)
+		}
 		return nil
 	})
 	if err != nil {

@@ -162,30 +162,33 @@ func TestParseYCSB(t *testing.T) {
 	want, err := YCSBOf("A")
 	require.NoError(t, err)
 	for name, text := range map[string]string{
-		"as published":           workloadA,
-		"byte-order mark":        "\ufeff" + workloadA,
-		"carriage returns":       strings.ReplaceAll(workloadA, "\n", ""),
-		"UTF-16":                 "\xff\xfe" + strings.Join(strings.Split(workloadA, ""), "\x00") + "\x00",
-		"a comment in Latin-1":   "# M\xfcller\n" + workloadA,
-		"a backslash at the end": workloadA + "requestdistribution=latest\nrequestdistribution=zipfian\\",
-		"all properties":         template,
-		"other separators":       strings.ReplaceAll(strings.ReplaceAll(workloadA, "=0.5", " : 0.5"), "recordcount=", "RecordCount "),
-		"a continuation line":    strings.ReplaceAll(workloadA, "readproportion=0.5", "readproportion=\\\r\n  0.5"),
-		"no expansion":           workloadA + "table=${table}\n",
-		"of one database":        workloadA + "etcd.endpoints=localhost:1\n",
+		"as published":               workloadA,
+		"byte-order mark":            "\ufeff" + workloadA,
+		"carriage returns":           strings.ReplaceAll(workloadA, "\n", ""),
+		"UTF-16":                     "\xff\xfe" + strings.Join(strings.Split(workloadA, ""), "\x00") + "\x00",
+		"a comment in Latin-1":       "# M\xfcller\n" + workloadA,
+		"a backslash at the end":     workloadA + "requestdistribution=latest\nrequestdistribution=zipfian\\",
+		"all properties":             template,
+		"other separators":           strings.ReplaceAll(strings.ReplaceAll(workloadA, "=0.5", " : 0.5"), "recordcount=", "recordcount "),
+		"a continued name":           strings.ReplaceAll(workloadA, "readproportion=", "read\\\r\n  proportion="),
+		"a comment with a backslash": strings.ReplaceAll(workloadA, "readproportion=", "# C:\\\nreadproportion="),
+		"a continuation line":        strings.ReplaceAll(workloadA, "readproportion=0.5", "readproportion=\\\r\n  0.5"),
+		"no expansion":               workloadA + "table=${table}\n",
+		"of one database":            workloadA + "etcd.endpoints=localhost:1\n",
 	} {
 		got, err := ParseYCSB(strings.NewReader(text))
 		require.NoError(t, err, name)
 		require.Equal(t, want, got, name)
 	}
 	for text, message := range map[string]string{
-		"\nreadproportoin=0.5":       `readproportoin: not a property of YCSB's core workload`,
-		"readproportion=half":        `readproportion: "half" is not a number from 0 to 1`,
-		"recordcount=0":              `recordcount: "0" is not a number from 1 to 100000000`,
-		"requestdistribution=normal": `"normal" is not one of [uniform zipfian latest hotspot exponential sequential]`,
-		"":                           "the file is empty",
-		"clients in eu":              "has no property of a YCSB workload",
-		"r\x00e\x00":                 "line 1 has zero bytes",
+		"\nreadproportoin=0.5":         `readproportoin: not a property of YCSB's core workload`,
+		"recordcount=5\nRecordCount=7": "RecordCount: not a property of YCSB's core workload; did you mean recordcount?",
+		"readproportion=half":          `readproportion: "half" is not a number from 0 to 1`,
+		"recordcount=0":                `recordcount: "0" is not a number from 1 to 100000000`,
+		"requestdistribution=normal":   `"normal" is not one of [uniform zipfian latest hotspot exponential sequential]`,
+		"":                             "the file is empty",
+		"clients in eu":                "has no property of a YCSB workload",
+		"r\x00e\x00":                   "line 1 has zero bytes",
 		"requestdistribution=exponential\nexponential.percentile=100":                "below 100",
 		"fieldlengthdistribution=uniform\nminfieldlength=101":                        "a field has 101 to 100 bytes",
 		"workload=site.ycsb.workloads.RestWorkload":                                  "is not YCSB's core workload",
