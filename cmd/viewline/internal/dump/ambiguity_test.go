@@ -16,6 +16,7 @@ func TestAmbiguousRows(t *testing.T) {
 		{"only a comment", comment + "0,a,1\n1,b,2\n", "a=1|b=2", "line 1: used a comment"},
 		{"number column", "#,key,value\n#1,a,1\n", "a=1", "ignored the columns"},
 		{"export", exportHeader + "value,key,\nkey,value,\n# x,1,\n", "value=key|key=value|# x=1", ""},
+		{"quoted header between tabs", "\"key\"\t\"value\"\n\"a\"\t\"1\"\n", "a=1", ""},
 		{"quoted mark", "key,value\n\"\ufeffb\",2\n", "\ufeffb=2", ""},
 		{"many marks", strings.Repeat("\ufeff", 21_000) + "\nkey,value\na,1\n", "a=1", ""},
 	} {

@@ -49,7 +49,7 @@ type textLine struct {
 func (r *Reader) parseHeader(line, end string, isExport bool) *csvDecoder {
 	for _, separator := range []byte(separators) {
 		header := rowParser{
-			separator: separator, padded: true,
+			separator: separator, padded: true, quoting: QuotesCSV,
 			more: func() (string, string, error) { return "", "", io.EOF },
 		}
 		columns, _ := header.parse(line, end) // an error leaves no columns
@@ -65,8 +65,9 @@ func (r *Reader) parseHeader(line, end string, isExport bool) *csvDecoder {
 		}
 		// One name is enough, because the widest cell of an aligned column has no padding.
 		padded := len(header.spaced) > 0
+		rows := rowParser{separator: separator, padded: padded, quoting: r.quotingOf(line, separator), more: r.text.readLine}
 		return &csvDecoder{
-			Reader: r, rowParser: rowParser{separator: separator, padded: padded, more: r.text.readLine},
+			Reader: r, rowParser: rows,
 			columns: columns, lineEnd: end, isExport: isExport, quotedPadding: quotedPadding, headerLine: r.line,
 		}
 	}

@@ -10,8 +10,9 @@ import (
 // Options decide what a file leaves ambiguous. With the zero value, an ambiguous record is an error that names the flag
 // of the deciding option.
 type Options struct {
-	Cells Cells
-	Rows  Rows
+	Cells  Cells
+	Rows   Rows
+	Quotes Quotes
 	// IgnoredColumns names columns that are no expiry, although their names suggest it.
 	IgnoredColumns []string
 }

@@ -15,10 +15,11 @@ func TestAmbiguousRecordsNeedAFlag(t *testing.T) {
 		header                     = "key,value\n"
 		export, literal            = "--cells export", "--cells literal"
 		skip, keep, ignoreLifetime = "--doubtful-rows skip", "--doubtful-rows import", `--ignore-columns "ttl"`
+		tabs, unquote, keepQuotes  = "key\tvalue\n", "--quotes csv", "--quotes literal"
 	)
 	flags := map[string]Options{
 		export: {Cells: CellsExport}, literal: {Cells: CellsLiteral}, skip: {Rows: RowsSkip}, keep: {Rows: RowsImport},
-		ignoreLifetime: {IgnoredColumns: []string{"TTL"}},
+		ignoreLifetime: {IgnoredColumns: []string{"TTL"}}, unquote: {Quotes: QuotesCSV}, keepQuotes: {Quotes: QuotesLiteral},
 	}
 	type results map[string]string
 	for _, c := range []struct {
@@ -32,6 +33,12 @@ func TestAmbiguousRecordsNeedAFlag(t *testing.T) {
 		{"CRLF everywhere", "key,value\r\na,\"1\r\n2\"\r\n", "2", results{export: "a=1\n2", literal: "a=1\r\n2"}},
 		{"CR everywhere", "key,value\ra,\"1\r2\"\r", "2", results{export: "a=1\n2", literal: "a=1\r2"}},
 		{"PostgreSQL text", "key\tvalue\texpires\na\t1\\n2\t\\N\n", "2", results{literal: `a=1\n2`}},
+		{"quoted value", tabs + "a\t\"dark\"\n", "2", results{unquote: "a=dark", keepQuotes: `a="dark"`}},
+		{"quoted key", tabs + "a\t1\n\"b\"\t2\n", "3", results{unquote: "a=1|b=2", keepQuotes: `a=1|"b"=2`}},
+		{"doubled quotes", tabs + "a\t\"1\"\"2\"\n", "2", results{unquote: `a=1"2`, keepQuotes: `a="1""2"`}},
+		{"text after a quote", tabs + "a\t\"Up\" and away\n", "2", results{keepQuotes: `a="Up" and away`}},
+		{"one quote", tabs + "a\t\"1\n", "2", results{keepQuotes: `a="1`}},
+		{"quotes in two rows", tabs + "a\t\"1\nb\t2\"\n", "2", results{unquote: "a=1\nb\t2", keepQuotes: `a="1|b=2"`}},
 		{"spaces", header + "a ,1\nb, 2\n", "2", results{literal: "a =1|b= 2"}},
 		{"quoted spaces", "\"key \",\" value\"\n\"a \",\" 1\"\n", "2", results{literal: "a = 1"}},
 		{"mark", header + "a,1\n\ufeffb,2\n", "3", results{export: "a=1|b=2", literal: "a=1|\ufeffb=2"}},

@@ -3,6 +3,7 @@ package dump
 import (
 	"bufio"
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,9 +15,21 @@ import (
 
 // jsonRecord is a line of a JSON Lines file.
 type jsonRecord struct {
-	Key     strictjson.Bytes `json:"key"`
-	Value   strictjson.Bytes `json:"value"`
-	Expires string           `json:"expires,omitempty"`
+	Key     jsonText `json:"key"`
+	Value   jsonText `json:"value"`
+	Expires string   `json:"expires,omitempty"`
+}
+
+// jsonText is a key or a value. A number or a Boolean stands for its text, exactly as the file has it.
+type jsonText struct{ strictjson.Bytes }
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (t *jsonText) UnmarshalJSON(data []byte) error {
+	if t.Bytes == nil && len(data) > 0 && strings.IndexByte("-0123456789tf", data[0]) >= 0 {
+		t.Bytes = bytes.Clone(data)
+		return nil
+	}
+	return t.Bytes.UnmarshalJSON(data)
 }
 
 // jsonSpace is white space, and the record separator of `jq --seq`.
@@ -133,20 +146,36 @@ func (d *jsonDecoder) decodeObject(object string) (Record, error) {
 		return Record{}, err
 	}
 	expires, err := d.parseExpiry(record.Expires)
-	return Record{Key: string(record.Key), Value: record.Value, Expires: expires}, err
+	return Record{Key: string(record.Key.Bytes), Value: record.Value.Bytes, Expires: expires}, err
 }
 
 // decodeFields decodes an object in any layout.
 func decodeFields(object string) (jsonRecord, error) {
 	var record jsonRecord
 	err := strictjson.DecodeUnique([]byte(object), &record)
-	if err == nil && (record.Key == nil || record.Value == nil) {
+	if err == nil && (record.Key.Bytes == nil || record.Value.Bytes == nil) {
 		err = errors.New("key or value is missing or null")
 	}
 	if err != nil {
-		return record, fmt.Errorf("%w; %s", err, jsonAdvice)
+		return record, fmt.Errorf("%w; %s", err, adviceFor(object))
 	}
 	return record, nil
+}
+
+// adviceFor returns how to correct an invalid record. The exports of Consul and etcd look almost right, but a user who
+// only removed their other fields would import base64 as text.
+func adviceFor(object string) string {
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal([]byte(object), &fields) // an invalid object has no fields
+	switch {
+	case fields["flags"] != nil:
+		return `Consul exports values in base64, so convert the file with: jq '.[] | {key, value: {base64: .value}}'`
+	case fields["header"] != nil, fields["mod_revision"] != nil:
+		return "etcd exports keys and values in base64, so convert its output with: " +
+			`jq '.kvs[] | {key: {base64: .key}, value: {base64: (.value // "")}}'`
+	default:
+		return jsonAdvice
+	}
 }
 
 type jsonWriter struct {

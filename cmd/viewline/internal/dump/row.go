@@ -18,7 +18,8 @@ const quotingAdvice = "put the cell in double quotes, and double the quotes insi
 type rowParser struct {
 	separator byte
 	// padded is set if the white space around a cell is padding, and not part of it.
-	padded bool
+	padded  bool
+	quoting Quotes
 	// more returns the next line, for a quoted cell with a line break.
 	more func() (line, end string, err error)
 
@@ -50,9 +51,18 @@ func (p *rowParser) cell(column int) (cell string, err error) {
 	if p.padded {
 		start = strings.TrimLeftFunc(start, p.isSpace)
 	}
-	if !strings.HasPrefix(start, `"`) {
+	if !strings.HasPrefix(start, `"`) || p.quoting == QuotesLiteral {
 		return p.unquoted(column), nil
 	}
+	cell, err = p.quotedCell(column, start)
+	if p.quoting == QuotesAuto {
+		err = checkQuoted(column, cell, err)
+	}
+	return cell, err
+}
+
+// quotedCell reads a cell that has a quote after its padding. start is the rest of the line from that quote on.
+func (p *rowParser) quotedCell(column int, start string) (cell string, err error) {
 	indented := start != p.rest
 	if indented && !p.padded {
 		return "", fmt.Errorf("cell %d has spaces before a quote; remove them, or %s", column+1, quotingAdvice)

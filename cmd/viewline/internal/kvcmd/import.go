@@ -34,7 +34,7 @@ type importOptions struct {
 }
 
 const importHelp = `Write the keys in a JSON Lines or CSV file; the format is detected. Existing keys are overwritten,
-and the last record of a key wins. A record that has already expired deletes its key.
+and the last record of a key wins, with a warning. A record that has already expired deletes its key.
 
   {"key": "alice", "value": "100"}
   {"key": "logo", "value": {"base64": "iVBORw=="}, "expires": "2031-12-31T23:59:00Z"}
@@ -51,7 +51,7 @@ exactly the plain keys before it. --dry-run checks a file without a cluster.
 The keys of tables and trees are written last, and only if each table and tree is then consistent.
 Otherwise the exit code is 3. --raw skips that check, for rows whose indexes you will build again.
 
-With -o json, the result has the fields records, expired, bytes, seconds and dry_run.`
+With -o json, the result has the fields records, replaced, expired, bytes, seconds and dry_run.`
 
 func (a *app) importCommand() *cobra.Command {
 	var options importOptions
@@ -81,9 +81,10 @@ func (a *app) importCommand() *cobra.Command {
 	flags.BoolVar(&options.dryRun, "dry-run", false, "check the file, and write nothing")
 	flags.BoolVar(&options.raw, "raw", false, "write the keys of tables and trees like any others, without a check")
 	flags.Var(&options.Cells, "cells", "how to read CSV cells: auto, export or literal")
+	flags.Var(&options.Quotes, "quotes", "whether quotes around a cell are syntax or data: auto, csv or literal")
 	flags.Var(&options.Rows, "doubtful-rows", "for a CSV row that may be a header, a note or cut: refuse, skip or import")
 	flags.StringSliceVar(&options.IgnoredColumns, "ignore-columns", nil, "CSV columns, such as ttl, that are no expiry")
-	for _, name := range []string{"raw", "cells", "doubtful-rows", "ignore-columns"} {
+	for _, name := range []string{"raw", "cells", "quotes", "doubtful-rows", "ignore-columns"} {
 		cli.CommandLineOnly(flags, name)
 	}
 	return command
@@ -91,11 +92,12 @@ func (a *app) importCommand() *cobra.Command {
 
 // importReport is the JSON output of an import.
 type importReport struct {
-	Records int64   `json:"records"`
-	Expired int64   `json:"expired"` // by the local clock
-	Bytes   int64   `json:"bytes"`   // of keys and values
-	Seconds float64 `json:"seconds"`
-	DryRun  bool    `json:"dry_run"`
+	Records  int64   `json:"records"`
+	Replaced int64   `json:"replaced"` // by a later record of the same key
+	Expired  int64   `json:"expired"`  // by the local clock
+	Bytes    int64   `json:"bytes"`    // of keys and values
+	Seconds  float64 `json:"seconds"`
+	DryRun   bool    `json:"dry_run"`
 }
 
 // importJob is an import in progress.
@@ -105,6 +107,7 @@ type importJob struct {
 	progress cli.Progress
 	held     *staged.Set // the records of tables and trees; empty with --raw
 	raw      bool
+	repeats  *repeatFinder
 	// committed is the number of records that have certainly committed, and committedLine the line of the last.
 	committed     int64
 	committedLine int
@@ -128,8 +131,10 @@ func (a *app) importRecords(
 ) error {
 	job := &importJob{
 		importReport: importReport{DryRun: c == nil}, progress: a.Progress(), held: staged.New(), raw: options.raw,
+		repeats: newRepeatFinder(repeatsMemoryMax),
 	}
 	defer job.held.Close()
+	defer job.repeats.keys.Close()
 	if c != nil {
 		job.writer = bulk.NewWriter(ctx, c, a.Timeout)
 	}
@@ -154,6 +159,11 @@ func (a *app) importRecords(
 	}
 	if err != nil {
 		return job.explain(ctx, err, isRead)
+	}
+	var repeats string
+	job.Replaced, repeats = job.repeats.count()
+	if repeats != "" {
+		fmt.Fprintf(a.Err, "warning: %s: %s\n", name, repeats)
 	}
 	job.Seconds = time.Since(began).Seconds()
 	return a.writeImported(job.importReport)
@@ -199,6 +209,7 @@ func (j *importJob) copy(reader *dump.Reader, began time.Time) error {
 		if err != nil {
 			return err
 		}
+		j.repeats.add(record.Key, reader.Line())
 		j.Records, j.Bytes = j.Records+1, j.Bytes+int64(len(record.Key)+len(record.Value))
 		if record.Expires != 0 && int64(record.Expires.Millis()) <= time.Now().UnixMilli() {
 			j.Expired++
