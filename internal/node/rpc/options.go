@@ -100,8 +100,8 @@ type Options struct {
 	// Transport configures the connections to other nodes. Its Cluster and Logger are set by the node, and so is its
 	// Address if it is empty.
 	Transport transport.Options
-	// RequestsMax limits the requests in flight on one stream. Further requests get CODE_OVERLOADED. A client that
-	// is told of its parked requests may have 32,768 more.
+	// RequestsMax limits the requests in flight on one stream. A client may have 32,768 more for parked
+	// requests. Further ones get CODE_OVERLOADED.
 	RequestsMax int
 	// ResponseBytesMax limits the size of the responses queued for one slow client, and ResponseBytesTotal the size for all
 	// streams. Half of the total is for read results and half for all other responses. A stream may always use 64 KiB of each

@@ -112,16 +112,19 @@ func TestTooManyRequestsInFlight(t *testing.T) { synctest.Test(t, testTooManyReq
 func testTooManyRequestsInFlight(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.RequestsMax = 4 })
 	c := h.clientStream(t)
-	for i := range uint64(6) {
-		c.send(bound(i))
+	const most = 4 + 1<<15 // with the room for parked requests
+	var frame []*pb.Request
+	for i := range uint64(most + 2) {
+		frame = append(frame, bound(i))
 	}
-	require.Equal(t, pb.Code_CODE_OVERLOADED, c.refused(4))
-	require.Equal(t, pb.Code_CODE_OVERLOADED, c.refused(5))
-	requests := h.handler.take(4)
+	c.send(frame...)
+	require.Equal(t, pb.Code_CODE_OVERLOADED, c.refused(most))
+	require.Equal(t, pb.Code_CODE_OVERLOADED, c.refused(most+1))
+	requests := h.handler.take(most)
 	requests[2].respond(boundResponse(2))
 	require.EqualValues(t, 2, c.next().GetId())
-	c.send(bound(8))
-	require.EqualValues(t, 8, h.handler.take(1)[0].request.GetId(), "there is room again")
+	c.send(bound(most + 2))
+	require.EqualValues(t, most+2, h.handler.take(1)[0].request.GetId(), "there is room again")
 }
 
 // When too many responses are queued, the node stops reading from that client only.

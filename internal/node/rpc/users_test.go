@@ -233,7 +233,10 @@ func TestStreamHandlerKnowsItsCallers(t *testing.T) {
 			guard.Renew(table, time.Now())
 			request := &pb.Request{Id: uint64(i + 1), Group: 6, Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Claim: 1}}}
 			require.NoError(t, stream.Send(&pb.SessionRequest{Version: rpc.StreamVersion, Requests: []*pb.Request{request}}))
-			require.Equal(t, service.Caller{Session: 1, User: "alice", ReadOnly: right == grants.Read}, <-recorder.callers)
+			caller := <-recorder.callers
+			require.NotNil(t, caller.Parker)
+			caller.Parker = nil
+			require.Equal(t, service.Caller{Session: 1, User: "alice", ReadOnly: right == grants.Read}, caller)
 		}
 		require.Empty(t, recorder.ended)
 		require.NoError(t, connection.Close())
