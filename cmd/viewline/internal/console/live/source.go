@@ -203,7 +203,11 @@ func (s *Source) publish(summary *Summary) {
 	summary.Latency = s.latencies.next()
 	summary.LongestWait, s.longestWait = s.longestWait, nil
 	summary.setTraceErrors(s.streams)
-	s.keep(s.silence.update(summary, s.streams))
+	if s.subscribers > 0 {
+		s.keep(s.silence.update(summary, s.streams))
+	} else {
+		s.silence = silence{}
+	}
 	s.summary = summary
 	s.series.add(seriesMax, summary.Point)
 	s.notify()
