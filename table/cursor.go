@@ -3,6 +3,7 @@ package table
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 )
 
 // cursor finds the values in JSON text without decoding them, which is several times faster than package json. It does
@@ -21,9 +22,6 @@ func (c *cursor) peek() byte {
 	}
 	return 0
 }
-
-// enter skips the bracket that peek has returned.
-func (c *cursor) enter() { c.at++ }
 
 // more reports whether the current object or array has another value. If not, it skips the closing bracket.
 func (c *cursor) more() bool {
@@ -51,14 +49,26 @@ func (c *cursor) value() []byte {
 	return c.text[start:c.at]
 }
 
-// skipName skips the string that peek has found, if that is a given name without escapes.
-func (c *cursor) skipName(name string) bool {
-	end := c.at + 1 + len(name)
-	if end >= len(c.text) || c.text[end] != '"' || string(c.text[c.at+1:end]) != name {
+// skip skips the next value if it has this text, which is faster than finding its end. The cursor's text must be valid.
+func (c *cursor) skip(value []byte) bool {
+	c.peek()
+	end := c.at + len(value)
+	if len(value) == 0 || end >= len(c.text) || !bytes.Equal(c.text[c.at:end], value) {
 		return false
 	}
-	c.at = end + 1
+	if after := c.text[end]; after != ',' && after != ':' && after != '}' && after != ']' {
+		return false
+	}
+	c.at = end
 	return true
+}
+
+// valueLike is value, for one that probably has this text.
+func (c *cursor) valueLike(value []byte) []byte {
+	if c.skip(value) {
+		return value
+	}
+	return c.value()
 }
 
 func (c *cursor) skipString() {
@@ -132,13 +142,29 @@ func splitObject(value []byte) *object {
 	}
 	for c := (cursor{text: value, at: 1}); c.more(); {
 		quoted := c.value()
-		name := string(quoted[1 : len(quoted)-1])
-		if bytes.IndexByte(quoted, '\\') >= 0 {
-			_ = json.Unmarshal(quoted, &name) // it is valid
-		}
-		o.set(name, quoted, c.value())
+		o.set(unquote(quoted), quoted, c.value())
 	}
 	return o
+}
+
+// unquote returns the content of a JSON string.
+func unquote(quoted []byte) string {
+	content, _ := jsontext.AppendUnquote(nil, quoted) // like the codec, it replaces invalid UTF-8
+	return string(content)
+}
+
+// isSameScalar reports whether two texts spell the same string or number.
+func isSameScalar(a, b []byte) bool {
+	switch kinds := [2]jsontext.Kind{jsontext.Value(a).Kind(), jsontext.Value(b).Kind()}; kinds {
+	case [2]jsontext.Kind{jsontext.KindString, jsontext.KindString}:
+		return jsontext.Value(a).IsValid() && unquote(a) == unquote(b)
+	case [2]jsontext.Kind{jsontext.KindNumber, jsontext.KindNumber}:
+		x, isExactX := exactFloat(json.Number(a))
+		y, isExactY := exactFloat(json.Number(b))
+		return isExactX && isExactY && x == y
+	default:
+		return false
+	}
 }
 
 func (o *object) has(name string) bool { return o.values[name] != nil }

@@ -26,7 +26,7 @@
 // checks it against the program's definition (binding.go), and maintains exactly its indexes (entries.go). So once a new
 // index is in the schema, no write that ignores it can commit. BuildIndex then adds the entries of the older rows, and
 // marks the index as ready (build.go). version.go raises the table's version, and rewrite.go changes all its rows.
-// With the default codec, keep.go keeps the fields that the row type lacks, json.go detects renamed ones, text.go
-// refuses invalid UTF-8, and numbers.go keeps numbers exact.
+// With the default codec, keep.go keeps the stored text of unchanged values, json.go detects renamed fields, text.go
+// refuses invalid UTF-8, and numbers.go keeps the numbers in an any exact.
 // docs/internals/FORMATS.md#table-keys specifies the keys.
 package table

@@ -37,16 +37,20 @@ func (c jsonCodec) Unmarshal(data []byte, row any) error {
 	return json.Unmarshal(data, row)
 }
 
-// pathSeparator separates the names of nested members. A json tag cannot have it in a name.
+// isJSON reports whether the table has the default codec.
+func (t *rowStore) isJSON() bool {
+	_, isJSON := t.codec.(jsonCodec)
+	return isJSON
+}
+
+// pathSeparator separates the names of nested members. Only a quoted name in a json tag can have it.
 const pathSeparator = ","
 
 // jsonName returns the path to the member of a row's JSON object that holds a field. It returns "" if the row has
-// another codec or its own encoding.
+// another codec or its own encoding, or if a name is quoted in its tag.
 func jsonName(row reflect.Type, codec Codec, f reflect.StructField) string {
 	_, isJSON := codec.(jsonCodec)
-	pointer := reflect.PointerTo(row)
-	if !isJSON || f.Tag.Get("json") == "-" ||
-		pointer.Implements(reflect.TypeFor[json.Marshaler]()) || pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) {
+	if !isJSON || f.Tag.Get("json") == "-" || hasJSONMethod(row) {
 		return ""
 	}
 	var path []string
@@ -55,7 +59,11 @@ func jsonName(row reflect.Type, codec Codec, f reflect.StructField) string {
 			path = append(path, name)
 		}
 	}
-	return strings.Join(append(path, cmp.Or(tagName(f), f.Name)), pathSeparator)
+	path = append(path, cmp.Or(tagName(f), f.Name))
+	if slices.ContainsFunc(path, func(name string) bool { return name[0] == '\'' }) {
+		return ""
+	}
+	return strings.Join(path, pathSeparator)
 }
 
 // caseTwin returns the name of another field whose JSON name differs from that of f only in case, or "". A struct that

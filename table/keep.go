@@ -4,41 +4,46 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 )
 
-// keepUnknown returns what a write stores: the new encoding of a row, with the members of the stored row that the row
-// type lacks. It fails if it cannot tell where one of them belongs.
+// A value that the program has not changed keeps its stored text. To tell which values those are, a write decodes the
+// stored row and encodes it again: the program has changed a value if its new encoding differs from that one. So the
+// rule holds for all types, methods and tags.
+
+// keepUnchanged returns what a write stores: the new encoding of a row, with the stored text of all that the program
+// has not changed. It fails if it cannot tell where some of that text belongs.
 //
 // Invariant: the program decodes the result as it would decode the new encoding.
-func (t *rowStore) keepUnknown(rowKey string, stored, next []byte) ([]byte, error) {
-	if t.shape == nil || t.shape.covers(stored) {
+func (t *rowStore) keepUnchanged(rowKey string, stored, next []byte) ([]byte, error) {
+	if !t.isJSON() || t.replacesOnlyExactValues(rowKey, stored, next) {
 		return next, nil
 	}
 	read := t.reencode(rowKey, stored)
 	if read == nil && !json.Valid(stored) {
 		return next, nil
 	}
-	m := merger{dropped: t.dropped}
-	merged, err := m.merge(t.shape, "", versions{stored: bytes.TrimSpace(stored), read: read, next: next})
-	if err == nil && len(m.kept) > 0 {
-		err = t.checkMerged(rowKey, merged, next, cmp.Or(m.orphan, m.kept[0]))
+	m := merger{rowStore: t, isRepair: read == nil, isRead: map[string]bool{}}
+	merged, err := m.merge(place{shape: t.shape}, versions{stored: bytes.TrimSpace(stored), read: read, next: next})
+	if err == nil && !bytes.Equal(merged, next) {
+		err = t.checkMerged(rowKey, merged, next, m.suspect())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: replacing %s would erase a field that %v lacks: %w; add the field to the struct, "+
-			"list it in Definition.DroppedFields, or Delete the row first", ErrMismatch, t.describe(rowKey), t.rowType, err)
+		return nil, fmt.Errorf("%w: replacing %s would erase a field that %v lacks: %w; add or widen the field, "+
+			"list it in Definition.DroppedFields, or Delete the row first",
+			ErrMismatch, t.describe(rowKey), t.rowType, err)
 	}
 	return merged, nil
 }
 
-// checkMerged fails if the kept members change the row for this program, for example by reviving a pointer that it has
+// checkMerged fails if the kept text changes the row for this program, for example by reviving a pointer that it has
 // set to nil.
 func (t *rowStore) checkMerged(rowKey string, merged, next []byte, suspect string) error {
-	if !bytes.Equal(t.reencode(rowKey, merged), t.reencode(rowKey, next)) { // rule: SameAfterMerge
+	isSame := t.decodeAlike(merged, next) || bytes.Equal(t.reencode(rowKey, merged), t.reencode(rowKey, next))
+	if !isSame { // rule: SameAfterMerge
 		return fmt.Errorf("%.200q belongs to a value that the write removes or replaces", suspect)
 	}
 	return nil
@@ -57,6 +62,18 @@ func (t *rowStore) reencode(rowKey string, data []byte) []byte {
 	return encoded
 }
 
+// decodeAlike reports whether two texts decode to equal rows, or both do not decode.
+func (t *rowStore) decodeAlike(a, b []byte) bool {
+	decode := func(data []byte) any {
+		row := reflect.New(t.rowType).Interface()
+		if t.codec.Unmarshal(bytes.Clone(data), row) != nil {
+			return nil
+		}
+		return row
+	}
+	return reflect.DeepEqual(decode(a), decode(b))
+}
+
 // versions are the encodings of one value in a row. Each is nil if the value is absent.
 type versions struct {
 	stored []byte
@@ -64,181 +81,232 @@ type versions struct {
 	next   []byte // what the program writes
 }
 
-// merger adds the unknown members of a stored row to its new encoding. A path is the names of nested members, separated
-// by dots; the elements of lists and maps add nothing to it.
-type merger struct {
-	dropped []string // the paths not to keep
-	kept    []string // the paths of the unknown members so far
-	orphan  string   // the first of them whose parent the new encoding lacks
+// place is where a value is in a row.
+type place struct {
+	shape *shape
+	path  string
+	// before and after surround the value in a row that has nothing else.
+	before, after string
 }
 
+func (p place) member(name string, quoted []byte) place {
+	return place{p.shape.inner(name), p.shape.pathOf(p.path, name), p.before + "{" + string(quoted) + ":", "}" + p.after}
+}
+
+func (p place) element() place {
+	return place{p.shape.inner(""), p.path, p.before + "[", "]" + p.after}
+}
+
+// rowWith returns a row that has only this value.
+func (p place) rowWith(value string) []byte { return []byte(p.before + value + p.after) }
+
+// merger combines a stored row with its new encoding.
+type merger struct {
+	*rowStore
+	isRepair bool            // the stored row does not decode, so the write replaces all that the row type has
+	isRead   map[string]bool // the results of reads, by path
+	unknown  []string        // the paths of the kept members that the row type lacks
+	inexact  []string        // the paths of the kept values that the row type would change
+	orphan   string          // the first unknown member whose parent the new encoding lacks
+}
+
+// suspect returns the path of the kept text that is most likely to contradict the write.
+func (m *merger) suspect() string {
+	return cmp.Or(slices.Concat([]string{m.orphan}, m.inexact, m.unknown)...)
+}
+
+func (m *merger) isUnchanged(v versions) bool { return !m.isRepair && bytes.Equal(v.read, v.next) }
+
 // merge returns the text to store for a value, or nil for none.
-func (m *merger) merge(s *shape, path string, v versions) (merged []byte, err error) {
-	if bytes.Equal(v.stored, v.read) || s.covers(v.stored) {
+func (m *merger) merge(p place, v versions) ([]byte, error) {
+	isConverted := !isAbsent(v.read) && v.read[0] != v.stored[0] // by a method of its type
+	switch {
+	case bytes.Equal(v.stored, v.read):
+		return v.next, nil
+	case opens(v.stored, '{') && !isConverted:
+		return m.mergeObject(p, v)
+	case opens(v.stored, '[') && !isConverted:
+		return m.mergeList(p, v)
+	case m.isUnchanged(v): // rule: TextKept
+		if v.read != nil && !isSameScalar(v.stored, v.read) {
+			m.inexact = append(m.inexact, p.path)
+		}
+		return v.stored, nil
+	default:
 		return v.next, nil
 	}
-	if !isAbsent(v.read) && v.read[0] != v.stored[0] { // the type's own method has converted it
-		return v.next, nil
-	}
-	before := len(m.kept)
-	isList := opens(v.stored, '[')
-	if isList {
-		merged, err = m.mergeList(s, path, v)
-	} else {
-		merged, err = m.mergeObject(s, path, v)
-	}
-	if err != nil || len(m.kept) == before {
-		return v.next, err
-	}
-	if isList && !bytes.Equal(v.read, v.next) {
-		return nil, fmt.Errorf("%.200q is in a slice that the write changes", m.kept[before])
-	}
-	if !opens(v.next, v.stored[0]) {
-		m.orphan = cmp.Or(m.orphan, m.kept[before])
-	}
-	return merged, nil
 }
 
 func isAbsent(value []byte) bool { return value == nil || string(value) == "null" }
 
-// mergeList pairs the elements by position, which is right only if the program has not changed the list.
-func (m *merger) mergeList(s *shape, path string, v versions) ([]byte, error) {
+// mergeList pairs the stored elements with those that the program has read, by position.
+func (m *merger) mergeList(p place, v versions) ([]byte, error) {
 	stored, read := splitArray(v.stored), splitArray(v.read)
-	length := s.length
-	if s.kind == customShape && opens(v.read, '[') {
-		length = len(read)
+	if !m.isRepair && len(stored) > len(read) { // the row type has no room for some
+		if m.isUnchanged(v) {
+			m.unknown = append(m.unknown, p.path)
+			return v.stored, nil
+		}
+		return nil, inChangedList(p.path)
 	}
-	merged := slices.Clone(read)
-	for i, element := range stored {
-		if i == len(merged) {
-			merged = append(merged, nil)
+	unknown := len(m.unknown)
+	elements := make([]listElement, len(stored))
+	for i := range stored {
+		e := &elements[i]
+		if i < len(read) {
+			e.read = read[i]
 		}
-		if i >= length {
-			m.kept = append(m.kept, path)
-			merged[i] = element
-			continue
-		}
-		value, err := m.merge(s.element, path, versions{stored: element, read: merged[i], next: merged[i]})
-		if err != nil {
+		inexact := len(m.inexact)
+		var err error
+		if e.kept, err = m.merge(p.element(), versions{stored[i], e.read, e.read}); err != nil {
 			return nil, err
 		}
-		if value == nil {
-			value = []byte("null")
+		if len(m.inexact) > inexact {
+			e.inexact = m.inexact[inexact]
 		}
-		merged[i] = value
 	}
-	return joinArray(merged), nil
+	switch {
+	case m.isUnchanged(v):
+		kept := make([][]byte, len(elements))
+		for i, e := range elements {
+			kept[i] = e.kept
+		}
+		return joinArray(kept), nil
+	case len(m.unknown) > unknown:
+		return nil, inChangedList(m.unknown[unknown])
+	case m.isRepair || !opens(v.next, '['):
+		return v.next, nil
+	default:
+		return m.mergeChangedList(elements, splitArray(v.next))
+	}
+}
+
+// listElement is an element of a stored list.
+type listElement struct {
+	read, kept []byte
+	inexact    string // the path of a value in it that the row type would change
+}
+
+// mergeChangedList finds the unchanged elements by their content, because they may have moved. It fails if an inexact
+// value could belong to a changed element, or to one of several equal ones.
+func (m *merger) mergeChangedList(elements []listElement, next [][]byte) ([]byte, error) {
+	positions := map[string][]int{}
+	for i, element := range next {
+		positions[string(element)] = append(positions[string(element)], i)
+	}
+	first := map[string]listElement{}
+	for _, e := range elements {
+		twin, hasTwin := first[string(e.read)]
+		if !hasTwin {
+			first[string(e.read)] = e
+		}
+		found, isInNext := positions[string(e.read)]
+		isAmbiguous := isInNext && hasTwin && !bytes.Equal(twin.kept, e.kept)
+		mayBeEdited := len(found) == 0 && (opens(e.read, '{') || opens(e.read, '['))
+		if path := cmp.Or(e.inexact, twin.inexact); path != "" && (isAmbiguous || mayBeEdited) { // rule: InexactInList
+			return nil, inChangedList(path)
+		}
+		if len(found) > 0 {
+			next[found[0]] = e.kept
+			positions[string(e.read)] = found[1:]
+		}
+	}
+	return joinArray(next), nil
+}
+
+func inChangedList(path string) error {
+	return fmt.Errorf("%.200q is in a slice that the write changes", path)
 }
 
 // mergeObject keeps the stored order, so that a write that changes nothing stores the same bytes.
-func (m *merger) mergeObject(s *shape, path string, v versions) ([]byte, error) {
-	stored, read, next := splitObject(v.stored), splitObject(v.read), splitObject(v.next)
-	merged := splitObject(nil)
-	sources := map[string]string{} // the stored name for each name of the type
-	for _, storedName := range stored.names {
-		name, inner := s.find(storedName, read, next)
-		innerPath := s.pathOf(path, storedName)
-		if (inner == nil || name != storedName) && indexFold(m.dropped, innerPath) >= 0 {
-			continue
-		}
-		if inner == nil {
-			m.kept = append(m.kept, innerPath)
-			merged.set(storedName, stored.quoted[storedName], stored.values[storedName])
-			continue
-		}
-		if twin, taken := sources[name]; taken {
-			return nil, fmt.Errorf("%.200q differs from %.200q only in case", innerPath, twin)
-		}
-		sources[name] = storedName
-		value, err := m.merge(inner, innerPath, versions{stored.values[storedName], read.values[name], next.values[name]})
-		switch {
-		case err != nil:
+func (m *merger) mergeObject(p place, v versions) ([]byte, error) {
+	o := objects{splitObject(v.stored), splitObject(v.read), splitObject(v.next), splitObject(nil), map[string]bool{}}
+	unknown := len(m.unknown)
+	for _, name := range o.stored.names {
+		if err := m.mergeMember(p, o, name); err != nil {
 			return nil, err
-		case next.has(name):
-			merged.set(name, next.quoted[name], value)
-		case value != nil:
-			merged.set(name, stored.quoted[storedName], value)
 		}
 	}
-	for _, name := range next.names {
-		if !merged.has(name) {
-			merged.set(name, next.quoted[name], next.values[name])
+	if !opens(v.next, '{') && !m.isUnchanged(v) { // the write removes the object
+		if len(m.unknown) == unknown {
+			return v.next, nil
+		}
+		m.orphan = cmp.Or(m.orphan, m.unknown[unknown])
+	}
+	for _, name := range o.next.names {
+		if !o.paired[name] {
+			o.merged.set(name, o.next.quoted[name], o.next.values[name])
 		}
 	}
-	return merged.join(), nil
+	return o.merged.join(), nil
 }
 
-// find returns the type's name for a stored member, and its shape, which is nil if the type lacks the member. Like
-// encoding/json, it prefers an exact match to one that ignores case.
-func (s *shape) find(name string, read, next *object) (string, *shape) {
-	switch {
-	case s.kind == mapShape, s.kind == customShape && (read.has(name) || next.has(name)):
-		return name, s.element
-	case s.members[name] != nil:
-		return name, s.members[name]
-	case s.kind == customShape:
-		names := slices.Concat(read.names, next.names)
-		if i := indexFold(names, name); i >= 0 {
-			return names[i], s.element
-		}
-	default:
-		if i := indexFold(s.names, name); i >= 0 {
-			return s.names[i], s.members[s.names[i]]
-		}
-	}
-	return name, nil
+// objects are the versions of an object, and the result of their merge.
+type objects struct {
+	stored, read, next, merged *object
+	paired                     map[string]bool // the names of read and next that have a stored member
 }
 
-// pathOf returns the path of a member.
-func (s *shape) pathOf(parent, name string) string {
-	switch {
-	case s.kind == mapShape:
-		return parent
-	case parent == "":
-		return name
-	default:
-		return parent + "." + name
+func (m *merger) mergeMember(p place, o objects, storedName string) error {
+	name, quoted, stored := storedName, o.stored.quoted[storedName], o.stored.values[storedName]
+	if !o.read.has(name) && !o.next.has(name) && !p.shape.is(reflect.Map) {
+		at := p.member(name, quoted)
+		if indexFold(m.dropped, at.path) >= 0 {
+			return nil
+		}
+		isRead := m.reads(p, at)
+		if isRead {
+			name = o.otherCase(name)
+		}
+		// A member that the row type reads but does not write is either a zero that it omits, or lost.
+		isLost := isRead && name == storedName && !m.isRepair && !m.isZero(p, at, stored)
+		if !isRead || isLost {
+			m.unknown = append(m.unknown, at.path)
+			o.merged.set(name, quoted, stored)
+			return nil
+		}
 	}
+	o.paired[name] = true
+	v := versions{stored, o.read.values[name], o.next.values[name]}
+	value, err := m.merge(p.member(name, quoted), v)
+	switch {
+	case value == nil:
+	case o.next.has(name) && !m.isUnchanged(v):
+		o.merged.set(name, o.next.quoted[name], value)
+	default:
+		o.merged.set(storedName, quoted, value)
+	}
+	return err
+}
+
+// otherCase returns the program's spelling of a stored name, unless another stored member has a claim to that.
+func (o objects) otherCase(name string) string {
+	names := slices.Concat(o.read.names, o.next.names)
+	if i := indexFold(names, name); i >= 0 && !o.stored.has(names[i]) && !o.paired[names[i]] {
+		return names[i]
+	}
+	return name
+}
+
+// reads reports whether the row type decodes a member: whether an odd value has another effect there than under a name
+// that no type has.
+func (m *merger) reads(parent, member place) bool {
+	const odd = `[[true]]`
+	isRead, isKnown := m.isRead[member.path]
+	if !isKnown {
+		control := parent.rowWith(`{"\u0000":` + odd + `}`)
+		isRead = !m.decodeAlike(member.rowWith(odd), control) && m.decodeAlike(control, control)
+		m.isRead[member.path] = isRead
+	}
+	return isRead
+}
+
+// isZero reports whether a member decodes as if it were absent, or as an empty slice or map.
+func (m *merger) isZero(parent, member place, value []byte) bool {
+	return string(value) == "[]" || string(value) == "{}" ||
+		m.decodeAlike(member.rowWith(string(value)), parent.rowWith("{}"))
 }
 
 func indexFold(names []string, name string) int {
 	return slices.IndexFunc(names, func(other string) bool { return strings.EqualFold(other, name) })
-}
-
-// checkDropped fails if a path of Definition.DroppedFields can have no effect.
-func (s *shape) checkDropped(path string) error {
-	for seen := map[*shape]bool{}; (s.kind == mapShape || s.kind == listShape) && !seen[s]; s = s.element {
-		seen[s] = true
-	}
-	switch {
-	case path == "":
-		return errors.New("its name is empty")
-	case s.kind == customShape:
-		return nil
-	case s.kind != structShape:
-		return errors.New("its parent is not a struct")
-	case s.members[path] != nil:
-		return errors.New("the row type still has it")
-	}
-	parent, rest, isNested := strings.Cut(path, ".")
-	if i := indexFold(s.names, parent); isNested && i >= 0 {
-		return s.members[s.names[i]].checkDropped(rest)
-	}
-	return nil
-}
-
-// declareShape prepares the table to keep unknown fields, which it can only with the default codec.
-func (t *rowStore) declareShape(dropped []string) error {
-	if _, isJSON := t.codec.(jsonCodec); isJSON {
-		t.shape = shapeOf(t.rowType, map[reflect.Type]*shape{})
-	} else if len(dropped) > 0 {
-		return errors.New("dropped fields need the default codec")
-	}
-	for _, path := range dropped {
-		if err := t.shape.checkDropped(path); err != nil {
-			return fmt.Errorf("dropped field %q: %w", path, err)
-		}
-	}
-	t.dropped = slices.Clone(dropped)
-	return nil
 }

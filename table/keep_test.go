@@ -3,6 +3,8 @@ package table
 import (
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"maps"
 	"reflect"
 	"slices"
@@ -17,7 +19,18 @@ import (
 
 type (
 	part struct {
-		A int `json:",omitempty"`
+		A int     `json:",omitempty"`
+		F float32 `json:",omitempty"`
+	}
+	// streamed has the methods of encoding/json/v2, and is {"Cents": N}.
+	streamed int
+	// rounded drops the decimals of some currencies, so its members do not decode independently.
+	rounded struct {
+		Amount   float64
+		Currency string
+	}
+	inlined struct {
+		Nested part `json:",omitzero"`
 	}
 	Promoted struct{ Inner part }
 	Left     struct{ Both int }
@@ -43,11 +56,38 @@ type (
 		Time      time.Time       `json:",omitzero"`
 		Recursive *rich           `json:",omitempty"`
 		Ignored   int             `json:"-"`
+		Float     float32         `json:",omitempty"`
+		Floats    []float32       `json:",omitempty"`
+		Double    float64         `json:",omitempty"`
+		Streamed  streamed        `json:",omitzero"`
+		Rounded   rounded         `json:",omitzero"`
+		Strict    string          `json:",omitempty,case:strict"`
+		Inlined   inlined         `json:",embed"`
 		*Promoted
 		Left
 		*Right
 	}
 )
+
+func (s streamed) MarshalJSONTo(e *jsontext.Encoder) error {
+	return jsonv2.MarshalEncode(e, struct{ Cents int }{int(s)})
+}
+
+func (s *streamed) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	var object struct{ Cents int }
+	err := jsonv2.UnmarshalDecode(d, &object)
+	*s = streamed(object.Cents)
+	return err
+}
+
+func (r *rounded) UnmarshalJSON(data []byte) error {
+	type plain rounded
+	err := json.Unmarshal(data, (*plain)(r))
+	if r.Currency == "JPY" {
+		r.Amount = float64(int(r.Amount))
+	}
+	return err
+}
 
 func (a aliased) MarshalJSON() ([]byte, error) {
 	type plain aliased
@@ -86,10 +126,15 @@ func TestKeepUnknownInStructs(t *testing.T) {
 			name: "white space", stored: ` "X" : { "a" : 1 } , "size" : 1 `, next: `"size":2`,
 			want: `"X":{ "a" : 1 },"size":2`,
 		},
-		{name: "cleared", stored: `"text":"a","size":0,"X":1`, want: `"X":1`},
+		{name: "cleared", stored: `"text":"a","size":0,"X":1`, want: `"size":0,"X":1`},
 		{name: "other case", stored: `"TEXT":"a","ſize":1,"X":1`, next: `"text":"b"`, want: `"text":"b","X":1`},
 		{name: "escaped name", stored: `"\u0074ext":"a","\u0058":1`, want: `"\u0058":1`},
-		{name: "twins", stored: `"text":"a","Text":"b"`, next: `"text":"b"`, refusal: "only in case"},
+		{name: "twins", stored: `"text":"a","Text":"b"`, next: `"text":"c"`, refusal: `"Text" belongs to a value`},
+		{name: "same twins", stored: `"text":"a","Text":"b"`, next: `"text":"b"`, want: `"text":"a","Text":"b"`},
+		{name: "strict case", stored: `"STRICT":"a"`, next: `"Strict":"b"`, want: `"STRICT":"a","Strict":"b"`},
+		{name: "embed", stored: `"Nested":{"A":1,"X":2},"Y":3`, next: `"Nested":{"A":4}`, want: `"Nested":{"A":4,"X":2},"Y":3`},
+		{name: "embed, cleared", stored: `"Nested":{"A":1},"Y":3`, want: `"Y":3`},
+		{name: "nil pointer, zero", stored: `"Y":1,"Pointer":{"A":0}`, want: `"Y":1`},
 		{
 			name: "dropped twin", stored: `"Text":"b","text":"a"`, next: `"text":"a"`, want: `"text":"a"`,
 			dropped: []string{"Text"},
@@ -168,6 +213,86 @@ func TestKeepUnknownInOtherValues(t *testing.T) {
 	})
 }
 
+func TestUnchangedValuesKeepTheirText(t *testing.T) {
+	const wide, narrow = "1234567.89", "1234567.9"
+	cases := []keepCase{
+		{name: "changed number", stored: `"Float":` + wide, next: `"Float":5`, want: `"Float":5`},
+		{name: "cleared number", stored: `"Float":` + wide},
+		{
+			name: "changed beside unknown", stored: `"Streamed":{"Cents":3,"Currency":"JPY"}`,
+			next: `"Streamed":{"Cents":4}`, want: `"Streamed":{"Cents":4,"Currency":"JPY"}`,
+		},
+		{
+			name: "changed neighbor", stored: `"Struct":{"A":1,"F":` + wide + `}`,
+			next: `"Struct":{"A":2,"F":` + narrow + `}`, want: `"Struct":{"A":2,"F":` + wide + `}`,
+		},
+		{
+			name: "moved element", stored: `"Floats":[` + wide + `,1.0,2]`, next: `"Floats":[1,3,` + narrow + `]`,
+			want: `"Floats":[1.0,3,` + wide + `]`,
+		},
+		{name: "replaced element", stored: `"Floats":[` + wide + `]`, next: `"Floats":[1]`, want: `"Floats":[1]`},
+		{
+			name: "one of equal elements", stored: `"Floats":[` + wide + `,` + narrow + `]`,
+			next: `"Floats":[` + narrow + `]`, refusal: `"Floats" is in a slice`,
+		},
+		{
+			name: "appended", stored: `"Slice":[{"F":` + wide + `}]`, next: `"Slice":[{"F":` + narrow + `},{}]`,
+			want: `"Slice":[{"F":` + wide + `},{}]`,
+		},
+		{
+			name: "edited element", stored: `"Slice":[{"F":` + wide + `}]`, next: `"Slice":[{"A":1,"F":` + narrow + `}]`,
+			refusal: `"Slice.F" is in a slice`,
+		},
+		{
+			name: "edited element, other spelling", stored: `"Slice":[{"F":1.50}]`, next: `"Slice":[{"A":1,"F":1.5}]`,
+			want: `"Slice":[{"A":1,"F":1.5}]`,
+		},
+	}
+	store := richStore(t)
+	for _, member := range []string{
+		`"Float":` + wide, `"float":` + wide, `"Float":1e-60`, `"Double":1152921504606846977`, `"size":null`,
+		`"text":"\ud800"`, "\"text\":\"caf\xe9\"", `"text":"<"`, `"Time":"2030-01-01T00:00:00.1234567891+00:00"`,
+		`"Streamed":{"Cents":3,"Currency":"JPY"}`, `"Rounded":{"Amount":1.5,"Currency":"JPY"}`,
+		`"Map":{"a":{"F":` + wide + `},"b":null}`, `"Array":[1]`, `"Any":[1.0]`, `"Slice":[]`,
+	} {
+		var row rich
+		require.NoError(t, store.codec.Unmarshal([]byte(`{"ID":1,`+member+`}`), &row))
+		row.Strict = "new"
+		next, err := json.Marshal(row)
+		require.NoError(t, err)
+		cases = append(cases, keepCase{
+			name: member, stored: member, next: string(next[len(`{"ID":1,`) : len(next)-1]),
+			want: member + `,"Strict":"new"`,
+		})
+	}
+	checkKept(t, cases)
+}
+
+func TestRekeyKeepsStoredValues(t *testing.T) {
+	type partial struct {
+		ID    int
+		Email *string
+	}
+	runBackends(t, func(f *fixture) {
+		users, older := f.open(byEmail), open[partial](f, f.definition(byEmail))
+		require.NoError(f, putMulti(f, users, someUsers(2)...))
+		rekey := func(from, to int) error {
+			return f.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
+				return older.Rekey(f.ctx, tx, partial{ID: to, Email: new("1")}, from)
+			})
+		}
+		require.ErrorIs(f, rekey(1, 0), ErrDuplicate)
+		require.ErrorIs(f, rekey(5, 6), clerk.ErrNotFound)
+		require.ErrorIs(f, rekey(5, 5), clerk.ErrNotFound)
+		require.NoError(f, rekey(1, 7))
+		require.NoError(f, rekey(7, 7))
+		rows, err := list(f, users, Query{})
+		require.NoError(f, err)
+		require.Equal(f, []user{someUsers(1)[0], {ID: 7, City: "Rome", Age: 1, Email: new("1")}}, rows)
+		require.NoError(f, f.verify())
+	})
+}
+
 func checkKept(t *testing.T, cases []keepCase) {
 	for _, c := range cases {
 		row := func(members string) []byte {
@@ -177,7 +302,7 @@ func checkKept(t *testing.T, cases []keepCase) {
 			return []byte(`{"ID":1,` + members + "}")
 		}
 		store := richStore(t, c.dropped...)
-		got, err := store.keepUnknown(store.rowPrefix, row(c.stored), row(c.next))
+		got, err := store.keepUnchanged(store.rowPrefix, row(c.stored), row(c.next))
 		if c.refusal != "" {
 			assert.ErrorIs(t, err, ErrMismatch, c.name)
 			assert.ErrorContains(t, err, c.refusal, c.name)
@@ -201,7 +326,7 @@ func FuzzKeepUnknown(f *testing.F) {
 		if next == nil {
 			next = []byte(`{"ID":0}`)
 		}
-		merged, err := store.keepUnknown(store.rowPrefix, stored, next)
+		merged, err := store.keepUnchanged(store.rowPrefix, stored, next)
 		if err != nil {
 			require.ErrorIs(t, err, ErrMismatch)
 			return
@@ -211,52 +336,21 @@ func FuzzKeepUnknown(f *testing.F) {
 		require.NoError(t, json.Unmarshal(merged, &after))
 		_ = json.Unmarshal(stored, &before) // then it has no members
 		for name, value := range before {
-			if indexFold(store.shape.names, name) < 0 {
+			if indexFold(slices.Collect(maps.Keys(store.shape.members)), name) < 0 {
 				require.Equal(t, value, after[name], name)
 			}
 		}
 	})
 }
 
-func TestJSONMembersAreThoseThatAreEncoded(t *testing.T) {
-	type (
-		hidden struct{ Visible, Shadowed int }
-		Tagged struct {
-			Other int `json:"Both"`
-		}
-		Cyclic struct {
-			*Cyclic
-			Value int
-		}
-		row struct {
-			hidden
-			Left
-			Tagged
-			Cyclic
-			Promoted `json:"named"`
-			Shadowed int
-			Ignored  int `json:"-"`
-		}
-	)
-	for _, value := range []any{row{}, struct {
-		Left
-		Right
-	}{}} {
-		encoded, err := json.Marshal(value)
-		require.NoError(t, err)
-		s := shapeOf(reflect.TypeOf(value), map[reflect.Type]*shape{})
-		require.ElementsMatch(t, splitObject(encoded).names, slices.Collect(maps.Keys(s.members)))
-	}
-}
-
 func TestKnownFieldsCostNoAllocation(t *testing.T) {
 	stored, err := json.Marshal(rich{
-		Text: `"\`, Pointer: &part{1}, Slice: []part{{1}, {}}, Array: [2]int{1, 2}, Map: map[string]part{"a": {1}},
+		Text: `"\`, Pointer: &part{A: 1}, Slice: []part{{A: 1}, {}}, Array: [2]int{1, 2}, Map: map[string]part{"a": {A: 1}},
 		Any: map[string]any{"a": []int{1}}, Raw: []byte(`{"a":"}"}`), Time: time.Now(), Promoted: &Promoted{},
 	})
 	require.NoError(t, err)
 	store := richStore(t)
-	require.Zero(t, testing.AllocsPerRun(10, func() { _, err = store.keepUnknown("", stored, stored) }))
+	require.Zero(t, testing.AllocsPerRun(10, func() { _, err = store.keepUnchanged("", stored, stored) }))
 	require.NoError(t, err)
 }
 

@@ -16,8 +16,8 @@ import (
 // that outlasted its reservation could starve.
 const rewriteTimeMax = 50 * time.Millisecond
 
-// Rewrite passes each row of a query to change, and stores the result. With a nil change, it only encodes the rows
-// again, which erases Definition.DroppedFields. The zero Query selects the whole table; Index and Reverse are
+// Rewrite passes each row of a query to change, and stores the result. With a nil change, it only adds new fields
+// and erases Definition.DroppedFields. The zero Query selects the whole table; Index and Reverse are
 // ErrInvalid.
 //
 // Rewrite is not atomic. It goes through the rows in the order of the primary key, in small transactions that fit the
@@ -146,7 +146,7 @@ func (t *Table[R]) rewriteRow(
 		err = fmt.Errorf("%w: the function changes its primary key, to that of %s", ErrInvalid, t.describe(w.key))
 	}
 	if err == nil {
-		w.merged, err = t.keepUnknown(w.key, stored.Value, w.encoded)
+		w.merged, err = t.keepUnchanged(w.key, stored.Value, w.encoded)
 	}
 	if err != nil {
 		return w, fmt.Errorf("table: rewrite %s: %w", t.describe(stored.OID), err)

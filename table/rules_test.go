@@ -42,6 +42,8 @@ func TestRules(t *testing.T) {
 			{"table.RuleSearchReadsCursor", unreadableRowDeletedDuringBackfill},
 			{"table.RuleRowVersion", olderProgramWrites},
 			{"table.RuleFieldsKept", fieldRenamed},
+			{"table.RuleTextKept", widerNumberRewritten},
+			{"table.RuleInexactInList", elementWithWiderNumberChanged},
 			{"table.RuleSameAfterMerge", pointerWithUnknownFieldCleared},
 			{"table.RuleUniqueReady", duplicateWrittenBeforeBuild},
 			{"table.RuleRaisedFirst", tableRecreatedWithoutVersion},
@@ -286,6 +288,19 @@ func fieldRenamed(f *fixture) bool {
 	require.NoError(f, put(f, openVersion[changed](f, 2), changed{ID: 1}))
 	row, err := get(f, f.open(), 1)
 	return err == nil && row.Notes == "old"
+}
+
+func widerNumberRewritten(f *fixture) bool {
+	rows := open[rich](f, f.definition())
+	require.NoError(f, f.clerk.Put(f.ctx, rows.rowPrefix+f.pack(1), []byte(`{"ID":1,"Float":1234567.89}`)))
+	require.NoError(f, put(f, rows, rich{ID: 1, Float: 1234567.89, Size: 1}))
+	return f.stored(f.clerk.Begin(), "row")[f.pack(1)] == `{"ID":1,"Float":1234567.89,"size":1}`
+}
+
+func elementWithWiderNumberChanged(f *fixture) bool {
+	rows := open[rich](f, f.definition())
+	require.NoError(f, f.clerk.Put(f.ctx, rows.rowPrefix+f.pack(1), []byte(`{"ID":1,"Slice":[{"F":1234567.89}]}`)))
+	return errors.Is(put(f, rows, rich{ID: 1, Slice: []part{{A: 1, F: 1234567.89}}}), ErrMismatch)
 }
 
 func pointerWithUnknownFieldCleared(f *fixture) bool {

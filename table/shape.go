@@ -2,168 +2,143 @@ package table
 
 import (
 	"cmp"
-	"encoding"
 	"encoding/json"
-	"math"
+	jsonv2 "encoding/json/v2"
+	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
-	"unicode"
 )
 
-// shape describes which parts of a JSON value a Go type can hold.
+// shape outlines the structs, maps and lists of a type. It names the parts of a row, and tells which of them decode
+// independently. It does not decide what a type can hold: only the codec does (keep.go).
+//
+// A nil shape stands for a value of which nothing is known, such as one that has its own methods.
 type shape struct {
-	kind    shapeKind
-	names   []string          // of a struct's members, in the order of its fields
-	shapes  []*shape          // of the same members
+	kind    reflect.Kind // Slice also for an array
+	isArray bool
 	members map[string]*shape // of a struct
-	element *shape            // of a map or a list; a custom shape is its own element
-	length  int               // the most elements of a list
+	element *shape            // of a map or a list
 }
-
-type shapeKind uint8
-
-const (
-	wholeShape shapeKind = iota // holds a value entirely or not at all, like a string or an any
-	structShape
-	mapShape
-	listShape
-	customShape // has its own methods, so only decoding and encoding a value shows what it holds
-)
 
 // shapeOf returns the shape of a type. seen has the types that are visited.
 func shapeOf(t reflect.Type, seen map[reflect.Type]*shape) *shape {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	if s := seen[t]; s != nil {
+	if s := seen[t]; s != nil || hasJSONMethod(t) {
 		return s
 	}
-	s := &shape{length: math.MaxInt}
+	s := &shape{kind: t.Kind()}
 	seen[t] = s
-	switch kind := t.Kind(); {
-	case t == reflect.TypeFor[json.RawMessage]():
-	case hasOwnEncoding(t):
-		s.kind, s.element = customShape, s
-	case kind == reflect.Struct:
-		s.kind, s.members = structShape, map[string]*shape{}
-		for _, member := range jsonMembers(t) {
-			inner := shapeOf(t.FieldByIndex(member.index).Type, seen)
-			s.names = append(s.names, member.name)
-			s.shapes = append(s.shapes, inner)
-			s.members[member.name] = inner
-		}
-	case kind == reflect.Map:
-		s.kind, s.element = mapShape, shapeOf(t.Elem(), seen)
-	case kind == reflect.Slice:
-		s.kind, s.element = listShape, shapeOf(t.Elem(), seen)
-	case kind == reflect.Array:
-		s.kind, s.element, s.length = listShape, shapeOf(t.Elem(), seen), t.Len()
+	switch s.kind {
+	case reflect.Struct:
+		s.members = map[string]*shape{}
+		s.addMembers(t, nil, seen)
+	case reflect.Map:
+		s.element = shapeOf(t.Elem(), seen)
+	case reflect.Slice, reflect.Array:
+		s.isArray = s.kind == reflect.Array
+		s.kind = reflect.Slice
+		s.element = shapeOf(t.Elem(), seen)
+	default:
 	}
 	return s
 }
 
-func hasOwnEncoding(t reflect.Type) bool {
+// addMembers adds the fields of a struct that the structs in outer embed. The name of several fields has no shape.
+func (s *shape) addMembers(t reflect.Type, outer []reflect.Type, seen map[reflect.Type]*shape) {
+	if slices.Contains(outer, t) {
+		return
+	}
+	for f := range t.Fields() {
+		name := cmp.Or(tagName(f), f.Name)
+		_, isTaken := s.members[name]
+		isEmbedded := f.Anonymous && tagName(f) == "" || f.Tag.Get("json") == ",embed"
+		switch {
+		case f.Tag.Get("json") == "-", !f.IsExported() && !f.Anonymous:
+		case isEmbedded && indirect(f.Type).Kind() == reflect.Struct:
+			s.addMembers(indirect(f.Type), append(outer, t), seen)
+		case isTaken:
+			s.members[name] = nil
+		default:
+			s.members[name] = shapeOf(f.Type, seen)
+		}
+	}
+}
+
+// hasJSONMethod reports whether a type reads or writes JSON text itself.
+func hasJSONMethod(t reflect.Type) bool {
 	return slices.ContainsFunc([]reflect.Type{
 		reflect.TypeFor[json.Marshaler](), reflect.TypeFor[json.Unmarshaler](),
-		reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[encoding.TextUnmarshaler](),
+		reflect.TypeFor[jsonv2.MarshalerTo](), reflect.TypeFor[jsonv2.UnmarshalerFrom](),
 	}, reflect.PointerTo(t).Implements)
 }
 
-// covers reports whether the type certainly has a place for every member of a value. Every write of an existing row
-// calls it, so it neither decodes nor allocates.
-func (s *shape) covers(value []byte) bool { return s.coversNext(&cursor{text: value}) }
+func (s *shape) is(kind reflect.Kind) bool { return s != nil && s.kind == kind }
 
-func (s *shape) coversNext(c *cursor) bool {
-	switch next := c.peek(); {
-	case s.kind == customShape && (next == '{' || next == '['):
-		return false
-	case s.kind == structShape && next == '{':
-		return s.coversMembers(c)
-	case s.kind == mapShape && next == '{', s.kind == listShape && next == '[':
-		c.enter()
-		for count := 0; c.more(); count++ {
-			if s.kind == mapShape {
-				c.value()
-			}
-			if count == s.length || !s.element.coversNext(c) {
-				return false
-			}
-		}
-	default:
-		c.value()
-	}
-	return true
-}
-
-// coversMembers expects the members in the order of the fields, which saves looking them up.
-func (s *shape) coversMembers(c *cursor) bool {
-	c.enter()
-	for expected := 0; c.more(); {
-		var member *shape
-		if expected < len(s.names) && c.skipName(s.names[expected]) {
-			member = s.shapes[expected]
-			expected++
-		} else if quoted := c.value(); len(quoted) >= len(`""`) {
-			member = s.members[string(quoted[1:len(quoted)-1])]
-		}
-		if member == nil || !member.coversNext(c) {
-			return false
-		}
-	}
-	return true
-}
-
-// jsonMember is a field that encoding/json encodes, possibly of an embedded struct.
-type jsonMember struct {
-	name   string
-	index  []int // for FieldByIndex
-	tagged bool
-}
-
-// jsonMembers returns the members of a struct. Of the fields with one name, encoding/json uses the least nested, and
-// prefers a tagged one. It uses none if that leaves several.
-func jsonMembers(t reflect.Type) (members []jsonMember) {
-	candidates := candidateMembers(t, nil, nil)
-	for i, candidate := range candidates {
-		isRival := func(other jsonMember) bool {
-			if other.name != candidate.name {
-				return false
-			}
-			if len(other.index) != len(candidate.index) {
-				return len(other.index) < len(candidate.index)
-			}
-			return other.tagged || !candidate.tagged
-		}
-		if !slices.ContainsFunc(candidates[:i], isRival) && !slices.ContainsFunc(candidates[i+1:], isRival) {
-			members = append(members, candidate)
-		}
-	}
-	return members
-}
-
-// candidateMembers returns the fields of a struct that the structs in outer embed at an index.
-func candidateMembers(t reflect.Type, index []int, outer []reflect.Type) (members []jsonMember) {
-	if slices.Contains(outer, t) {
+// inner returns the shape of a member, or of any element.
+func (s *shape) inner(name string) *shape {
+	switch {
+	case s == nil:
 		return nil
+	case s.kind == reflect.Struct:
+		return s.members[name]
+	default:
+		return s.element
 	}
-	for f := range t.Fields() {
-		name := tagName(f)
-		if strings.ContainsFunc(name, isInvalidInTag) {
-			name = ""
-		}
-		path := slices.Concat(index, f.Index)
-		switch embedsStruct := f.Anonymous && indirect(f.Type).Kind() == reflect.Struct; {
-		case f.Tag.Get("json") == "-", !f.IsExported() && !embedsStruct:
-		case embedsStruct && name == "":
-			members = append(members, candidateMembers(indirect(f.Type), path, append(outer, t))...)
-		default:
-			members = append(members, jsonMember{name: cmp.Or(name, f.Name), index: path, tagged: name != ""})
-		}
-	}
-	return members
 }
 
-func isInvalidInTag(r rune) bool {
-	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("!#$%&()*+-./:;<=>?@[]^_{|}~ ", r)
+// pathOf returns the path of a member: the names of nested members, separated by dots. The elements of lists and maps
+// add nothing to it.
+func (s *shape) pathOf(parent, name string) string {
+	switch {
+	case s.is(reflect.Map):
+		return parent
+	case parent == "":
+		return name
+	default:
+		return parent + "." + name
+	}
+}
+
+// checkDropped fails if a path of Definition.DroppedFields can have no effect.
+func (s *shape) checkDropped(path string) error {
+	for seen := map[*shape]bool{}; (s.is(reflect.Map) || s.is(reflect.Slice)) && !seen[s]; s = s.element {
+		seen[s] = true
+	}
+	switch {
+	case path == "":
+		return errors.New("its name is empty")
+	case s == nil:
+		return nil
+	case s.kind != reflect.Struct:
+		return errors.New("its parent is not a struct")
+	case s.members[path] != nil:
+		return errors.New("the row type still has it")
+	}
+	parent, rest, isNested := strings.Cut(path, ".")
+	for name, member := range s.members {
+		if isNested && strings.EqualFold(name, parent) {
+			return member.checkDropped(rest)
+		}
+	}
+	return nil
+}
+
+// declareShape prepares the table to keep stored members, which it can only with the default codec.
+func (t *rowStore) declareShape(dropped []string) error {
+	if t.isJSON() {
+		t.shape = shapeOf(t.rowType, map[reflect.Type]*shape{})
+	} else if len(dropped) > 0 {
+		return errors.New("dropped fields need the default codec")
+	}
+	for _, path := range dropped {
+		if err := t.shape.checkDropped(path); err != nil {
+			return fmt.Errorf("dropped field %q: %w", path, err)
+		}
+	}
+	t.dropped = slices.Clone(dropped)
+	return nil
 }

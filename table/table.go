@@ -28,8 +28,7 @@ type Definition struct {
 	// Codec encodes the rows. The default is encoding/json, with the name "json". It decodes a number in an any as a
 	// float64, or as a json.Number if writing that float64 back would change the number's value.
 	//
-	// Converting a float64 above 2^53 to an integer can give other digits than the stored ones. A type with its own
-	// UnmarshalJSON needs Decoder.UseNumber to keep its numbers.
+	// Converting a float64 above 2^53 to an integer can give other digits than the stored ones.
 	Codec Codec
 	// PendingIndexes names the unique indexes that are being added or dropped, and that the program does not rely on.
 	// While any other unique index is not ready, a write that gives a row new values in it fails with ErrIndexNotReady.
@@ -82,7 +81,7 @@ type rowStore struct {
 	indexes  map[string]index // as declared, without ID and state
 	required []string
 	pending  []string
-	shape    *shape // of rowType; nil unless the codec is the default
+	shape    *shape // of rowType, with the default codec
 	dropped  []string
 	// version is Definition.Version, and versionMin the lowest version that may write after this program has.
 	version, versionMin     int

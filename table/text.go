@@ -3,8 +3,9 @@ package table
 import (
 	"bytes"
 	"cmp"
-	"encoding"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"reflect"
 	"unicode/utf8"
@@ -12,17 +13,19 @@ import (
 	"github.com/viewline/viewline/keys"
 )
 
-// checkText fails if a row has invalid UTF-8, which encoding/json replaces with U+FFFD. It searches the row only if its
-// encoding has that character.
+// checkText fails if a row has invalid UTF-8, which encoding/json replaces with U+FFFD. Only if its encoding has that
+// character, it encodes the row again with an option that forbids the replacement.
 func checkText(row reflect.Value, encoded []byte) error {
-	if !utf8.Valid(encoded) {
-		return fmt.Errorf("%w: %w, in a json.RawMessage or the result of a MarshalJSON", ErrInvalid, keys.ErrText)
-	}
-	if !hasReplacement(encoded) {
+	if utf8.Valid(encoded) && !hasReplacement(encoded) {
 		return nil
 	}
-	if text := invalidText(row); text != "" {
+	_, err := jsonv2.Marshal(row.Addr().Interface(), json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false))
+	search := textSearch{seen: map[reference]bool{}}
+	if text := search.invalid(row, false); text != "" {
 		return fmt.Errorf("%w: %w: %.100q; use []byte for binary data", ErrInvalid, keys.ErrText, text)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w: %w; use []byte for binary data", ErrInvalid, keys.ErrText, err)
 	}
 	return nil
 }
@@ -32,74 +35,6 @@ func hasReplacement(encoded []byte) bool {
 	return bytes.Contains(encoded, []byte(`\ufffd`)) || bytes.Contains(encoded, []byte("\ufffd"))
 }
 
-// invalidText returns a string with invalid UTF-8 that encoding/json finds in a value, or "". The value must have been
-// encoded, which rules out cycles.
-func invalidText(v reflect.Value) (text string) {
-	if !v.IsValid() {
-		return ""
-	}
-	if v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
-		return invalidText(v.Elem())
-	}
-	if text, encodesItself := invalidOwnText(v); encodesItself {
-		return text
-	}
-	switch v.Kind() {
-	case reflect.String:
-		return ifInvalid(v.String())
-	case reflect.Struct:
-		for _, member := range jsonMembers(v.Type()) {
-			field, _ := v.FieldByIndexErr(member.index) // an embedded nil pointer has no fields
-			text = cmp.Or(text, invalidText(field))
-		}
-	case reflect.Map:
-		for key, element := range v.Seq2() {
-			text = cmp.Or(text, invalidKey(key), invalidText(element))
-		}
-	case reflect.Slice, reflect.Array:
-		for i := 0; text == "" && i < v.Len(); i++ {
-			text = invalidText(v.Index(i))
-		}
-	default:
-	}
-	return text
-}
-
-func invalidKey(key reflect.Value) string {
-	if key.Kind() == reflect.String {
-		return ifInvalid(key.String())
-	}
-	if marshaler, ok := reflect.TypeAssert[encoding.TextMarshaler](key); ok && !isNilPointer(key) {
-		text, _ := marshaler.MarshalText() // it has just succeeded
-		return ifInvalid(string(text))
-	}
-	return ""
-}
-
-func isNilPointer(v reflect.Value) bool { return v.Kind() == reflect.Pointer && v.IsNil() }
-
-// invalidOwnText is invalidText for a value that has its own method.
-func invalidOwnText(v reflect.Value) (text string, encodesItself bool) {
-	if v.CanAddr() {
-		v = v.Addr()
-	}
-	if !v.CanInterface() {
-		return "", false
-	}
-	switch marshaler := v.Interface().(type) {
-	case json.Marshaler:
-		if encoded, _ := marshaler.MarshalJSON(); hasReplacement(encoded) { // it has just succeeded
-			return invalidAnywhere(v, map[reference]bool{}), true
-		}
-		return "", true
-	case encoding.TextMarshaler:
-		encoded, _ := marshaler.MarshalText()
-		return ifInvalid(string(encoded)), true
-	default:
-		return "", false
-	}
-}
-
 // reference identifies a pointer, map or slice.
 type reference struct {
 	address uintptr
@@ -107,39 +42,65 @@ type reference struct {
 	of      reflect.Type
 }
 
-// invalidAnywhere returns invalid text from any part of a value, because a MarshalJSON may have encoded any.
-func invalidAnywhere(v reflect.Value, seen map[reference]bool) (text string) {
-	if kind := v.Kind(); kind == reflect.Pointer || kind == reflect.Map || kind == reflect.Slice {
-		r := reference{address: v.Pointer(), of: v.Type()}
-		if kind == reflect.Slice {
-			r.length = v.Len()
-		}
-		if seen[r] {
+// textSearch finds an invalid string in a row. It also finds those that a method has replaced before the option could
+// apply.
+type textSearch struct{ seen map[reference]bool }
+
+// invalid returns an invalid string, or "". With all, it includes the fields that only a method can encode.
+func (s textSearch) invalid(v reflect.Value, all bool) (text string) {
+	if !v.IsValid() || s.isRepeated(v) {
+		return ""
+	}
+	if !all && reflect.PointerTo(v.Type()).NumMethod() > 0 { // one of them may encode it
+		if !mayHaveReplaced(v) {
 			return ""
 		}
-		seen[r] = true
+		all = hasJSONMethod(v.Type())
 	}
 	switch v.Kind() {
 	case reflect.String:
-		return ifInvalid(v.String())
+		if !utf8.ValidString(v.String()) {
+			return v.String()
+		}
 	case reflect.Pointer, reflect.Interface:
-		return invalidAnywhere(v.Elem(), seen)
+		return s.invalid(v.Elem(), all)
 	case reflect.Struct:
-		for _, field := range v.Fields() {
-			text = cmp.Or(text, invalidAnywhere(field, seen))
+		for f, field := range v.Fields() {
+			if all || (f.IsExported() || f.Anonymous) && f.Tag.Get("json") != "-" {
+				text = cmp.Or(text, s.invalid(field, all))
+			}
 		}
 	case reflect.Map, reflect.Slice, reflect.Array:
 		for key, element := range v.Seq2() {
-			text = cmp.Or(text, invalidAnywhere(key, seen), invalidAnywhere(element, seen))
+			text = cmp.Or(text, s.invalid(key, all), s.invalid(element, all))
 		}
 	default:
 	}
 	return text
 }
 
-func ifInvalid(text string) string {
-	if utf8.ValidString(text) {
-		return ""
+// isRepeated reports whether the search has followed a reference before.
+func (s textSearch) isRepeated(v reflect.Value) bool {
+	if kind := v.Kind(); kind != reflect.Pointer && kind != reflect.Map && kind != reflect.Slice {
+		return false
 	}
-	return text
+	r := reference{address: v.Pointer(), of: v.Type()}
+	if v.Kind() == reflect.Slice {
+		r.length = v.Len()
+	}
+	isRepeated := s.seen[r]
+	s.seen[r] = true
+	return isRepeated
+}
+
+// mayHaveReplaced reports whether the encoding of a value may have U+FFFD.
+func mayHaveReplaced(v reflect.Value) bool {
+	if v.CanAddr() {
+		v = v.Addr()
+	}
+	if !v.CanInterface() {
+		return true
+	}
+	encoded, _ := json.Marshal(v.Interface()) // it has just succeeded
+	return hasReplacement(encoded)
 }

@@ -2,6 +2,7 @@ package table
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"reflect"
 	"testing"
 
@@ -18,10 +19,18 @@ type (
 	quoted struct {
 		Text string `json:",string"`
 	}
-	unexported struct{ Text string }
+	unexported   struct{ Text string }
+	appended     struct{ text []byte }
+	streamedText struct{ text string }
 )
 
 func (t textual) MarshalText() ([]byte, error) { return []byte(t.text), nil }
+
+func (a appended) AppendText(to []byte) ([]byte, error) { return append(to, a.text...), nil }
+
+func (s streamedText) MarshalJSONTo(e *jsontext.Encoder) error {
+	return e.WriteToken(jsontext.String(s.text))
+}
 
 func (w *wrapped) MarshalJSON() ([]byte, error) { return json.Marshal(w.text) }
 
@@ -46,6 +55,8 @@ func TestInvalidUTF8IsRefusedEverywhere(t *testing.T) {
 			"embedded": {unexported: &unexported{text}},
 			"text":     {Value: textual{text}},
 			"text key": {Value: map[textual]int{{text}: 1}},
+			"appended": {Value: appended{[]byte(text)}},
+			"streamed": {Value: streamedText{text}},
 			"own":      {Own: *cyclic},
 			"raw":      {Value: json.RawMessage(`"` + text + `"`)},
 		}

@@ -15,9 +15,10 @@ import (
 // *DuplicateError if the row violates a unique index, and ErrIndexNotReady if one cannot be checked yet. It returns
 // ErrMismatch if the table has an index that the definition lacks, or a higher version.
 //
-// With the default codec, Put keeps the stored fields that R lacks, at any depth, except Definition.DroppedFields. It
-// returns ErrMismatch if they are in a slice that it changes, or in a value that it removes. To replace a row with all
-// its fields, Delete it first. A string that is not valid UTF-8 is ErrInvalid.
+// With the default codec, a value that the program has not changed keeps its stored text, even if R lacks its field or
+// would round it. Only Definition.DroppedFields are erased. Put returns ErrMismatch if it cannot tell where such a
+// value belongs, as in a slice that it changes, or in a value that it removes. To replace a row with all its fields,
+// Delete it first. A string that is not valid UTF-8 is ErrInvalid.
 //
 // A write that fails is never applied in part: either the transaction's writes are unchanged, or it cannot commit.
 func (t *Table[R]) Put(ctx context.Context, tx *clerk.Txn, row R) error {
@@ -36,6 +37,25 @@ func (t *Table[R]) Delete(ctx context.Context, tx *clerk.Txn, key ...any) error 
 		return err
 	}
 	return t.write(ctx, tx, []rowWrite{{kind: deleteRow, key: rowKey}})
+}
+
+// Rekey replaces the row with the primary key from by a row with another primary key. Unlike Delete and Insert, it
+// keeps the stored values as Put does. It returns clerk.ErrNotFound if the old row is absent, and the errors of Insert.
+func (t *Table[R]) Rekey(ctx context.Context, tx *clerk.Txn, row R, from ...any) error {
+	oldKey, err := t.key.packAll(t.rowPrefix, from)
+	if err != nil {
+		return err
+	}
+	w, err := t.encode(insertRow, row)
+	if err != nil {
+		return err
+	}
+	w.isRekeyed = true
+	if w.key == oldKey {
+		w.kind = putRow
+		return t.write(ctx, tx, []rowWrite{w})
+	}
+	return t.write(ctx, tx, []rowWrite{{kind: deleteRow, key: oldKey}, w})
 }
 
 // PutMulti is Put for several rows, in as many round trips as one row takes. It writes all of them or none. Only the
@@ -71,7 +91,9 @@ type rowWrite struct {
 	encoded  []byte
 	expires  txn.Timestamp // 0 unless Rewrite keeps an expiry
 	replaced clerk.Value   // the stored row
-	merged   []byte        // encoded, with the unknown fields of the stored row
+	merged   []byte        // encoded, with the stored text of what the program has not changed
+	// isRekeyed is set if the row continues the one that the first write replaces.
+	isRekeyed bool
 }
 
 func (t *Table[R]) writeRows(ctx context.Context, tx *clerk.Txn, kind writeKind, rows []R) error {
@@ -99,7 +121,7 @@ func (t *Table[R]) encode(kind writeKind, row R) (rowWrite, error) {
 		return rowWrite{kind: kind, key: key}, err
 	}
 	encoded, err := t.codec.Marshal(value.Addr().Interface())
-	if err == nil && t.shape != nil {
+	if err == nil && t.isJSON() {
 		err = checkText(value, encoded)
 	}
 	if err != nil {
@@ -156,8 +178,15 @@ func (t *rowStore) planWrites(ctx context.Context, tx *clerk.Txn, writes []rowWr
 			return writePlan{}, err
 		}
 		writes[i].merged = w.encoded
-		if w.kind == putRow && w.replaced.Present { // rule: FieldsKept
-			if writes[i].merged, err = t.keepUnknown(w.key, w.replaced.Bytes, w.encoded); err != nil {
+		origin := w
+		if w.isRekeyed {
+			origin = writes[0]
+		}
+		if w.isRekeyed && !origin.replaced.Present {
+			return writePlan{}, fmt.Errorf("%w: %s", clerk.ErrNotFound, t.describe(origin.key))
+		}
+		if w.kind != deleteRow && origin.replaced.Present { // rule: FieldsKept
+			if writes[i].merged, err = t.keepUnchanged(origin.key, origin.replaced.Bytes, w.encoded); err != nil {
 				return writePlan{}, err
 			}
 		}
