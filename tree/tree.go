@@ -39,11 +39,12 @@ func (t *Tree) At(s *clerk.Snapshot) *Reader {
 	return &r
 }
 
-// Version identifies one state of one node. As a condition of Set or Remove, a zero field matches any node.
+// Version identifies one state of one node. As a condition of Set or Remove, one field may be zero, and then matches
+// any node. The zero Version, which a failed call returns, matches none.
 type Version struct {
 	// ID is random and survives renames. It distinguishes the node from an earlier one with the same path.
 	ID string
-	// Revision is 1 for a new node, and each Set increments it.
+	// Revision is 1 for a new node, and each Set increments it. A revert or an import raises it by a large step.
 	Revision uint64
 }
 

@@ -139,6 +139,8 @@ func TestRejectedOperationsHaveNoEffect(t *testing.T) {
 			{firstErr(f.List(f.ctx, "/no", ListOptions{})), ErrNotFound},
 			{errOf(f.Set(f.ctx, "/no", nil)), ErrNotFound},
 			{errOf(f.Set(f.ctx, "/c", nil, Version{Revision: 2})), ErrRevision},
+			{errOf(f.Set(f.ctx, "/c", nil, Version{})), ErrRevision},
+			{f.Remove(f.ctx, "/c", Version{}), ErrRevision},
 			{errOf(f.Set(f.ctx, "/", nil)), ErrMalformed},
 			{f.Remove(f.ctx, "/c", replaced.Version), ErrRevision},
 			{f.Remove(f.ctx, "/a"), ErrHasChildren},

@@ -134,6 +134,10 @@ func checkValue(path names, value []byte, session string) error {
 
 // findVersion is find for a node that must match the expected versions.
 func (w *Writer) findVersion(ctx context.Context, tx *clerk.Txn, path names, expect []Version) (*resolved, error) {
+	if slices.Contains(expect, Version{}) {
+		return nil, path.reject(fmt.Errorf("%w: no node has the zero Version; omit it to write without a condition",
+			ErrRevision))
+	}
 	found, err := w.find(ctx, tx, path, withRecord)
 	if err != nil {
 		return nil, err

@@ -127,10 +127,13 @@ func (r *run) stat(ctx context.Context, at string) error {
 
 func (r *run) writeNode(ctx context.Context) error {
 	nodes, at, value := r.client.tree.In(r.tx), r.w.path(), strconv.Itoa(r.w.below(1000))
-	expect := tree.Version{Revision: uint64(pick(r.w, 0, 0, 1, 2))}
+	var expect []tree.Version
+	if revision := pick(r.w, 0, 0, 1, 2); revision != 0 {
+		expect = append(expect, tree.Version{Revision: uint64(revision)})
+	}
 	withVersion := func(replay func(*state, node) any) func(*state) any {
 		return withNode(at, func(s *state, n node) any {
-			if expect.Revision != 0 && expect.Revision != n.version.Revision {
+			if expect != nil && expect[0].Revision != n.version.Revision {
 				return tree.ErrRevision
 			}
 			return replay(s, n)
@@ -138,7 +141,7 @@ func (r *run) writeNode(ctx context.Context) error {
 	}
 	switch r.w.below(10) {
 	case 0, 1:
-		got, err := nodes.Set(ctx, at, []byte(value), expect)
+		got, err := nodes.Set(ctx, at, []byte(value), expect...)
 		return r.addResult("set a node", at, describeNode(got), err, withVersion(func(s *state, n node) any {
 			n.value = value
 			n.version.Revision++
@@ -146,7 +149,7 @@ func (r *run) writeNode(ctx context.Context) error {
 			return n.describe(at)
 		}))
 	case 2, 3:
-		err := nodes.Remove(ctx, at, expect)
+		err := nodes.Remove(ctx, at, expect...)
 		return r.addResult("remove a node", at, nil, err, withVersion(func(s *state, _ node) any {
 			if len(s.children(at)) > 0 {
 				return tree.ErrHasChildren
