@@ -59,7 +59,7 @@ func (q *Queue) Dead(ctx context.Context) iter.Seq2[DeadItem, error] {
 }
 
 func (q *Queue) readDead(ctx context.Context, s *clerk.Snapshot, within clerk.Range) (page []DeadItem, err error) {
-	for entry, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: deadPage, KeysOnly: true}) {
+	for entry, err := range q.scanOwn(ctx, s, within, deadPage) {
 		if err != nil {
 			return nil, err
 		}

@@ -267,7 +267,7 @@ func (q *Queue) watch(ctx context.Context, after txn.Timestamp) (added bool) {
 			}
 			return false
 		}
-		if event.Present {
+		if event.Present && q.owns(event.OID) {
 			return true
 		}
 	}
@@ -292,7 +292,7 @@ func (q *Queue) scan(ctx context.Context) error {
 			now := time.UnixMilli(int64(at.Millis()))
 			within.From = max(within.From, min(from, q.keyAt(now.Add(-commitLagMax).UnixNano())))
 		}
-		for entry, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: limit, KeysOnly: true}) {
+		for entry, err := range q.scanOwn(ctx, s, within, limit) {
 			if err != nil {
 				return err
 			}
@@ -326,7 +326,7 @@ func (q *Queue) scan(ctx context.Context) error {
 func (q *Queue) scanDue(ctx context.Context, s *clerk.Snapshot, limit int) (due []string, next time.Duration, err error) {
 	now := s.Timestamp().Millis()
 	soon := clerk.Range{From: q.key(kindSchedule), To: q.key(kindSchedule, now+millis(fullScanIntervalMax))}
-	for entry, err := range s.Scan(ctx, soon, clerk.ScanOptions{Limit: limit, KeysOnly: true}) {
+	for entry, err := range q.scanOwn(ctx, s, soon, limit) {
 		if err != nil {
 			return nil, 0, err
 		}

@@ -71,8 +71,10 @@ type Queue struct {
 	schedule scanSchedule  // guarded by scanLock
 }
 
-// New returns the queue that is stored under a key prefix, such as "jobs/". No other keys should have that prefix. The
-// queue needs no setup. New returns ErrPrefix for an empty prefix, and a *txn.LimitError for one that is too long.
+// New returns the queue that is stored under a key prefix, such as "jobs/". It skips the keys there that lack the form
+// of its own, such as those of a queue at a longer tuple.
+//
+// The queue needs no setup. New returns ErrPrefix for an empty prefix, and a *txn.LimitError for one that is too long.
 func New(c *clerk.Clerk, prefix string) (*Queue, error) {
 	if prefix == "" {
 		return nil, ErrPrefix
@@ -117,11 +119,13 @@ func (q *Queue) AddIn(tx *clerk.Txn, item []byte) error {
 // scans the keys of all of them.
 func (q *Queue) Len(ctx context.Context) (items int, err error) {
 	err = q.clerk.View(ctx, func(s *clerk.Snapshot) error {
-		for _, err := range s.Scan(ctx, q.live(), clerk.ScanOptions{KeysOnly: true}) {
+		for entry, err := range s.Scan(ctx, q.live(), clerk.ScanOptions{KeysOnly: true}) {
 			if err != nil {
 				return err
 			}
-			items++
+			if q.owns(entry.OID) {
+				items++
+			}
 		}
 		return nil
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/testing/testutil"
+	"github.com/viewline/viewline/keys"
 	"github.com/viewline/viewline/recipes/queue"
 	"github.com/viewline/viewline/txn"
 )
@@ -243,6 +244,46 @@ func TestWaitingWorkerIsPrompt(t *testing.T) {
 				require.NoError(t, err)
 			}
 			require.Less(t, total/items, 30*time.Millisecond, "after %d ms", millis)
+		}
+	})
+}
+
+func TestQueuesAtNestedTuplesAreSeparate(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
+		ctx, k := within(t), clustertest.Clerk(t, c)
+		at := func(elements ...any) *queue.Queue {
+			prefix, err := keys.Pack(elements...)
+			require.NoError(t, err)
+			return open(t, k, prefix)
+		}
+		const count = 300 // more than one scan returns
+		outer := at("jobs")
+		nested := []*queue.Queue{at("jobs", 7), at("jobs", 0, 1), at("jobs", -1), at("jobs", -2), at("jobs", "a")}
+		for _, q := range nested {
+			require.NoError(t, k.Update(ctx, func(tx *clerk.Txn) (err error) {
+				for range count {
+					err = errors.Join(err, q.AddIn(tx, []byte("nested")))
+				}
+				return err
+			}))
+			_, err := q.Claim(ctx, queue.ClaimOptions{Timeout: time.Hour})
+			require.NoError(t, err)
+		}
+		require.NoError(t, outer.Add(ctx, []byte("own")))
+		item, err := next(ctx, outer)
+		require.NoError(t, err)
+		require.Equal(t, "own", item)
+		brief, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		_, err = next(brief, outer)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		for dead, err := range outer.Dead(ctx) {
+			require.Fail(t, "a dead item", "%v: %v", dead, err)
+		}
+		for _, q := range append(nested, outer) {
+			length, err := q.Len(ctx)
+			require.NoError(t, err)
+			require.Equal(t, map[bool]int{false: count}[q == outer], length)
 		}
 	})
 }

@@ -7,10 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/keys"
+	"github.com/viewline/viewline/txn"
 )
 
 // A key is the queue's prefix followed by a tuple. An item that was never claimed is at (nanoseconds, producer), the only layout
@@ -61,14 +63,76 @@ func (q *Queue) indexKey(r *record) string {
 	return q.key(kindSchedule, r.Time, r.id)
 }
 
+// indexTimeMax exceeds every time in an index key, but not the nanoseconds in the key of an item.
+const indexTimeMax = 1 << 50
+
 func (q *Queue) parseIndexKey(key string) (at, id uint64, err error) {
 	if tuple, err := keys.Unpack(key[len(q.prefix):]); err == nil && len(tuple) == 3 {
 		at, isTime := tuple[1].(int64)
-		if id, isID := tuple[2].(int64); isTime && isID {
+		if id, isID := tuple[2].(int64); isTime && isID && at >= 0 && at < indexTimeMax {
 			return uint64(at), uint64(id), nil
 		}
 	}
-	return 0, 0, fmt.Errorf("queue: key %.100q has the queue's prefix but does not belong to it; delete it", key)
+	return 0, 0, fmt.Errorf("queue: key %.100q has the queue's prefix but does not belong to it", key)
+}
+
+// owns reports whether a key has the form of an unclaimed item's, or of an index key. The ranges of those also have the
+// keys of a queue whose prefix is a longer tuple.
+func (q *Queue) owns(key string) bool {
+	if !q.unclaimed.Contains(key) {
+		_, _, err := q.parseIndexKey(key)
+		return err == nil
+	}
+	tuple, err := keys.Unpack(key[len(q.prefix):])
+	if err != nil || len(tuple) != 2 {
+		return false
+	}
+	switch producer := tuple[1].(type) {
+	case int64:
+		return producer >= 0
+	case uint64:
+		return true
+	default:
+		return false
+	}
+}
+
+// scanOwn yields the first keys of a range that the queue owns, up to a limit.
+func (q *Queue) scanOwn(
+	ctx context.Context, s *clerk.Snapshot, within clerk.Range, limit int,
+) iter.Seq2[clerk.Object, error] {
+	return func(yield func(clerk.Object, error) bool) {
+		owned := 0
+		for scanned := limit; scanned == limit && within.From < within.To; {
+			scanned = 0
+			for entry, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: limit, KeysOnly: true}) {
+				if err != nil {
+					yield(entry, err)
+					return
+				}
+				scanned++
+				within.From = txn.Successor(entry.OID)
+				if !q.owns(entry.OID) {
+					within.From = q.afterForeign(entry.OID)
+					continue
+				}
+				owned++
+				if !yield(entry, nil) || owned == limit {
+					return
+				}
+			}
+		}
+	}
+}
+
+// afterForeign returns where a scan continues after a key of another owner. Among the unclaimed items, it passes all
+// keys with the same first element, so that a long queue there costs only one page.
+func (q *Queue) afterForeign(key string) string {
+	tuple, err := keys.Unpack(key[len(q.prefix):])
+	if err != nil || !q.unclaimed.Contains(key) {
+		return txn.Successor(key)
+	}
+	return q.key(tuple[0]) + "\xff"
 }
 
 // millis rounds up to milliseconds.
