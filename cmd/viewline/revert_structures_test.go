@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/tree"
 )
 
@@ -59,19 +60,27 @@ func TestUndoOfADeletedPart(t *testing.T) {
 	withRevertFixtures(t, func(f *revertFixture) {
 		f.createNodes("/a", "/a/child")
 		f.putUsers(exactRunUser{1, "u1@x"})
-		old := f.run("export -").out
+		content := func() (values map[string]string) { // a node returns with a new revision
+			values = map[string]string{}
+			_, objects := f.snapshot()
+			for _, object := range objects {
+				values[object.OID] = string(linked.Content(object.OID, object.Value))
+			}
+			return values
+		}
+		old := content()
 		for _, part := range []string{
 			"tree/config/v/", "tree/config/v/ --save nodes",
 			`--key-format text ("table","users","row")`, `--key-format text ("table","users","row") --save rows`,
 		} {
 			undo := printedWords(f.run("delete --prefix "+part), "to undo")
-			require.NotEqual(f, old, f.run("export -").out)
+			require.NotEqual(f, old, content())
 			if strings.Contains(part, "--save") {
 				f.loseHistory()
 				undo = printedCommand(f.run(undo+" --save "+strings.Fields(undo)[2]+"-undo"), "to write")
 			}
 			f.run(undo + " --apply")
-			require.Equal(f, old, f.run("export -").out, part)
+			require.Equal(f, old, content(), part)
 		}
 	})
 }

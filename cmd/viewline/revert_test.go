@@ -289,7 +289,7 @@ func TestRevertRefusesDamagedFiles(t *testing.T) {
 		f.fails("revert --resume .", cli.ExitNotFound, "has no revert.json")
 		f.fails("revert --all --save fix"+at, cli.ExitRefused, "already has a file")
 		f.fails("revert --undo fix --apply", cli.ExitRefused, "fix has written no key")
-		require.Equal(t, "that revert has written no key\n", f.run("revert --undo fix --apply --exact=false").out)
+		require.Equal(t, "no key is left to undo\n", f.run("revert --undo fix --apply --exact=false").out)
 
 		r, err := revert.Open(t.Context(), f.clerk, "fix", revert.Options{})
 		require.NoError(t, err)

@@ -35,7 +35,7 @@ keys that were written since. If any belongs to a table or a tree, --apply write
 with 3. A revert of several transactions may find such a write only after it has written keys.
 
 The old state comes from the shards' history or, with --backup, from the newest backup at or before
-that time. Do not revert leases, queues or sequence numbers; see docs/operate/FAILURES.md. The keys
+that time. Do not revert leases, queues or plain counters; see docs/operate/FAILURES.md. The keys
 under ` + gateway.DefaultIdempotencyPrefix + ` are always skipped.
 
 It succeeds only if every selected key ends in its old state. If another writer changes one, it exits

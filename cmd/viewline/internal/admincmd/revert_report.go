@@ -53,7 +53,7 @@ func (j *revertJob) writeResult(ctx context.Context, r *revert.Revert) error {
 	case report.Keys() == 0 && r.Mode().OnlyMissing:
 		fmt.Fprintf(j.Out, "no key is missing from %s\n", state)
 	case report.Keys() == 0 && j.undo != "" && !j.replan:
-		fmt.Fprintln(j.Out, "that revert has written no key")
+		fmt.Fprintln(j.Out, "no key is left to undo")
 	case report.Keys() == 0:
 		fmt.Fprintf(j.Out, "no key differs from %s\n", state)
 	case report.Done() == report.Keys():

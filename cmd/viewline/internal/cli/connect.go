@@ -123,10 +123,10 @@ func (a *App) CheckShardsServe(ctx context.Context, c *clerk.Clerk, within clerk
 // ErrUnchanged means that a change of users was rejected.
 var ErrUnchanged = NewError(ExitRefused, "nothing was changed", "")
 
-// CommandOnCluster returns the start of a command line for the user to copy. It repeats an explicit --coordinators,
-// without which the command could reach another cluster.
+// CommandOnCluster returns the start of a command line for the user to copy. It names the cluster, even if its
+// address is from the environment, because the command could otherwise reach another one in another shell.
 func (a *App) CommandOnCluster(command string) string {
-	if !a.CoordinatorsExplicit {
+	if !a.CoordinatorsExplicit && slices.Equal(a.Coordinators, DefaultCoordinators()) {
 		return "viewline " + command
 	}
 	return fmt.Sprintf("viewline --coordinators %s %s", keytext.ShellQuote(strings.Join(a.Coordinators, ",")), command)

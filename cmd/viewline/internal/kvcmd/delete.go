@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -46,8 +47,8 @@ records, unless the prefix is theirs. On standard error, it first prints the com
 the keys as they were at its start, and until when the history allows that at most.
 
 --save first copies the keys into a directory, so that the undo needs no history. Their values then
-count towards the 16 MiB. It deletes only what it has saved: if writers keep changing the prefix, it
-stops, and the exit code is 3. Each run needs a new directory.
+count towards the 16 MiB. It deletes only what it has saved: if writers keep changing a prefix that
+needs several transactions, it stops, and the exit code is 3. Each run needs a new directory.
 
 --dry-run only counts the keys, and shows the first and the last; with -o json, it prints
 {"deleted": N, "dry_run": true}. With VIEWLINE_DRY_RUN=true instead, the command refuses to run.`
@@ -186,30 +187,51 @@ func (a prefixDelete) saveAndDelete(
 	options := revert.Options{
 		Timeout: cmp.Or(a.timeout, math.MaxInt64/2), Progress: progress.Show, Verb: "deleted", IsRaw: true,
 	}
-	for plans := 1; ; plans++ {
+	// The undo is printed once keys are about to be deleted in several transactions, or may have been.
+	writeUndo := sync.OnceFunc(func() {
+		progress.Clear()
+		quoted := keytext.ShellQuote(directory)
+		fmt.Fprintf(a.Err, "this delete can be undone for as long as you keep %s\n", quoted)
+		a.writeUndo("--undo " + quoted)
+	})
+	options.NotAtomic = writeUndo
+	r, err := deleteSaved(ctx, c, within, directory, options)
+	switch {
+	case r != nil:
+		defer r.Close()
+		if err == nil || r.MayHaveWritten() {
+			writeUndo()
+		}
+		return int(r.Report().Reverted), explainSavedDelete(ctx, r, err)
+	case errors.Is(err, revert.ErrDirectory), errors.Is(err, syscall.ENOSPC):
+		err = cli.WithHint(err, "nothing was deleted; pass another directory to --save")
+	case errors.Is(err, revert.ErrDrift):
+		err = cli.WithHint(err, "nothing was deleted or saved; stop the writers of the prefix, and retry")
+	}
+	return 0, cli.Interrupted(ctx, err, "nothing was deleted")
+}
+
+// deleteSaved saves a range and deletes it. If the keys change in between, it does both in one transaction if they fit,
+// and otherwise starts again. It returns no Revert if it has left no files.
+func deleteSaved(
+	ctx context.Context, c *clerk.Clerk, within clerk.Range, directory string, options revert.Options,
+) (*revert.Revert, error) {
+	for range savePlansMax {
 		r, err := revert.Prepare(ctx, c, directory, revert.Selection{Within: within}, revert.FromNothing(), options)
-		if errors.Is(err, revert.ErrDirectory) || errors.Is(err, syscall.ENOSPC) {
-			err = cli.WithHint(err, "nothing was deleted; pass another directory to --save")
-		}
 		if err != nil {
-			return 0, cli.Interrupted(ctx, err, "nothing was deleted")
+			return nil, err
 		}
-		if plans == 1 {
-			progress.Clear()
-			quoted := keytext.ShellQuote(directory)
-			fmt.Fprintf(a.Err, "this delete can be undone for as long as you keep %s\n", quoted)
-			a.writeUndo("--undo " + quoted)
-		}
+		isAtomic := r.Report().Atomic
 		err = r.Apply(ctx)
 		if !errors.Is(err, revert.ErrDrift) || r.MayHaveWritten() {
-			r.Close()
-			return int(r.Report().Reverted), explainSavedDelete(ctx, r, err)
+			return r, err
 		}
 		r.Discard()
-		if plans == savePlansMax {
-			return 0, cli.WithHint(err, "nothing was deleted or saved; stop the writers of the prefix, and retry")
+		if isAtomic {
+			return revert.DeleteAtomically(ctx, c, directory, within, options)
 		}
 	}
+	return nil, revert.ErrDrift
 }
 
 // explainSavedDelete adds the next step to an error of Apply.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -261,7 +262,7 @@ func TestLargeDeleteAcrossAFailoverAndAMove(t *testing.T) {
 	})
 }
 
-// A writer inserts keys without a pause. The delete removes all earlier ones in one transaction, or none.
+// A writer inserts keys without a pause. The delete removes all earlier ones in one transaction.
 func TestSmallDeleteBesideAWriterIsAtomic(t *testing.T) {
 	withDeleteFixtures(t, 1, func(f *deleteFixture) {
 		const count = 1500
@@ -276,17 +277,9 @@ func TestSmallDeleteBesideAWriterIsAtomic(t *testing.T) {
 		_, err := f.delete(f.Context())
 		cancel()
 		writer.Wait()
-		_, isLeft := f.keys()["v000000"]
-		require.Equal(f, err != nil, isLeft)
-		if err == nil {
-			require.Equal(f, 1, f.commits)
-			return
-		}
-		f.requireRefused(err, "stop the writers")
-		require.Zero(f, f.commits)
-		if f.saveTo != "" {
-			require.NoDirExists(f, f.saveTo)
-		}
+		require.NoError(f, err)
+		require.NotContains(f, f.keys(), "v000000")
+		require.Equal(f, 1, f.commits)
 	})
 }
 
@@ -314,26 +307,34 @@ func TestDeleteOfKeysThatExpireConstantly(t *testing.T) {
 	})
 }
 
-// firstWriter calls a function at its first write.
-type firstWriter struct{ once func() }
-
-func (w firstWriter) Write(text []byte) (int, error) {
-	w.once()
-	return len(text), nil
-}
-
-func TestDeleteSavesAgainAfterAChange(t *testing.T) {
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
-		f := newDeleteFixture(t, c, true)
-		f.fill("v%d", 2)
-		job := prefixDelete{quietApp(io.Discard), deleteTimeout}
-		job.Err = firstWriter{sync.OnceFunc(func() { f.rename("v1", "v0") })} // it prints the undo after the plan
-		deleted, err := job.saveAndDelete(t.Context(), f.other, clerk.Prefix("v"), f.saveTo)
-		require.NoError(t, err)
-		require.Equal(t, 1, deleted)
-		require.Equal(t, bystanders(), f.keys())
+func TestDeleteSavesWhatItDeletesBesideAWriter(t *testing.T) {
+	withDeleteFixtures(t, 1, func(f *deleteFixture) {
+		if f.saveTo == "" {
+			return
+		}
+		ctx, cancel := context.WithCancel(f.Context())
+		var writer sync.WaitGroup
+		added := 0
+		writer.Go(func() {
+			for ; ctx.Err() == nil; added++ {
+				assert.NoError(f, f.other.Update(f.Context(), func(tx *clerk.Txn) error { return tx.Add("v", 1) }))
+			}
+		})
+		time.Sleep(100 * time.Millisecond)
+		_, err := f.delete(f.Context())
+		cancel()
+		writer.Wait()
+		require.NoError(f, err)
+		left, _ := strconv.Atoi(f.keys()["v"])
 		saved, err := os.ReadFile(filepath.Join(f.saveTo, "current.jsonl"))
-		require.NoError(t, err)
-		require.JSONEq(t, `{"key": "v0", "value": "renamed"}`, string(saved))
+		require.NoError(f, err)
+		require.JSONEq(f, fmt.Sprintf(`{"key": "v", "value": "%d"}`, added-left), string(saved))
+
+		require.NoError(f, f.other.Delete(f.Context(), "v"))
+		undo, err := revert.PrepareUndo(f.Context(), f.other, f.saveTo+"-undo", f.saveTo, revert.Options{})
+		require.NoError(f, err)
+		defer undo.Close()
+		require.NoError(f, undo.Apply(f.Context()))
+		require.Equal(f, strconv.Itoa(added-left), f.keys()["v"])
 	})
 }

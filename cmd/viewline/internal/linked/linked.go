@@ -1,5 +1,6 @@
 // Package linked recognizes the keys of tables and trees. The keys of one table or tree must agree with each other, so
-// a command that writes only some of them can damage it. docs/internals/FORMATS.md describes their forms.
+// a command that writes only some of them can damage it. guard.go refuses such writes, and numbers.go keeps
+// old values from lowering a version. docs/internals/FORMATS.md describes the forms of the keys.
 package linked
 
 import (
@@ -20,7 +21,12 @@ const (
 	Tree  Kind = "tree"
 )
 
-const treePrefix = "tree/"
+const (
+	treePrefix  = "tree/"
+	tablePrefix = "\x02table\x00" // the packed string
+
+	treeNameBytesMax = 100
+)
 
 // Structure is a table or a tree.
 type Structure struct {
@@ -48,38 +54,46 @@ func Ranges() []txn.Range {
 
 // Of returns the structure of a key that has a form which package table or tree writes.
 func Of(key string) (Structure, bool) {
-	if rest, isTree := strings.CutPrefix(key, treePrefix); isTree {
-		return ofTreeKey(rest)
-	}
-	if !strings.Contains(key, "table") { // much faster than Unpack
-		return Structure{}, false
-	}
-	tuple, err := keys.Unpack(key)
-	if err != nil || len(tuple) < 3 || tuple[0] != "table" {
-		return Structure{}, false
-	}
-	name, hasName := tuple[1].(string)
-	if !hasName || (tuple[2] != "row" && tuple[2] != "index" && tuple[2] != "schema") {
-		return Structure{}, false
-	}
-	return Structure{Table, strings.Clone(name)}, true
+	of, kind := parse(key)
+	return of, kind != ""
 }
 
-// ofTreeKey is Of for the part of a key that follows treePrefix.
-func ofTreeKey(rest string) (Structure, bool) {
+// parse is Of, but returns the part of the key that follows the structure's name, or "".
+func parse(key string) (_ Structure, kind string) {
+	if rest, isTree := strings.CutPrefix(key, treePrefix); isTree {
+		return parseTreeKey(rest)
+	}
+	if !strings.HasPrefix(key, tablePrefix) { // much faster than Unpack
+		return Structure{}, ""
+	}
+	tuple, err := keys.Unpack(key)
+	if err != nil || len(tuple) < 3 {
+		return Structure{}, ""
+	}
+	name, hasName := tuple[1].(string)
+	kind, _ = tuple[2].(string)
+	if !hasName || (kind != "row" && kind != "index" && kind != kindSchema) {
+		return Structure{}, ""
+	}
+	return Structure{Table, strings.Clone(name)}, kind
+}
+
+// parseTreeKey is parse for the part of a key that follows treePrefix.
+func parseTreeKey(rest string) (_ Structure, kind string) {
 	parts := strings.Split(rest, "/") // the tree's name, the kind, an ID, and possibly a node's name
 	switch {
-	case len(parts) == 4 && slices.Contains([]string{"e", "v"}, parts[1]):
-	case len(parts) == 3 && slices.Contains([]string{"s", "o", "t"}, parts[1]):
+	case len(parts) == 4 && slices.Contains([]string{"e", kindRecord}, parts[1]):
+	case len(parts) == 3 && slices.Contains([]string{kindSequence, "o", "t"}, parts[1]):
 	default:
-		return Structure{}, false
+		return Structure{}, ""
 	}
-	id := parts[2]
-	if id != "root" && (len(id) != 32 || strings.Trim(id, "0123456789abcdef") != "") {
-		return Structure{}, false
+	if parts[2] != "root" && !isID(parts[2]) {
+		return Structure{}, ""
 	}
-	return Structure{Tree, strings.Clone(parts[0])}, true
+	return Structure{Tree, strings.Clone(parts[0])}, parts[1]
 }
+
+func isID(text string) bool { return len(text) == 32 && strings.Trim(text, "0123456789abcdef") == "" }
 
 // Is reports whether a key belongs to a table or a tree.
 func Is(key string) bool {

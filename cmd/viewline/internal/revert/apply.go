@@ -180,7 +180,7 @@ func (r *Revert) commit(ctx context.Context, batch []change, inDoubt int) (decis
 		}
 		for i, v := range d.verdicts {
 			if (v == verdictWrite || v == verdictUnverified) && !d.keeps(batch[i]) {
-				err = cmp.Or(err, write(tx, batch[i].key, batch[i].old))
+				err = cmp.Or(err, write(tx, batch[i].key, r.revised(batch[i], d.now)))
 			}
 		}
 		return d, err
@@ -237,7 +237,8 @@ func readBatch(ctx context.Context, tx *clerk.Txn, batch []change) ([]observatio
 	}
 	found := make([]observation, len(keys))
 	for i, v := range values {
-		found[i] = observation{value{present: v.Present, bytes: v.Bytes, expires: versions[i].Expires}, versions[i].At}
+		found[i] = observation{valueOf(keys[i], v.Bytes, versions[i].Expires), versions[i].At}
+		found[i].present = v.Present
 	}
 	return found, nil
 }

@@ -113,6 +113,9 @@ func PrepareUndo(ctx context.Context, c *clerk.Clerk, path, of string, options O
 		if r.state.OnlyMissing {
 			return r.compareDeleted(ctx, earlier, add)
 		}
+		if earlier.state.Undone { // rule: UndoOnlyOnce
+			return r.invertRest(ctx, earlier, add)
+		}
 		if err := r.invert(earlier, add); err != nil {
 			return err
 		}
@@ -136,6 +139,35 @@ func (r *Revert) invert(earlier *directory, add func(change) error) error {
 		}
 		return add(inverse)
 	})
+}
+
+// invertRest is the planner of an undo that follows another. It leaves out the keys that are undone already.
+func (r *Revert) invertRest(ctx context.Context, earlier *directory, add func(change) error) error {
+	stored := newCursor(r.scanAt(ctx, r.state.Began))
+	defer stored.stop()
+	undone := 0
+	err := r.invert(earlier, func(c change) error {
+		for key := stored.peek(); key != "" && key < c.key; key = stored.peek() {
+			stored.take(key)
+		}
+		found := stored.take(c.key)
+		if stored.err != nil {
+			return stored.err
+		}
+		wanted := r.withoutLowering(change{key: c.key, old: c.old, current: found.value})
+		if !c.old.equals(c.current) && found.shows(wanted, r.state.Began) {
+			undone++
+			c.current = found.value
+		}
+		return add(c)
+	})
+	if err != nil {
+		return err
+	}
+	if undone > 0 && r.state.Keys() > 0 { // the keys are a mixture of two states
+		return r.saveOrigin(ctx, earlier, earlier.target())
+	}
+	return r.inheritOrigin(ctx, earlier, earlier.target())
 }
 
 // compareDeleted is the planner of an undo with Mode.OnlyMissing. It passes all keys that the earlier revert has found,
@@ -201,6 +233,10 @@ func (r *Revert) inheritOrigin(ctx context.Context, earlier *directory, origin s
 	if !earlier.IsPartlyDone() { // rule: InheritOrigin (true)
 		return nil
 	}
+	return r.saveOrigin(ctx, earlier, origin)
+}
+
+func (r *Revert) saveOrigin(ctx context.Context, earlier *directory, origin savedState) error {
 	r.state.OriginAt = origin.at
 	r.state.WholeOrigin = origin.isWhole
 	return earlier.pin.Explain(r.writeRecords([]string{originFile}, func(files exportFiles) error {

@@ -3,6 +3,7 @@ package revert
 import (
 	"bytes"
 
+	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -11,12 +12,20 @@ type value struct {
 	present bool
 	bytes   []byte
 	expires txn.Timestamp // 0: never
+	// revisionBytes is the length of the revision with which the record of a tree's node begins.
+	revisionBytes int
 }
 
-// equals compares expiries by the millisecond, because a write cannot set them more precisely.
+// valueOf returns the state of a key that exists.
+func valueOf(key string, content []byte, expires txn.Timestamp) value {
+	return value{true, content, expires, len(content) - len(linked.Content(key, content))}
+}
+
+// equals compares expiries by the millisecond, because a write cannot set them more precisely. It ignores the
+// revision of a node, which a revert does not restore.
 func (v value) equals(other value) bool {
 	return v.present == other.present && v.expires.Millis() == other.expires.Millis() &&
-		bytes.Equal(v.bytes, other.bytes)
+		bytes.Equal(v.bytes[v.revisionBytes:], other.bytes[other.revisionBytes:])
 }
 
 func (v value) hasExpired(now txn.Timestamp) bool {

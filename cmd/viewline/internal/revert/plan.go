@@ -41,10 +41,7 @@ func FromBackup(store backup.Store, chain []backup.Backup) Source {
 func Prepare(
 	ctx context.Context, c *clerk.Clerk, path string, keys Selection, source Source, options Options,
 ) (*Revert, error) {
-	initial := newState(clusterOf(c), keys, source.at)
-	initial.AllKeys = true
-	initial.WholeTarget = true
-	initial.WholeOrigin = true
+	initial := wholeState(c, keys, source.at)
 	return prepare(ctx, c, path, initial, options, func(r *Revert, add func(change) error) error {
 		r.state.WasEmpty = source.keys == nil
 		r.unusedSkips = slices.Clone(keys.Skip)
@@ -56,6 +53,15 @@ func Prepare(
 			return add(c)
 		})
 	})
+}
+
+// wholeState returns the initial state of a revert that compares two complete states.
+func wholeState(c *clerk.Clerk, keys Selection, at txn.Timestamp) state {
+	s := newState(clusterOf(c), keys, at)
+	s.AllKeys = true
+	s.WholeTarget = true
+	s.WholeOrigin = true
+	return s
 }
 
 // planner calls add for the keys of the old and the current state, in ascending order.
@@ -151,7 +157,7 @@ func (r *Revert) chooseValue(c change, files exportFiles) (chosen value, _ error
 	case s.OnlyMissing && (c.current.present || c.isExcluded): // rule: OnlyMissing
 		return c.current, files.add(unusedFile, c.key, c.old)
 	case !c.old.hasExpired(s.Began) || c.old.equals(c.current):
-		return c.old, nil
+		return r.withoutLowering(c), nil
 	case c.current.present:
 		s.Renewed++
 	default:

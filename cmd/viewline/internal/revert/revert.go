@@ -4,8 +4,8 @@
 // directory.go). Apply writes them in key order (apply.go), and needs only that directory. It fails if any selected key
 // has changed since the revert began (exact.go, drift.go). An inexact revert leaves those keys instead (judge.go,
 // deletions.go), and one that only creates absent keys counts the newer ones (kept.go). None may damage a table or a
-// tree (structures.go). Undos and new plans derive from a saved revert (derive.go). docs/internals/REVERT.md explains
-// the guarantees.
+// tree (structures.go). Undos and new plans derive from a saved revert (derive.go). delete.go saves and deletes
+// in one transaction. docs/internals/REVERT.md explains the guarantees.
 package revert
 
 import (
@@ -67,7 +67,7 @@ type Options struct {
 	Timeout time.Duration
 	// Progress, if set, receives a line of status. It must not block.
 	Progress func(format string, arguments ...any)
-	// IsRaw omits the checks of CheckStructures, as a delete does.
+	// IsRaw treats the keys of tables and trees like any others, as a delete does.
 	IsRaw bool
 	// Verb replaces "reverted" in those lines.
 	Verb string

@@ -1,6 +1,7 @@
 package revert
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -23,49 +24,54 @@ func TestRules(t *testing.T) {
 		exact    bool
 		scenario func(*fixture) bool
 	}{
-		"changed back":           {"revert.RuleNoLaterVersion", false, changedBack},
-		"changed before undo":    {"revert.RulePlannedValue", false, changedBeforeUndo},
-		"forgotten deletion":     {"revert.RuleWatchedDeletions", false, forgottenDeletion},
-		"watch is behind":        {"revert.RuleAwaitForgotten", false, watchIsBehind},
-		"undo in doubt":          {"revert.RuleSentBeforeCommit", false, undoInDoubt},
-		"deleted after doubt":    {"revert.RuleCommittedInDoubt", false, deletedAfterDoubt},
-		"newer keys":             {"revert.RuleOnlyMissing", false, newerKeys},
-		"newer node":             {"revert.RuleLinkedKeys", false, newerNode},
-		"node before commit":     {"revert.RuleLinkedInTransaction", false, nodeBeforeCommit},
-		"node deleted again":     {"revert.RuleLinkedInBatch", false, nodeDeletedAgain},
-		"renewed keys":           {"revert.RuleKeepRenewed", true, renewedKeys},
-		"part of a tree":         {"revert.RuleWholeStructure", true, partOfATree},
-		"rest was written":       {"revert.RuleRestIsUnchanged", true, undoOfAPartAfter(nodeB + "=2")},
-		"rest was deleted":       {"revert.RuleRestHasNoDeletion", true, undoOfAPartAfter(nodeB)},
-		"tree of two states":     {"revert.RuleStructureOfOneState", false, treeOfTwoStates},
-		"renewed node":           {"revert.RuleRenewedInStructure", true, renewedNode(time.Second)},
-		"lapsed node":            {"revert.RuleLapsedInStructure", true, renewedNode(history)},
-		"drift of a tree":        {"revert.RuleStructureHasNoDrift", false, driftOfATree},
-		"tree before commit":     {"revert.RuleStructureInTransaction", false, treeBeforeCommit},
-		"tree in batch":          {"revert.RuleStructureInBatch", false, treeInBatch},
-		"tree between batches":   {"revert.RuleStructureAfterBatches", false, treeBetweenBatches},
-		"forgotten flag":         {"revert.RuleExactByDefault", true, forgottenFlag},
-		"unplanned insert":       {"revert.RuleUnplannedKeys", true, driftAfterPlan("c=3", "a=2 b=1 c=3")},
-		"unplanned overwrite":    {"revert.RuleUnplannedKeys", true, driftAfterPlan("b=3", "a=2 b=3")},
-		"unplanned delete":       {"revert.RuleUnplannedKeys", true, driftAfterPlan("b", "a=2")},
-		"pending overwrite":      {"revert.RulePendingKeys", true, driftAfterPlan("a=3", "a=3 b=1")},
-		"pending delete":         {"revert.RulePendingKeys", true, driftAfterPlan("a", "b=1")},
-		"drift in doubt":         {"revert.RuleKeysInDoubt", true, driftInDoubt},
-		"drift of finished key":  {"revert.RuleFinishedKeys", true, driftOfFinishedKey},
-		"expiry":                 {"revert.RuleExpiryIsNoDrift", true, expiryAfterPlan},
-		"insert before commit":   {"revert.RuleScanInTransaction", true, insertBeforeCommit},
-		"constant expiries":      {"revert.RuleExpiriesEndScans", true, constantExpiries(false)},
-		"planned keys expire":    {"revert.RuleExpiriesSplitBatches", true, constantExpiries(true)},
-		"insert during scan":     {"revert.RuleWatchCoversScan", true, insertDuringScan},
-		"drift in batch":         {"revert.RuleCheckBatch", true, driftBeforeSecondBatch("b=3", "a=1 b=3 c=2")},
-		"drift beside batch":     {"revert.RuleWatchedWrites", true, driftBeforeSecondBatch("a=3", "a=3 b=1 c=2")},
-		"drift in gap":           {"revert.RuleScanAfterGap", true, driftInGap},
-		"undo of left key":       {"revert.RuleUndoOnlyWritten", false, undoOfLeftKey},
-		"outdated undo":          {"revert.RuleUndoIsCurrent", false, outdatedUndo},
-		"resume after undo":      {"revert.RuleUndoneIsFinal", true, resumeAfterUndo},
-		"resume after refusal":   {"revert.RuleRefusedUndoIsNoUndo", true, resumeAfterRefusedUndo},
-		"undo of the rest":       {"revert.RuleInheritOrigin", true, undoOfTheRest},
-		"undo to later snapshot": {"revert.RuleOriginIsOneSnapshot", false, undoToLaterSnapshot},
+		"changed back":            {"revert.RuleNoLaterVersion", false, changedBack},
+		"changed before undo":     {"revert.RulePlannedValue", false, changedBeforeUndo},
+		"forgotten deletion":      {"revert.RuleWatchedDeletions", false, forgottenDeletion},
+		"watch is behind":         {"revert.RuleAwaitForgotten", false, watchIsBehind},
+		"undo in doubt":           {"revert.RuleSentBeforeCommit", false, undoInDoubt},
+		"deleted after doubt":     {"revert.RuleCommittedInDoubt", false, deletedAfterDoubt},
+		"newer keys":              {"revert.RuleOnlyMissing", false, newerKeys},
+		"newer node":              {"revert.RuleLinkedKeys", false, newerNode},
+		"node before commit":      {"revert.RuleLinkedInTransaction", false, nodeBeforeCommit},
+		"node deleted again":      {"revert.RuleLinkedInBatch", false, nodeDeletedAgain},
+		"renewed keys":            {"revert.RuleKeepRenewed", true, renewedKeys},
+		"part of a tree":          {"revert.RuleWholeStructure", true, partOfATree},
+		"rest was written":        {"revert.RuleRestIsUnchanged", true, undoOfAPartAfter(nodeB + "=2")},
+		"rest was deleted":        {"revert.RuleRestHasNoDeletion", true, undoOfAPartAfter(nodeB)},
+		"tree of two states":      {"revert.RuleStructureOfOneState", false, treeOfTwoStates},
+		"renewed node":            {"revert.RuleRenewedInStructure", true, renewedNode(time.Second)},
+		"lapsed node":             {"revert.RuleLapsedInStructure", true, renewedNode(history)},
+		"drift of a tree":         {"revert.RuleStructureHasNoDrift", false, driftOfATree},
+		"tree before commit":      {"revert.RuleStructureInTransaction", false, treeBeforeCommit},
+		"tree in batch":           {"revert.RuleStructureInBatch", false, treeInBatch},
+		"tree between batches":    {"revert.RuleStructureAfterBatches", false, treeBetweenBatches},
+		"stale version":           {"revert.RuleNewRevision", true, staleVersions},
+		"sequence number":         {"revert.RuleSequenceKept", true, sequenceAfterRevert},
+		"table version":           {"revert.RuleTableVersionKept", true, olderWriterAfterRevert},
+		"repeated undo":           {"revert.RuleUndoOnlyOnce", true, repeatedUndo},
+		"undo after half an undo": {"revert.RuleUndoOnlyOnce", true, undoAfterHalfAnUndo},
+		"forgotten flag":          {"revert.RuleExactByDefault", true, forgottenFlag},
+		"unplanned insert":        {"revert.RuleUnplannedKeys", true, driftAfterPlan("c=3", "a=2 b=1 c=3")},
+		"unplanned overwrite":     {"revert.RuleUnplannedKeys", true, driftAfterPlan("b=3", "a=2 b=3")},
+		"unplanned delete":        {"revert.RuleUnplannedKeys", true, driftAfterPlan("b", "a=2")},
+		"pending overwrite":       {"revert.RulePendingKeys", true, driftAfterPlan("a=3", "a=3 b=1")},
+		"pending delete":          {"revert.RulePendingKeys", true, driftAfterPlan("a", "b=1")},
+		"drift in doubt":          {"revert.RuleKeysInDoubt", true, driftInDoubt},
+		"drift of finished key":   {"revert.RuleFinishedKeys", true, driftOfFinishedKey},
+		"expiry":                  {"revert.RuleExpiryIsNoDrift", true, expiryAfterPlan},
+		"insert before commit":    {"revert.RuleScanInTransaction", true, insertBeforeCommit},
+		"constant expiries":       {"revert.RuleExpiriesEndScans", true, constantExpiries(false)},
+		"planned keys expire":     {"revert.RuleExpiriesSplitBatches", true, constantExpiries(true)},
+		"insert during scan":      {"revert.RuleWatchCoversScan", true, insertDuringScan},
+		"drift in batch":          {"revert.RuleCheckBatch", true, driftBeforeSecondBatch("b=3", "a=1 b=3 c=2")},
+		"drift beside batch":      {"revert.RuleWatchedWrites", true, driftBeforeSecondBatch("a=3", "a=3 b=1 c=2")},
+		"drift in gap":            {"revert.RuleScanAfterGap", true, driftInGap},
+		"undo of left key":        {"revert.RuleUndoOnlyWritten", false, undoOfLeftKey},
+		"outdated undo":           {"revert.RuleUndoIsCurrent", false, outdatedUndo},
+		"resume after undo":       {"revert.RuleUndoneIsFinal", true, resumeAfterUndo},
+		"resume after refusal":    {"revert.RuleRefusedUndoIsNoUndo", true, resumeAfterRefusedUndo},
+		"undo of the rest":        {"revert.RuleInheritOrigin", true, undoOfTheRest},
+		"undo to later snapshot":  {"revert.RuleOriginIsOneSnapshot", false, undoToLaterSnapshot},
 	} {
 		for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 			testutil.RunVirtual(t, name+"/"+backend, func(t *testing.T) {
@@ -331,4 +337,29 @@ func undoToLaterSnapshot(f *fixture) bool {
 	defer r.Close()
 	_, allowsUndo := r.AllowsExact()
 	return !allowsUndo
+}
+
+func repeatedUndo(f *fixture) bool {
+	require.NoError(f, f.apply(f.plan("a=1 c=1", "a=2 b=2 c")))
+	require.NoError(f, f.apply(f.undo("fix")))
+	again := f.must(PrepareUndo(f.Context(), f.clerk, f.path("again"), f.path("fix"), f.options))
+	return f.ends(again, "a=2 b=2") && again.Report().Keys() == 0
+}
+
+// The second undo writes the rest, and its own undo returns to a state that has existed.
+func undoAfterHalfAnUndo(f *fixture) bool {
+	f.options.KeysMax = 1
+	require.NoError(f, f.apply(f.plan("a=1 b=1", "a=2 b=2")))
+	ctx, cancel := context.WithCancel(f.Context())
+	defer cancel()
+	f.beforeCommits = []func(){nil, cancel}
+	half := f.undo("fix")
+	require.NoError(f, half.MarkUndone(ctx))
+	require.ErrorIs(f, half.Apply(ctx), context.Canceled)
+	half.Close()
+	rest := f.must(PrepareUndo(f.Context(), f.clerk, f.path("rest"), f.path("fix"), f.options))
+	require.True(f, f.ends(rest, "a=2 b=2"))
+	redo := f.must(PrepareUndo(f.Context(), f.clerk, f.path("redo"), f.path("rest"), f.options))
+	require.True(f, f.ends(redo, "a=1 b=1"))
+	return rest.Report().Keys() == 1
 }

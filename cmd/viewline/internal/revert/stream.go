@@ -114,7 +114,7 @@ func (c *cursor) take(key string) observation {
 		return observation{}
 	}
 	c.head.OID = ""
-	return observation{value{present: true, bytes: c.head.Value, expires: c.head.Expires}, c.head.Version}
+	return observation{valueOf(key, c.head.Value, c.head.Expires), c.head.Version}
 }
 
 // merge calls do for each key of some ascending streams, with its state in each. It never takes a stream that has

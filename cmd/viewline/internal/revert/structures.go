@@ -244,3 +244,25 @@ func (r *Revert) writtenRanges() (ranges []clerk.Range) {
 	slices.SortFunc(ranges, func(a, b clerk.Range) int { return cmp.Compare(a.From, b.From) })
 	return ranges
 }
+
+// revised returns the value to write for a key. A node of a tree gets a revision that it has never had.
+func (r *Revert) revised(c change, now txn.Timestamp) value {
+	floor := max(uint64(now), linked.Revision(c.key, c.current.bytes))
+	revised := c.old
+	revised.bytes = linked.Revise(c.key, c.old.bytes, floor) // rule: NewRevision
+	return revised
+}
+
+// withoutLowering returns the old value of a key, unless that would lower a sequence number of a tree, or the version or
+// the last index ID of a table.
+func (r *Revert) withoutLowering(c change) value {
+	if r.options.IsRaw {
+		return c.old
+	}
+	if linked.KeepsSequence(c.key, c.old.bytes, c.current.bytes) { // rule: SequenceKept
+		return c.current
+	}
+	raised := c.old
+	raised.bytes = linked.RaiseSchema(c.key, c.old.bytes, c.current.bytes) // rule: TableVersionKept
+	return raised
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/cmd/viewline/internal/sorter"
 	"github.com/viewline/viewline/internal/base/ctxerr"
+	"github.com/viewline/viewline/txn"
 )
 
 // state is a key before and after the import.
@@ -48,6 +49,28 @@ func scanNothing(clerk.Range) iter.Seq2[clerk.Object, error] {
 type survey struct {
 	keys, bytes int  // of the records and of the stored keys that were read
 	hasOther    bool // a stored key must agree with the records, and is not one of them
+	exists      bool // it has a stored key
+	differs     bool // a record changes more than a revision
+	// schema is the stored schema of a table, and revisionMax the highest stored revision in a tree.
+	schema      []byte
+	revisionMax uint64
+	// unchanged has the first keys whose record differs at most in its revision.
+	unchanged map[string]bool
+}
+
+// written returns the value to write for a record, or false if the stored one stays. It lowers no version, and gives
+// the nodes of an existing tree new revisions. now is a timestamp after the survey.
+func (s survey) written(record clerk.Object, now txn.Timestamp) ([]byte, bool) {
+	switch {
+	case !s.exists:
+		return record.Value, true
+	case linked.Revision(record.OID, record.Value) == 0:
+		return linked.RaiseSchema(record.OID, record.Value, s.schema), true
+	case !s.differs || s.unchanged[record.OID]:
+		return nil, false
+	default:
+		return linked.Revise(record.OID, record.Value, max(uint64(now), s.revisionMax)), true
+	}
 }
 
 // checker is a check in progress.
@@ -70,6 +93,7 @@ func check(ctx context.Context, of linked.Structure, records iter.Seq[clerk.Obje
 	if of.Kind == linked.Table {
 		c.format = &tableFormat{claims: claims, prefix: c.prefix}
 	}
+	c.unchanged = map[string]bool{}
 	c.record, _ = next()
 	for _, section := range sectionsOf(of) {
 		if c.format.isIndependent() {
@@ -131,10 +155,33 @@ func (c *checker) add(name string, stored clerk.Value) error {
 		c.count(c.record)
 		c.record, _ = c.next()
 	}
+	c.keepNumbers(name, &key)
 	if stored.Present && (!key.written || key.changes()) && !isSchemaKey(key.name) {
 		c.hasOther = true
 	}
 	return c.format.add(key)
+}
+
+// keepNumbers notes the stored numbers that the import must not lower, and makes a key's state reflect that.
+func (c *checker) keepNumbers(name string, key *state) {
+	if key.before.Present {
+		c.exists = true
+		c.revisionMax = max(c.revisionMax, linked.Revision(name, key.before.Bytes))
+		if isSchemaKey(key.name) {
+			c.schema = key.before.Bytes
+		}
+	}
+	if key.written && key.before.Present && key.after.Present {
+		key.after.Bytes = linked.RaiseSchema(name, key.after.Bytes, c.schema)
+		isRecord := linked.Revision(name, key.after.Bytes) != 0
+		if isRecord && bytes.Equal(linked.Content(name, key.before.Bytes), linked.Content(name, key.after.Bytes)) {
+			key.after = key.before
+			if len(c.unchanged) < txn.KeysMax {
+				c.unchanged[name] = true
+			}
+		}
+	}
+	c.differs = c.differs || key.changes()
 }
 
 func judgeAll(ctx context.Context, f format, reader *sorter.Reader) error {

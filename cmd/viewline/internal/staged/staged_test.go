@@ -136,13 +136,13 @@ func (f *fixture) check(cases []importCase) {
 		assert.NoError(f, err, c.name)
 		want, got := map[string]string{}, map[string]string{}
 		for _, record := range slices.Concat(c.store, c.records) {
-			want[record.OID] = string(record.Value)
+			want[record.OID] = string(linked.Content(record.OID, record.Value))
 			if record.Expires != 0 && int64(record.Expires.Millis()) < time.Now().UnixMilli() {
 				delete(want, record.OID)
 			}
 		}
 		for _, object := range f.export() {
-			got[object.OID] = string(object.Value)
+			got[object.OID] = string(linked.Content(object.OID, object.Value))
 		}
 		assert.Equal(f, want, got, c.name)
 	}
@@ -327,6 +327,47 @@ func TestImportOfATree(t *testing.T) {
 			{name: "lower sequence", store: later, records: grown, refusal: "sequence number"},
 			{name: "no record", records: live.replace("\n", ""), refusal: "no record of a node"},
 		})
+	})
+}
+
+func TestImportMakesNoStaleVersionValid(t *testing.T) {
+	runBackends(t, func(f *fixture) {
+		nodes, err := tree.New(f.clerk, "config")
+		require.NoError(f, err)
+		exported := f.treeOf("/a", "/b")
+		for _, f.keysMax = range []int{txn.KeysMax, 1} {
+			f.reset(nil)
+			require.NoError(f, f.load(f.ctx, exported))
+			require.Equal(f, exported, f.export(), "a new tree gets the file's revisions")
+			current, err := nodes.Set(f.ctx, "/b", []byte("value"))
+			require.NoError(f, err)
+			stale, err := nodes.Set(f.ctx, "/a", []byte("wrong"))
+			require.NoError(f, err)
+			if f.keysMax == 1 { // a large tree may only lack nodes
+				require.NoError(f, nodes.Remove(f.ctx, "/a"))
+			}
+			require.NoError(f, f.load(f.ctx, exported))
+			imported := f.export()
+			node, err := nodes.Get(f.ctx, "/a")
+			require.NoError(f, err)
+			require.Equal(f, "value", string(node.Value))
+			require.Greater(f, node.Revision, stale.Revision)
+			require.NoError(f, f.load(f.ctx, exported))
+			require.Equal(f, imported, f.export(), "a repeated import changes nothing")
+			require.NoError(f, nodes.Remove(f.ctx, "/b", current.Version))
+		}
+	})
+}
+
+func TestImportKeepsTheVersionOfATable(t *testing.T) {
+	runBackends(t, func(f *fixture) {
+		versioned := usersWith(nil)
+		versioned.Version = 2
+		older, newer := tableOf(f, usersWith(nil), user{ID: 1}), tableOf(f, versioned, user{ID: 1})
+		for _, f.keysMax = range []int{txn.KeysMax, 1} {
+			require.NoError(f, f.load(f.ctx, older))
+			require.Equal(f, newer, f.export())
+		}
 	})
 }
 

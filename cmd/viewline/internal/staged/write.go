@@ -35,13 +35,13 @@ func (s *Set) CheckAlone(ctx context.Context) error {
 // written in batches, and so must have no content besides some of the records, as after an interrupted import.
 func (s *Set) Import(ctx context.Context, c *clerk.Clerk, timeout time.Duration) error {
 	w := &writer{Set: s, clerk: c, timeout: timeout}
-	isLarge := map[linked.Structure]bool{}
+	large := map[linked.Structure]survey{}
 	err := s.each(func(of linked.Structure, records iter.Seq[clerk.Object]) error {
 		found, err := w.checkSnapshot(ctx, of, records)
 		if err != nil || found.keys <= s.keysMax && found.bytes <= atomicBytesMax {
 			return err
 		}
-		isLarge[of] = true
+		large[of] = found
 		if found.hasOther {
 			return ErrNotAtomic
 		}
@@ -51,8 +51,8 @@ func (s *Set) Import(ctx context.Context, c *clerk.Clerk, timeout time.Duration)
 		return err
 	}
 	return s.each(func(of linked.Structure, records iter.Seq[clerk.Object]) error {
-		if isLarge[of] {
-			return w.writeBatches(ctx, of, records)
+		if found, isLarge := large[of]; isLarge {
+			return w.writeBatches(ctx, of, records, found)
 		}
 		return w.writeAtomically(ctx, of, slices.Collect(records))
 	})
@@ -97,21 +97,35 @@ func timed(stall *backup.StallTimer, scan iter.Seq2[clerk.Object, error]) iter.S
 	}
 }
 
+func (w *writer) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, cmp.Or(w.timeout, math.MaxInt64/2))
+}
+
+// now returns a new timestamp.
+func (w *writer) now(ctx context.Context) (txn.Timestamp, error) {
+	ctx, cancel := w.withTimeout(ctx)
+	defer cancel()
+	return clerk.DoView(ctx, w.clerk, func(s *clerk.Snapshot) (txn.Timestamp, error) { return s.Timestamp(), nil })
+}
+
 func (w *writer) writeAtomically(ctx context.Context, of linked.Structure, records []clerk.Object) error {
-	if w.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, w.timeout)
-		defer cancel()
-	}
+	ctx, cancel := w.withTimeout(ctx)
+	defer cancel()
 	err := w.clerk.Update(ctx, func(tx *clerk.Txn) error {
-		_, err := check(ctx, of, slices.Values(records), func(within clerk.Range) iter.Seq2[clerk.Object, error] {
+		found, err := check(ctx, of, slices.Values(records), func(within clerk.Range) iter.Seq2[clerk.Object, error] {
 			return tx.Scan(ctx, within, clerk.ScanOptions{})
 		})
+		if err != nil {
+			return err
+		}
+		now, err := w.now(ctx)
 		for i := 0; err == nil && i < len(records); i++ {
-			if record := records[i]; record.Expires != 0 {
-				err = tx.PutUntil(record.OID, record.Value, record.Expires)
-			} else {
-				err = tx.Put(record.OID, record.Value)
+			switch value, isWritten := found.written(records[i], now); {
+			case !isWritten:
+			case records[i].Expires != 0:
+				err = tx.PutUntil(records[i].OID, value, records[i].Expires)
+			default:
+				err = tx.Put(records[i].OID, value)
 			}
 		}
 		return err
@@ -121,14 +135,21 @@ func (w *writer) writeAtomically(ctx context.Context, of linked.Structure, recor
 }
 
 // writeBatches checks the structure again afterwards, because a program may have written to it meanwhile.
-func (w *writer) writeBatches(ctx context.Context, of linked.Structure, records iter.Seq[clerk.Object]) error {
+func (w *writer) writeBatches(
+	ctx context.Context, of linked.Structure, records iter.Seq[clerk.Object], found survey,
+) error {
+	now, err := w.now(ctx)
+	if err != nil {
+		return err
+	}
 	batches := bulk.NewWriter(ctx, w.clerk, w.timeout)
 	for record := range records {
-		if batches.Put(record.OID, record.Value, record.Expires) != nil {
+		value, isWritten := found.written(record, now)
+		if isWritten && batches.Put(record.OID, value, record.Expires) != nil {
 			break // Close returns the error
 		}
 	}
-	err := batches.Close()
+	err = batches.Close()
 	w.wrote = w.wrote || batches.Wrote()
 	if err != nil {
 		return err
