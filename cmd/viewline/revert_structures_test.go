@@ -73,7 +73,7 @@ func TestUndoOfADeletedPart(t *testing.T) {
 			"tree/config/v/", "tree/config/v/ --save nodes",
 			`--key-format text ("table","users","row")`, `--key-format text ("table","users","row") --save rows`,
 		} {
-			undo := printedWords(f.run("delete --prefix "+part), "to undo")
+			undo := printedWords(f.run("delete --raw --prefix "+part), "to undo")
 			require.NotEqual(f, old, content())
 			if strings.Contains(part, "--save") {
 				f.loseHistory()
@@ -111,13 +111,13 @@ func TestRevertKeepsRenewedKeysOfATreeButNotOfATable(t *testing.T) {
 		put := func(email string, ttl time.Duration) {
 			const row = `--key-format text ("table","users","row",1)`
 			f.putUsers(exactRunUser{1, email})
-			f.run(fmt.Sprintf("put %s %s --for %v", row, f.run("get "+row).out, ttl))
+			f.run(fmt.Sprintf("put --raw %s %s --for %v", row, f.run("get "+row).out, ttl))
 		}
 		put("old@x", time.Second)
 		f.run("put tree/config/o/root 1 --for 1s")
 		at := f.at()
 		put("new@x", time.Hour)
-		f.run("put tree/config/o/root 2 --for 1h")
+		f.run("put --raw tree/config/o/root 2 --for 1h")
 		f.createNodes("/a")
 		time.Sleep(time.Second)
 		f.fails("revert --all --keep-renewed --apply"+at, cli.ExitRefused, `renewed keys of table "users"`)

@@ -432,7 +432,8 @@ func TestDeleteSuggestsARevertOfItsPrefix(t *testing.T) {
 			`--key-format text ("a")`:    `--key-format text '("a")'`,
 			`--key-format text "" --all`: "--all",
 		} {
-			require.Contains(t, f.run("delete --prefix "+arguments).err, "viewline revert "+want+" --at ")
+			command := "viewline --coordinators " + f.cluster.Endpoints()[0] + " revert " // from the environment
+			require.Contains(t, f.run("delete --prefix "+arguments).err, command+want+" --at ")
 		}
 	})
 }

@@ -25,6 +25,20 @@ class APITest(StoreTest):
                 self.db.delete(key)
                 self.assertEqual(next(watch).changes + next(watch).changes, (Change(key, suffix), Change(key, None)))
 
+    def test_writes_to_a_table_must_be_raw(self):
+        prefix = viewline.pack("table", "items")
+        row = prefix + viewline.pack("row", 1)
+        self.db.put(row, "ordinary")
+        self.db.put(prefix + viewline.pack("schema", 0), '{"version":1,"codec":"json","key":[],"last_id":0}')
+        with self.assertRaisesRegex(viewline.OperationFailedError, 'table "items"') as caught:
+            self.db.delete(row)
+        self.assertEqual(caught.exception.key, row)
+        self.db.raw().put(row, "raw")
+        self.assertRaises(viewline.OperationFailedError, self.db.transact, Transaction.delete_prefix, row)
+        self.assertEqual(self.db.get(row), b"raw")
+        self.db.transact(Transaction.delete_prefix, prefix)
+        self.assertIsNone(self.db.get(row))
+
     def test_conditions_and_ttl(self):
         with self.db.watch(prefix=[self.key, "é"]) as watch:
             self.assertFalse(self.db.compare_and_set(self.key, "", "a"))

@@ -113,6 +113,7 @@ class Client(Reader):
         self._hot_keys = HotKeys()
         self._affinity = Affinity(turns)
         self._hard_timeout: float | None = None
+        self._is_raw = False
 
     def within(self, seconds: float) -> "Client":
         """Return a client on which each call has this hard deadline instead of timeout, including its function's time.
@@ -127,6 +128,15 @@ class Client(Reader):
         limited = copy.copy(self)
         limited._hard_timeout = seconds
         return limited
+
+    def raw(self) -> "Client":
+        """Return a client that may write the keys of a table or a tree, which can damage it.
+
+        Other clients raise OperationFailedError for those. The two clients share their connections.
+        """
+        unchecked = copy.copy(self)
+        unchecked._is_raw = True
+        return unchecked
 
     def transact(self, function: Callable[Concatenate[Transaction, P], T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call function(tx, *args, **kwargs), commit its reads and writes atomically, and return its result.
@@ -143,6 +153,8 @@ class Client(Reader):
                 tx = Transaction(turn.read)
                 try:
                     result, request = _run(call, tx, function, *args, **kwargs)
+                    if request and self._is_raw:
+                        request["raw"] = True
                     if request:
                         tx._timestamp = turn.commit(request, self._idempotency_ttl)
                     return result

@@ -51,7 +51,7 @@ class ConditionFailedError(DataError):
 
 
 class OperationFailedError(DataError):
-    """An atomic operation does not fit `value`, for example an add to text."""
+    """An atomic operation does not fit `value`, for example an add to text, or `key` belongs to a table or tree."""
 
 
 class OutOfBoundsError(DataError):

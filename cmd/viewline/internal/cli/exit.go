@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
+	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
 	"github.com/viewline/viewline/cmd/viewline/internal/staged"
 	"github.com/viewline/viewline/internal/admin/backup"
@@ -187,6 +188,11 @@ func resultErrors() []errorClass {
 		{[]error{revert.ErrNone}, ExitNotFound, "check the directory; a revert writes no key before it has that file"},
 		{[]error{staged.ErrInconsistent, staged.ErrNotAtomic}, ExitRefused, ""},
 		{[]error{revert.ErrDirectory, revert.ErrDrift, revert.ErrInconsistent, revert.ErrStopped}, ExitRefused, ""},
+		{
+			[]error{linked.ErrPlainWrite},
+			ExitRefused,
+			"change it with its Go package, or delete all of it; to write the key anyway, pass --raw",
+		},
 		{[]error{clerk.ErrRangeBusy}, ExitRefused, "stop the writers of the prefix, and retry"},
 		{[]error{revert.ErrPartial}, ExitRefused, "pass --exact=false and omit --replan, or begin a new revert"},
 		{[]error{revert.ErrTooSlow}, ExitRefused, "nothing was changed; stop the writers, or --skip their keys"},

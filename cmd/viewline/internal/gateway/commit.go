@@ -21,6 +21,7 @@ type commitRequest struct {
 	Seen   []*readSet  `json:"seen"`
 	Expect []condition `json:"expect"`
 	Writes []write     `json:"writes"`
+	Raw    bool        `json:"raw"`
 }
 
 type commitResponse struct {
@@ -197,6 +198,8 @@ func (c *call) runCommit(ctx context.Context, request *commitRequest, body []byt
 	if err != nil {
 		return 0, err
 	}
+	written := request.written()
+	refusal := c.checkLinked(ctx, request.Raw, written.keys, written.ranges...)
 	identity := []string{"commit"}
 	validated, err := c.openCommitTurn(ctx, request)
 	if err != nil {
@@ -207,6 +210,9 @@ func (c *call) runCommit(ctx context.Context, request *commitRequest, body []byt
 			if err := c.validateReads(ctx, tx, request); err != nil {
 				return err
 			}
+		}
+		if refusal != nil {
+			return refusal
 		}
 		for _, s := range steps {
 			if err := s(ctx, tx); err != nil {

@@ -42,13 +42,19 @@ func (c *call) readFootprint(request *readRequest) footprint {
 }
 
 func (r *commitRequest) footprint(record recordSlot) footprint {
-	f := footprint{keys: []string{record.key}}
+	f := r.written()
+	f.keys = append(f.keys, record.key)
 	for _, seen := range r.Seen {
 		f.addReads(seen)
 	}
 	for _, condition := range r.Expect {
 		f.keys = append(f.keys, string(condition.Key))
 	}
+	return f
+}
+
+// written returns the keys that the request writes, and the ranges that it deletes.
+func (r *commitRequest) written() (f footprint) {
 	for i := range r.Writes {
 		if w := &r.Writes[i]; w.isSet() {
 			f.ranges = append(f.ranges, w.bounds())

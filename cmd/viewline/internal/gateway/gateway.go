@@ -121,11 +121,11 @@ func New(options Options) *Gateway {
 	g.stopping, g.endWatches = context.WithCancel(context.Background())
 	g.routes = []route{
 		{http.MethodGet, keyPath, nil, false, (*call).getKey},
-		{http.MethodPut, keyPath, []string{"ttl", "version"}, false, (*call).putKey},
-		{http.MethodDelete, keyPath, []string{"version"}, false, (*call).deleteKey},
+		{http.MethodPut, keyPath, []string{"ttl", "version", "raw"}, false, (*call).putKey},
+		{http.MethodDelete, keyPath, []string{"version", "raw"}, false, (*call).deleteKey},
 		{http.MethodGet, "/v1/keys", []string{"key"}, false, (*call).getKey},
-		{http.MethodPut, "/v1/keys", []string{"key", "ttl", "version"}, false, (*call).putKey},
-		{http.MethodDelete, "/v1/keys", []string{"key", "version"}, false, (*call).deleteKey},
+		{http.MethodPut, "/v1/keys", []string{"key", "ttl", "version", "raw"}, false, (*call).putKey},
+		{http.MethodDelete, "/v1/keys", []string{"key", "version", "raw"}, false, (*call).deleteKey},
 		{http.MethodPost, "/v1/read", nil, false, (*call).read},
 		{http.MethodPost, "/v1/commit", nil, false, (*call).commit},
 		{http.MethodPost, cancelPath, nil, false, (*call).cancel},

@@ -103,9 +103,20 @@ func (c *call) writeKey(value []byte, ttl duration, write func(tx *clerk.Txn, ke
 		}
 		identity = append(identity, c.query.Get("version"))
 	}
+	isRaw, err := c.isRaw()
+	if err != nil {
+		return 0, err
+	}
+	if isRaw {
+		identity = append(identity, "raw")
+	}
 	ctx, cancel := c.withTimeout()
 	defer cancel()
+	refusal := c.checkLinked(ctx, isRaw, []string{key})
 	return c.execute(ctx, identity, value, func(ctx context.Context, tx *clerk.Txn) error {
+		if refusal != nil {
+			return refusal
+		}
 		if conditions != (preconditions{}) {
 			if err := conditions.check(ctx, tx, key); err != nil {
 				return err

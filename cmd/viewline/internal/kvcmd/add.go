@@ -14,6 +14,7 @@ import (
 func (a *app) addCommand() *cobra.Command {
 	var lower, upper string
 	var condition *conditionFlags
+	var guard Guard
 	command := &cobra.Command{
 		Use: "add KEY NUMBER", Short: "Atomically add to the integer value of a key",
 		Long: `Atomically add NUMBER to the value of a key, which must be a decimal integer from -2^63 to 2^63-1. A
@@ -40,10 +41,11 @@ The command prints nothing, except with -o json:
 				return cli.Usage(err)
 			}
 			write := func(t *clerk.Txn) error { return add(t, oids[0], n, bounds) }
-			return a.commitWrites(cmd.Context(), condition, write, oids...)
+			return a.commitWrites(cmd.Context(), condition, guard, write, oids...)
 		},
 	}
 	condition = a.addConditionFlags(command)
+	guard.AddFlag(command)
 	command.Flags().StringVar(&lower, "lower", script.NoBound, "the lowest sum that is allowed; - is no bound")
 	command.Flags().StringVar(&upper, "upper", script.NoBound, "the highest sum that is allowed; - is no bound")
 	cli.CommandLineOnly(command.Flags(), "lower", "upper")

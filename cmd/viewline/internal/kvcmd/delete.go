@@ -31,7 +31,8 @@ const (
 	savePlansMax = 3
 )
 
-const deleteHelp = `Delete keys in one transaction. Deleting a key that does not exist is not an error.
+const deleteHelp = `Delete keys in one transaction. Deleting a key that does not exist is not an error. A table or a
+tree can only be deleted as a whole, unless you pass --raw.
 
 ` + conditionHelp + `
 
@@ -57,6 +58,7 @@ func (a *app) deleteCommand() *cobra.Command {
 	var prefix, all, dryRun bool
 	var saveTo string
 	var condition *conditionFlags
+	var guard Guard
 	command := &cobra.Command{
 		Use: "delete KEY...", Short: "Delete keys atomically, or by prefix",
 		Long: deleteHelp,
@@ -78,7 +80,7 @@ func (a *app) deleteCommand() *cobra.Command {
 				if cmd.Flags().Changed("timeout") {
 					job.timeout = a.Timeout
 				}
-				return job.run(cmd.Context(), arguments, all, dryRun, saveTo)
+				return job.run(cmd.Context(), guard, arguments, all, dryRun, saveTo)
 			}
 			if dryRun {
 				return cli.Usagef("--dry-run requires --prefix")
@@ -90,7 +92,7 @@ func (a *app) deleteCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.commitWrites(cmd.Context(), condition, func(t *clerk.Txn) error {
+			return a.commitWrites(cmd.Context(), condition, guard, func(t *clerk.Txn) error {
 				var err error
 				for _, oid := range oids {
 					err = errors.Join(err, t.Delete(oid))
@@ -100,6 +102,7 @@ func (a *app) deleteCommand() *cobra.Command {
 		},
 	}
 	condition = a.addConditionFlags(command)
+	guard.AddFlag(command)
 	command.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that start with the argument")
 	command.Flags().BoolVar(&all, "all", false, "allow an empty prefix, which deletes every key")
 	command.Flags().BoolVar(&dryRun, "dry-run", false, "with --prefix, count the keys and delete nothing")
@@ -114,7 +117,9 @@ type prefixDelete struct {
 	timeout time.Duration // of each transaction; 0 means none
 }
 
-func (a prefixDelete) run(ctx context.Context, arguments []string, all, dryRun bool, saveTo string) (err error) {
+func (a prefixDelete) run(
+	ctx context.Context, guard Guard, arguments []string, all, dryRun bool, saveTo string,
+) (err error) {
 	if len(arguments) > 1 {
 		return cli.Usagef("--prefix accepts only one prefix")
 	}
@@ -130,6 +135,11 @@ func (a prefixDelete) run(ctx context.Context, arguments []string, all, dryRun b
 		return cli.Interrupted(ctx, err, "nothing was deleted")
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+	checking, cancel := a.WithTimeout(ctx)
+	defer cancel()
+	if err := guard.check(checking, c, nil, within); err != nil {
+		return cli.Interrupted(ctx, err, "nothing was deleted")
+	}
 	if saveTo == "" {
 		if err := a.writeUndoReach(ctx, c, within); err != nil {
 			return cli.Interrupted(ctx, err, "nothing was deleted")

@@ -67,13 +67,16 @@ func (a *app) entry(oid string, value clerk.Value) jsonEntry {
 // commitWrites runs a write transaction under a condition. It prints the result only with -o json; otherwise the exit
 // code is the only output.
 func (a *app) commitWrites(
-	ctx context.Context, condition *conditionFlags, change func(*clerk.Txn) error, oids ...string,
+	ctx context.Context, condition *conditionFlags, guard Guard, change func(*clerk.Txn) error, oids ...string,
 ) error {
 	checks, err := condition.steps(oids...)
 	if err != nil {
 		return err
 	}
 	return a.WithClerk(ctx, func(ctx context.Context, c *clerk.Clerk) error {
+		if err := guard.check(ctx, c, oids); err != nil {
+			return err
+		}
 		committed, err := clerk.Do(ctx, c, func(t *clerk.Txn) (*clerk.Txn, error) {
 			if _, err := runScript(ctx, t, checks); err != nil {
 				return nil, err

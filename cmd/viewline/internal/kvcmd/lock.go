@@ -16,6 +16,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/linked"
 	"github.com/viewline/viewline/cmd/viewline/internal/supervise"
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/recipes/lease"
@@ -170,6 +171,9 @@ func (j lockJob) acquire(ctx context.Context, c *clerk.Clerk) (*lease.Term, erro
 	// The first attempt tells a lease that is held from a cluster that does not respond.
 	bounded, cancel := j.WithTimeout(ctx)
 	defer cancel()
+	if err := linked.CheckWrites(bounded, c, []string{j.Key}); err != nil {
+		return nil, cli.WithHint(err, "choose another name")
+	}
 	term, err := l.TryAcquire(bounded)
 	if !errors.Is(err, lease.ErrHeld) {
 		return term, err

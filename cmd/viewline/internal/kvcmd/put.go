@@ -15,6 +15,7 @@ import (
 func (a *app) putCommand() *cobra.Command {
 	var ttl time.Duration
 	var condition *conditionFlags
+	var guard Guard
 	command := &cobra.Command{
 		Use: "put KEY VALUE|-", Short: "Set the value of a key",
 		Long: `Set the value of a key, overwriting any previous value. If VALUE is -, the value is all of standard
@@ -46,7 +47,7 @@ The timestamp is the key's new version, and can be passed to --at and --from of 
 					return err
 				}
 			}
-			return a.commitWrites(cmd.Context(), condition, func(t *clerk.Txn) error {
+			return a.commitWrites(cmd.Context(), condition, guard, func(t *clerk.Txn) error {
 				if cmd.Flags().Changed("for") {
 					return t.PutFor(oids[0], value, ttl)
 				}
@@ -55,6 +56,7 @@ The timestamp is the key's new version, and can be passed to --at and --from of 
 		},
 	}
 	condition = a.addConditionFlags(command)
+	guard.AddFlag(command)
 	command.Flags().DurationVar(&ttl, "for", 0, "time to live (TTL) of the key (default: no expiry)")
 	cli.CommandLineOnly(command.Flags(), "for")
 	cli.Alias(command.Flags(), "for", "ttl")

@@ -48,6 +48,7 @@ get.
 func (a *app) txnCommand() *cobra.Command {
 	var versions bool
 	var condition *conditionFlags
+	var guard Guard
 	command := &cobra.Command{
 		Use: "txn [FILE|-]", Short: "Run a script as one transaction",
 		Long: txnHelp,
@@ -70,6 +71,9 @@ func (a *app) txnCommand() *cobra.Command {
 			}
 			steps = append(steps, parsed.Steps...)
 			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
+				if err := guard.CheckSteps(ctx, c, steps...); err != nil {
+					return err
+				}
 				var entries []listEntry
 				committed, err := clerk.Do(ctx, c, func(t *clerk.Txn) (_ *clerk.Txn, err error) {
 					entries, err = runScript(ctx, t, steps)
@@ -88,6 +92,7 @@ func (a *app) txnCommand() *cobra.Command {
 		},
 	}
 	condition = a.addConditionFlags(command)
+	guard.AddFlag(command)
 	addVersionsFlag(command, &versions)
 	return command
 }

@@ -17,7 +17,10 @@ import (
 	"github.com/viewline/viewline/tree"
 )
 
-type options struct{ tree, expect, historyFile string }
+type options struct {
+	tree, expect, historyFile string
+	guard                     kvcmd.Guard
+}
 
 // Command returns the shell command.
 func Command(a *cli.App) *cobra.Command {
@@ -68,12 +71,13 @@ file.`,
 	command.Flags().StringVar(&o.historyFile, "history-file", defaultHistoryFile,
 		`where to keep typed lines (VIEWLINE_HISTORY_FILE)`)
 	cli.AllowEmpty(command.Flags(), "history-file", "nowhere")
+	o.guard.AddFlag(command)
 	return command
 }
 
 // withSession connects, calls use, and aborts the transaction that it has left open.
 func withSession(ctx context.Context, a *cli.App, o options, use func(*session) error) (err error) {
-	s := &session{App: a, treeName: cmp.Or(o.tree, cli.DefaultTree)}
+	s := &session{App: a, guard: o.guard, treeName: cmp.Or(o.tree, cli.DefaultTree)}
 	if s.clerk, err = a.Dial(ctx); err != nil {
 		return cli.Interrupted(ctx, err, cli.NoHint)
 	}

@@ -25,6 +25,12 @@ func keyVerbs() []verb {
 
 // step runs a verb of `viewline txn`, in the open transaction or in its own.
 func (s *session) step(ctx context.Context, st *statement) (err error) {
+	if err := s.guard.CheckSteps(ctx, s.clerk, st.step); err != nil {
+		if s.tx != nil && s.refusedWrite == nil {
+			s.refusedWrite = st
+		}
+		return err
+	}
 	var write func() error
 	run := func(tx *clerk.Txn) (err error) {
 		write, err = kvcmd.RunStep(ctx, s.App, tx, st.step)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/kvcmd"
 	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
@@ -19,10 +20,11 @@ type session struct {
 	clerk       *clerk.Clerk
 	tree        *tree.Tree
 	treeName    string
+	guard       kvcmd.Guard
 	tx          *clerk.Txn // nil outside begin and commit
 	lastFailure error      // the last conflict or refusal, for why
 	exited      bool
-	// refusedWrite is the first write of the open transaction that the tree has refused, or nil.
+	// refusedWrite is the first write of the open transaction that was refused, or nil.
 	refusedWrite *statement
 }
 
