@@ -132,7 +132,10 @@ func TestKeepUnknownInStructs(t *testing.T) {
 		{name: "twins", stored: `"text":"a","Text":"b"`, next: `"text":"c"`, refusal: `"Text" belongs to a value`},
 		{name: "same twins", stored: `"text":"a","Text":"b"`, next: `"text":"b"`, want: `"text":"a","Text":"b"`},
 		{name: "strict case", stored: `"STRICT":"a"`, next: `"Strict":"b"`, want: `"STRICT":"a","Strict":"b"`},
-		{name: "embed", stored: `"Nested":{"A":1,"X":2},"Y":3`, next: `"Nested":{"A":4}`, want: `"Nested":{"A":4,"X":2},"Y":3`},
+		{
+			name: "embed", stored: `"Nested":{"A":1,"X":2},"Y":3`, next: `"Nested":{"A":4}`,
+			want: `"Nested":{"A":4,"X":2},"Y":3`,
+		},
 		{name: "embed, cleared", stored: `"Nested":{"A":1},"Y":3`, want: `"Y":3`},
 		{name: "nil pointer, zero", stored: `"Y":1,"Pointer":{"A":0}`, want: `"Y":1`},
 		{
@@ -345,8 +348,9 @@ func FuzzKeepUnknown(f *testing.F) {
 
 func TestKnownFieldsCostNoAllocation(t *testing.T) {
 	stored, err := json.Marshal(rich{
-		Text: `"\`, Pointer: &part{A: 1}, Slice: []part{{A: 1}, {}}, Array: [2]int{1, 2}, Map: map[string]part{"a": {A: 1}},
-		Any: map[string]any{"a": []int{1}}, Raw: []byte(`{"a":"}"}`), Time: time.Now(), Promoted: &Promoted{},
+		Text: `"\`, Pointer: &part{A: 1}, Slice: []part{{A: 1}, {}}, Array: [2]int{1, 2},
+		Map: map[string]part{"a": {A: 1}}, Any: map[string]any{"a": []int{1}},
+		Raw: []byte(`{"a":"}"}`), Time: time.Now(), Promoted: &Promoted{},
 	})
 	require.NoError(t, err)
 	store := richStore(t)

@@ -18,7 +18,8 @@ import (
 
 // printedCommand returns the command at the end of the line that contains some words, or "".
 func printedCommand(got result, words string) string {
-	found := regexp.MustCompile(words + `.*viewline --coordinators \S+ (revert .*)`).FindStringSubmatch(got.out + got.err)
+	pattern := regexp.MustCompile(words + `.*viewline --coordinators \S+ (revert .*)`)
+	found := pattern.FindStringSubmatch(got.out + got.err)
 	if found == nil {
 		return ""
 	}

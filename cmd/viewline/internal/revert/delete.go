@@ -13,11 +13,11 @@ import (
 // expiries cause more.
 const deleteRunsMax = 20
 
-// DeleteAtomically is Prepare and Apply with FromNothing, for a range that other writers keep changing. It makes the plan
-// inside the transaction that deletes the keys, so it gets its turn as any other transaction does.
+// DeleteAtomically is Prepare and Apply with FromNothing, for a range that other writers keep changing. It makes the
+// plan inside the transaction that deletes the keys, so it gets its turn as any other transaction does.
 //
-// It returns ErrDrift if the keys do not fit one transaction. It returns a Revert, and leaves files, only if it may have
-// deleted the keys.
+// It returns ErrDrift if the keys do not fit one transaction. It returns a Revert, and leaves files, only if it may
+// have deleted the keys.
 func DeleteAtomically(
 	ctx context.Context, c *clerk.Clerk, path string, within clerk.Range, options Options,
 ) (*Revert, error) {

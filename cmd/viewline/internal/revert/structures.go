@@ -253,8 +253,8 @@ func (r *Revert) revised(c change, now txn.Timestamp) value {
 	return revised
 }
 
-// withoutLowering returns the old value of a key, unless that would lower a sequence number of a tree, or the version or
-// the last index ID of a table.
+// withoutLowering returns the old value of a key, unless that would lower a sequence number of a tree, or the version
+// or the last index ID of a table.
 func (r *Revert) withoutLowering(c change) value {
 	if r.options.IsRaw {
 		return c.old

@@ -145,7 +145,8 @@ func sequenceAfterRevert(f *fixture) bool {
 func olderWriterAfterRevert(f *fixture) bool {
 	type row struct{ ID int }
 	put := func(version int) error {
-		rows, err := table.Open[row](f.Context(), f.clerk, table.Definition{Name: "t", Key: []string{"ID"}, Version: version})
+		definition := table.Definition{Name: "t", Key: []string{"ID"}, Version: version}
+		rows, err := table.Open[row](f.Context(), f.clerk, definition)
 		require.NoError(f, err)
 		return f.clerk.Update(f.Context(), func(tx *clerk.Txn) error { return rows.Put(f.Context(), tx, row{version}) })
 	}
