@@ -113,17 +113,22 @@ func PrepareUndo(ctx context.Context, c *clerk.Clerk, path, of string, options O
 		if r.state.OnlyMissing {
 			return r.compareDeleted(ctx, earlier, add)
 		}
-		if earlier.state.Undone { // rule: UndoOnlyOnce
-			return r.invertRest(ctx, earlier, add)
-		}
-		if err := r.invert(earlier, add); err != nil {
-			return err
-		}
-		return r.inheritOrigin(ctx, earlier, earlier.target())
+		return r.planUndo(ctx, earlier, add)
 	})
 }
 
-// invert is the planner of an undo.
+// planUndo is the planner of an undo.
+func (r *Revert) planUndo(ctx context.Context, earlier *directory, add func(change) error) error {
+	if earlier.state.Undone { // rule: UndoOnlyOnce
+		return r.invertRest(ctx, earlier, add)
+	}
+	if err := r.invert(earlier, add); err != nil {
+		return err
+	}
+	return r.inheritOrigin(ctx, earlier, earlier.target())
+}
+
+// invert passes the inverse of what an earlier revert may have written to add.
 func (r *Revert) invert(earlier *directory, add func(change) error) error {
 	isInherited := r.IsExact() && earlier.hasInheritedOrigin()
 	return earlier.entries(earlier.state.Sent, earlier.records(originFile), func(e entry, origin observation) error {
