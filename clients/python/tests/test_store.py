@@ -32,7 +32,7 @@ class APITest(StoreTest):
         self.db.put(prefix + viewline.pack("schema", 0), '{"version":1,"codec":"json","key":[],"last_id":0}')
         with self.assertRaisesRegex(viewline.OperationFailedError, 'table "items"') as caught:
             self.db.delete(row)
-        self.assertEqual(caught.exception.key, row)
+        self.assertEqual((caught.exception.key, caught.exception.value), (row, b"ordinary"))
         self.db.raw().put(row, "raw")
         self.assertRaises(viewline.OperationFailedError, self.db.transact, Transaction.delete_prefix, row)
         self.assertEqual(self.db.get(row), b"raw")

@@ -7,7 +7,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/linked"
-	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
 )
 
 // isRaw returns the query parameter raw.
@@ -29,9 +28,16 @@ func (c *call) checkLinked(ctx context.Context, isRaw bool, written []string, de
 		return nil
 	}
 	err := linked.CheckWrites(ctx, c.clerk, written, deleted...)
-	if refusal, isRefused := errors.AsType[*linked.WriteError](err); isRefused {
-		message := refusal.Error() + "; use its Go package, delete all of it, or make the request raw"
-		return &apiError{Code: codeOperation, Message: message, Key: strictjson.Bytes(refusal.Key)}
+	refusal, isRefused := errors.AsType[*linked.WriteError](err)
+	if !isRefused {
+		return err
 	}
-	return err
+	values, err := c.clerk.GetMulti(ctx, refusal.Key) // clients expect the key and the value with this code
+	if err != nil {
+		return err
+	}
+	const advice = "; use its Go package, delete all of it, or make the request raw"
+	failure := &apiError{Code: codeOperation, Message: refusal.Error() + advice}
+	failure.setKey(refusal.Key, values[0])
+	return failure
 }

@@ -35,8 +35,8 @@ func TestWritesToATreeMustBeRaw(t *testing.T) {
 		} {
 			r := f.commit(422, `{"writes": [{"op": "put", "key": "a", "value": ""}, {`+write+`}]}`,
 				fmt.Sprint("Idempotency-Key: ", i))
-			require.Equal(t, []string{"operation_failed", "not_applied", key},
-				[]string{r.field("code"), r.field("outcome"), r.field("key")})
+			require.Equal(t, []string{"operation_failed", "not_applied", key, stored},
+				[]string{r.field("code"), r.field("outcome"), r.field("key"), r.field("value")})
 		}
 		f.do(404, "GET", "/v1/keys/a", "")
 		require.Equal(t, stored, f.get(key))
