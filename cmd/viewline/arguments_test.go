@@ -140,7 +140,8 @@ func TestAnEmptyVariableIsUnset(t *testing.T) {
 
 func TestNoCommandWritesIfTheEnvironmentAsksForADryRun(t *testing.T) {
 	t.Setenv("VIEWLINE_DRY_RUN", "true")
-	for line := range strings.SplitSeq("put,add,delete,txn,shell,lock,load,revert --apply,user remove,restore,force", ",") {
+	const writers = "put,add,delete,txn,shell,lock,load,revert --apply,user remove,restore,force"
+	for line := range strings.SplitSeq(writers, ",") {
 		ran, message := parseOnly(t, strings.Fields(line)...)
 		require.Nil(t, ran, line)
 		require.Contains(t, message, "VIEWLINE_DRY_RUN")

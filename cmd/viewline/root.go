@@ -69,9 +69,9 @@ With VIEWLINE_DRY_RUN=true, a command that would change something makes a dry ru
 func exempt(root *cobra.Command) {
 	const (
 		takeKeysOrValues = "get, put, add, delete, scan, watch, where, lock, revert"
-		onlyRead         = "get, scan, watch, export, verify, where, outcome, status, health, txns, hot, trace, console, " +
-			"version, nodes, nodes list, shard, shard list, shard top, member, member list, user, user list, " +
-			"user show, cert, cert show, backup list, backup verify"
+		onlyRead         = "get, scan, watch, export, verify, where, outcome, status, health, txns, hot, trace, " +
+			"console, version, nodes, nodes list, shard, shard list, shard top, member, member list, user, " +
+			"user list, user show, cert, cert show, backup list, backup verify"
 		servers = "start, node, coordinator, shardserver, gateway"
 	)
 	mark := func(paths string, exemption func(*cobra.Command)) {

@@ -41,7 +41,8 @@ func TestAHolderLearnsOfAChangedKeyBeforeItsRenewal(t *testing.T) {
 						return remove(key)
 					},
 				} {
-					l := omit.In(omit.Of("lease.RuleHolderWatches"), open(t, connected, key, lease.Options{Lasts: time.Hour}))
+					l := open(t, connected, key, lease.Options{Lasts: time.Hour})
+					omit.Of("lease.RuleHolderWatches").Apply(l)
 					term, err := l.Acquire(ctx)
 					require.NoError(t, err)
 					require.NoError(t, change(key))
@@ -72,7 +73,8 @@ func TestAFailedWatchDoesNotEndATerm(t *testing.T) {
 func TestALostTermLeavesItsHolderTimeToStop(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx, network := within(t), c.Network().(*memnet.Network)
-		cutOff := clustertest.ClerkWith(t, c, clerk.Options{DialOptions: []grpc.DialOption{network.DialOption("holder")}})
+		options := clerk.Options{DialOptions: []grpc.DialOption{network.DialOption("holder")}}
+		cutOff := clustertest.ClerkWith(t, c, options)
 		l := omit.In(omit.Of("lease.RuleMarginAfterLoss"), open(t, cutOff, "l", lease.Options{Lasts: 20 * time.Second}))
 		term, err := l.Acquire(ctx)
 		require.NoError(t, err)

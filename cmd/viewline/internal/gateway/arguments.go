@@ -13,6 +13,8 @@ const ownHeaderPrefix = "Viewline-"
 // entityTags matches the value of If-Match and If-None-Match (RFC 9110, section 13.1).
 var entityTags = regexp.MustCompile(`^(\*|[ \t,]*((W/)?"[^"]*"[ \t]*(,[ \t,]*|$))+)$`)
 
+const entityTagsText = "* or ETags, including their quotes"
+
 // requestHeader is a header that the gateway interprets. It must not be empty.
 type requestHeader struct {
 	name   string
@@ -25,8 +27,8 @@ type requestHeader struct {
 var requestHeaders = []requestHeader{
 	{name: "Authorization"},
 	{name: "Content-Encoding"},
-	{name: "If-Match", isList: true, isValid: entityTags.MatchString, expected: "* or ETags, including their quotes"},
-	{name: "If-None-Match", isList: true, isValid: entityTags.MatchString, expected: "* or ETags, including their quotes"},
+	{name: "If-Match", isList: true, isValid: entityTags.MatchString, expected: entityTagsText},
+	{name: "If-None-Match", isList: true, isValid: entityTags.MatchString, expected: entityTagsText},
 	{name: "Last-Event-ID"},
 	{name: callHeader, isList: true},
 	{name: idempotencyHeader},

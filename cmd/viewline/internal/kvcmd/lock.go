@@ -32,17 +32,17 @@ const (
 var (
 	errLockBusy = cli.NewError(cli.ExitCondition, "the lease was not acquired within --wait",
 		"the command was not run; viewline get NAME shows the holder")
-	errLockNested = cli.NewError(cli.ExitCondition, "an enclosing viewline lock holds this lease, and waits for this one",
+	errLockNested = cli.NewError(cli.ExitCondition, "an enclosing viewline lock holds this lease",
 		"the command was not run; omit the inner lock, or give it another name")
 	errLockLost = cli.NewError(cli.ExitCondition, "the command has lost its lease",
 		"it may have done some or all of its work; if the cluster was slow, pass a longer --ttl")
 )
 
-const lockHelp = `Wait for the lease at the key NAME, run COMMAND, and release the lease when that and all processes that
-it has started have ended, including daemons. Callers get the lease in their order of arrival, also in
-package recipes/lease. It is renewed meanwhile, and expires --ttl after a crash. The exit code is that
-of the command, but never 0 if viewline has signalled one of its other processes. It is 9 when --wait
-has passed, and 3 if NAME is a key without a TTL.
+const lockHelp = `Wait for the lease at the key NAME, run COMMAND, and release the lease when that and all processes
+that it has started have ended, including daemons. Callers get the lease in their order of arrival,
+also in package recipes/lease. It is renewed meanwhile, and expires --ttl after a crash. The exit code
+is that of the command, but never 0 if viewline has signalled one of its other processes. It is 9 when
+--wait has passed, and 3 if NAME is a key without a TTL.
 
 SIGINT, SIGTERM, SIGHUP and SIGQUIT are passed on to those processes, and another one a second later
 kills them. So does SIGKILL of viewline. Ctrl-C and Ctrl-Z act on the command as they do without a

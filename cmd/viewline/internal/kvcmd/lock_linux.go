@@ -24,7 +24,8 @@ func (a *app) runLock(_ context.Context, request lockRequest) error {
 	witness.Env = []string{}
 	status, err := supervise.Front(keeper, witness, request)
 	if errors.Is(err, supervise.ErrKeeperDied) {
-		return cli.NewError(cli.ExitCondition, err.Error(), "the command was killed if it had begun, and the lease expires")
+		return cli.NewError(cli.ExitCondition, err.Error(),
+			"the command was killed if it had begun, and the lease expires")
 	}
 	if err != nil || status == 0 {
 		return err

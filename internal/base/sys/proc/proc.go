@@ -185,8 +185,8 @@ func sendAll(pids []int, signal syscall.Signal) (err error) {
 // Resume sends SIGCONT.
 func (p *Process) Resume() error { return p.Signal(sigContinue) }
 
-// SignalGroup is like Signal, but also reaches the rest of the group after the child has exited. Stop calling it once it
-// fails, because the group's number may then be reused.
+// SignalGroup is like Signal, but also reaches the rest of the group after the child has exited. Stop calling it once
+// it fails, because the group's number may then be reused.
 func (p *Process) SignalGroup(signal syscall.Signal) error {
 	if !p.Running() && runtime.GOOS == "windows" { // which signals only the child
 		return os.ErrProcessDone
