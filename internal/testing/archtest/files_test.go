@@ -155,10 +155,11 @@ var globals = []string{
 	"coordinator.noEffect",
 	"coordinator.tookEffect",
 	"internal/base/buildinfo.linkedRevision", // the linker cannot set a constant
-	"internal/base/sys/fastio.process",       // the only one with state: its rings bound the descriptors of the whole process
+	"internal/base/sys/fastio.process",       // state: its rings bound the descriptors of the whole process
 	"internal/node/datadir.castagnoli",
 	"internal/parts/placement.slotHashes",
 	"internal/parts/route.sentinels",
+	"recipes/lease.holderWatches", // state: it bounds the watches of all leases, which share only their clerk
 	"replication/internal/codec.Castagnoli",
 	"replication/internal/wal.zeroBuffer",
 	"replication/raft.castagnoli",

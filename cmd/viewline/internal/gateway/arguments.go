@@ -2,18 +2,12 @@ package gateway
 
 import (
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 )
 
 // ownHeaderPrefix starts the names of viewline's own headers.
 const ownHeaderPrefix = "Viewline-"
-
-// entityTags matches the value of If-Match and If-None-Match (RFC 9110, section 13.1).
-var entityTags = regexp.MustCompile(`^(\*|[ \t,]*((W/)?"[^"]*"[ \t]*(,[ \t,]*|$))+)$`)
-
-const entityTagsText = "* or ETags, including their quotes"
 
 // requestHeader is a header that the gateway interprets. It must not be empty.
 type requestHeader struct {
@@ -24,17 +18,38 @@ type requestHeader struct {
 	expected string
 }
 
-var requestHeaders = []requestHeader{
-	{name: "Authorization"},
-	{name: "Content-Encoding"},
-	{name: "If-Match", isList: true, isValid: entityTags.MatchString, expected: entityTagsText},
-	{name: "If-None-Match", isList: true, isValid: entityTags.MatchString, expected: entityTagsText},
-	{name: "Last-Event-ID"},
-	{name: callHeader, isList: true},
-	{name: idempotencyHeader},
-	{name: idempotencyTTLHeader},
-	{name: timeoutHeader},
-	{name: turnHeader, isValid: isTurn, expected: newTurn + " or the unchanged token of a turn"},
+func requestHeaders() []requestHeader {
+	const tagList = "* or ETags, including their quotes"
+	return []requestHeader{
+		{name: "Authorization"},
+		{name: "Content-Encoding"},
+		{name: "If-Match", isList: true, isValid: isTagList, expected: tagList},
+		{name: "If-None-Match", isList: true, isValid: isTagList, expected: tagList},
+		{name: "Last-Event-ID"},
+		{name: callHeader, isList: true},
+		{name: idempotencyHeader},
+		{name: idempotencyTTLHeader},
+		{name: timeoutHeader},
+		{name: turnHeader, isValid: isTurn, expected: newTurn + " or the unchanged token of a turn"},
+	}
+}
+
+// isTagList reports whether a value is valid for If-Match and If-None-Match (RFC 9110, section 13.1).
+func isTagList(value string) bool {
+	rest := strings.TrimLeft(value, ", \t")
+	for {
+		quoted, isOpened := strings.CutPrefix(strings.TrimPrefix(rest, "W/"), `"`)
+		_, after, isClosed := strings.Cut(quoted, `"`)
+		if !isOpened || !isClosed {
+			return value == "*"
+		}
+		if rest = strings.TrimLeft(after, ", \t"); rest == "" {
+			return true
+		}
+		if !strings.HasPrefix(strings.TrimSpace(after), ",") {
+			return false
+		}
+	}
 }
 
 func isTurn(value string) bool {
@@ -62,16 +77,17 @@ func (c *call) parseQuery(route *route) (err error) {
 // checkHeaders fails if the gateway would drop a header: one that is repeated, empty or malformed, or that has
 // viewline's prefix but no meaning in a request.
 func (c *call) checkHeaders() error {
+	known := requestHeaders()
 	for name := range c.r.Header {
 		isKnown := func(h requestHeader) bool { return h.name == name }
 		if name == versionHeader {
 			return refusef("%s is only a header of responses; for a conditional write, use ?version=", name)
 		}
-		if strings.HasPrefix(name, ownHeaderPrefix) && !slices.ContainsFunc(requestHeaders, isKnown) {
+		if strings.HasPrefix(name, ownHeaderPrefix) && !slices.ContainsFunc(known, isKnown) {
 			return refusef("unknown header %.50q", name)
 		}
 	}
-	for _, header := range requestHeaders {
+	for _, header := range known {
 		if err := header.check(c.r.Header.Values(header.name)); err != nil {
 			return err
 		}

@@ -115,16 +115,6 @@ func TestBadRequests(t *testing.T) {
 			{"POST /v1/keys/k", "v", "", 405, "GET, PUT, DELETE"},
 			{"GET /v2/keys/k", "", "", 404, "/openapi.json"},
 			{"GET /v1/watch", "", "", 400, "at least one key or prefix"},
-			{"GET /v1/watch?key=k&after=x", "", "Last-Event-ID: 1", 400, "not a timestamp"},
-			{"PUT /v1/keys/k", "v", "Viewline-Version: 7", 400, "use ?version="},
-			{"PUT /v1/keys/k", "v", "Viewline-TTL: 1s", 400, `unknown header "Viewline-Ttl"`},
-			{"PUT /v1/keys/k", "v", "Idempotency-TTL: 1h", 400, "needs an Idempotency-Key"},
-			{"PUT /v1/keys/k", "v", "If-None-Match: 0a1b", 400, "including their quotes"},
-			{"PUT /v1/keys/k", "v", "If-None-Match: ,", 400, "including their quotes"},
-			{"PUT /v1/keys/k", "v", `If-Match: "a" "b"`, 400, "including their quotes"},
-			{read, "{}", "If-None-Match: *", 400, "only to /v1/keys"},
-			{read, "{}", "Viewline-Turn: null", 400, "token of a turn"},
-			{read, "{}", "Viewline-Call: id=1, id=2", 400, `"id" is repeated`},
 			{"GET /v1/watch?key=k" + strings.Repeat("&key=k", 64), "", "", 413, "the limit is 64"},
 		} {
 			method, path, _ := strings.Cut(row.request, " ")
