@@ -30,7 +30,7 @@ function healthHeadline(frame) {
     " calls per second are refused, because they cannot finish before their deadlines.");
   if (micros < SLOW_WAIT && !overload) return headline(tone, title, details);
   const named = traced?.key && traced.micros >= SLOW_WAIT;
-  const cause = named ? [h("code.key", keyText(traced.key)), ` on ${groupName(traced.shard)}`] : "a hot key";
+  const cause = named ? [h("code.key", keyText(traced.key ?? "")), ` on ${groupName(traced.shard)}`] : "a hot key";
   const slow = micros >= SLOW_WAIT && h("p.lead.strong", "Transactions wait up to ", h("b", formatDuration(micros)), " for ", cause, ".");
   const load = overload ? "Overloaded" : "Slow";
   return headline("wait", health === "whole" ? load : `${title} and ${load.toLowerCase()}`, [overload, slow], details);
