@@ -237,18 +237,29 @@ func TestARowAndItsEntriesAreOneState(t *testing.T) {
 func TestAStaleRowIsNoDamage(t *testing.T) {
 	run(t, func(f *fixture) {
 		speculative := clustertest.ClerkWith(f.T, f.cluster, clerk.Options{Concurrency: clerk.Speculative})
-		users, tx := f.open(byEmail), speculative.Begin()
+		users := f.open(byEmail)
 		require.NoError(f, put(f, users, someUsers(1)...))
-		_, err := users.Get(f.ctx, tx, 0)
-		require.NoError(f, err)
-		require.NoError(f, put(f, users, user{Email: new("new")}))
-		_, err = users.GetBy(f.ctx, tx, "email", "new")
-		require.ErrorIs(f, err, clerk.ErrAborted)
-		_, err = users.List(f.ctx, tx, Query{Index: "email"})
-		require.ErrorIs(f, err, clerk.ErrAborted)
+		runs := 0
+		require.NoError(f, speculative.Update(f.ctx, func(tx *clerk.Txn) error {
+			runs++
+			if runs > 1 {
+				return nil
+			}
+			_, err := users.Get(f.ctx, tx, 0)
+			require.NoError(f, err)
+			other := f.clerk.Begin()
+			require.NoError(f, users.Put(f.ctx, other, user{Email: new("new")}))
+			_, err = other.Commit(f.ctx)
+			require.NoError(f, err)
+			_, err = users.GetBy(f.ctx, tx, "email", "new")
+			require.ErrorIs(f, err, clerk.ErrAborted)
+			_, err = users.List(f.ctx, tx, Query{Index: "email"})
+			require.ErrorIs(f, err, clerk.ErrAborted)
+			return err
+		}))
 
 		require.NoError(f, f.clerk.Put(f.ctx, users.subspace("row", 0), []byte("{}")))
-		_, err = users.GetBy(f.ctx, f.clerk.Begin(), "email", "new")
+		_, err := users.GetBy(f.ctx, f.clerk.Begin(), "email", "new")
 		require.ErrorContains(f, err, "drop the index and build it again")
 	})
 }
