@@ -433,26 +433,32 @@ func TestOtherNodesJoinAStoreAtItsAddr(t *testing.T) {
 func TestOpenConfiguresItsClerk(t *testing.T) {
 	withStores(t, func(s *storeTest) {
 		for name, c := range map[string]struct {
-			options      cluster.OpenOptions
-			read, commit error
+			options cluster.OpenOptions
+			reads   []bool // whether each run finds the second key
 		}{
-			"default":     {cluster.OpenOptions{}, clerk.ErrNotFound, clerk.ErrAborted},
-			"consistent":  {cluster.OpenOptions{ConsistentReads: true}, clerk.ErrNotFound, nil},
-			"speculative": {cluster.OpenOptions{Concurrency: clerk.Speculative}, nil, clerk.ErrAborted},
+			"default":     {cluster.OpenOptions{}, []bool{false, true}},
+			"consistent":  {cluster.OpenOptions{ConsistentReads: true}, []bool{false}},
+			"speculative": {cluster.OpenOptions{Concurrency: clerk.Speculative}, []bool{true, true}},
 		} {
 			c.options.Network = s.network
 			store, err := cluster.Open(s.ctx, s.directory, c.options)
 			require.NoError(s, err)
-			tx := store.Clerk().Begin()
-			_, err = tx.Get(s.ctx, name+"/a")
-			require.ErrorIs(s, err, clerk.ErrNotFound)
-			require.NoError(s, store.Clerk().Update(s.ctx, func(other *clerk.Txn) error {
-				return errors.Join(other.Put(name+"/a", nil), other.Put(name+"/b", nil))
+			var reads []bool
+			require.NoError(s, store.Clerk().Update(s.ctx, func(tx *clerk.Txn) error {
+				_, err := tx.Get(s.ctx, name+"/a")
+				if len(reads) == 0 {
+					require.ErrorIs(s, err, clerk.ErrNotFound)
+					other := store.Clerk().Begin()
+					require.NoError(s, errors.Join(other.Put(name+"/a", nil), other.Put(name+"/b", nil)))
+					_, err = other.Commit(s.ctx)
+					require.NoError(s, err)
+				}
+				values, err := tx.GetMulti(s.ctx, name+"/b")
+				require.NoError(s, err)
+				reads = append(reads, values[0].Present)
+				return nil
 			}))
-			_, err = tx.Get(s.ctx, name+"/b")
-			require.ErrorIs(s, err, c.read, name)
-			_, err = tx.Commit(s.ctx)
-			require.ErrorIs(s, err, c.commit, name)
+			require.Equal(s, c.reads, reads, name)
 			require.NoError(s, store.Close())
 		}
 	})

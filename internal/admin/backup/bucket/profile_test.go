@@ -157,35 +157,9 @@ func TestCredentialsOfAProfile(t *testing.T) {
 		"role of a container": {config: p + role + "credential_source = EcsContainer\n", fails: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			services := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if c.hasExpired && r.URL.Path == "/token" {
-					fmt.Fprint(w, `{"accessToken": "t", "expiresIn": 3600}`)
-					return
-				}
-				assert.Equal(t, "t", r.Header.Get("X-Amz-Sso_bearer_token"))
-				assert.Equal(t, "/federation/credentials", r.URL.Path)
-				assert.Contains(t, c.config, signOn)
-				fmt.Fprint(w, `{"roleCredentials": {"accessKeyId": "id", "secretAccessKey": "a#b"}}`)
-			}))
-			defer services.Close()
 			useConfig(t, c.config)
-			for _, variable := range []string{
-				"AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_ENDPOINT_URL",
-				"AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL_SSO", "AWS_ENDPOINT_URL_SSO_OIDC",
-			} {
-				t.Setenv(variable, services.URL)
-			}
-			t.Setenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "")
-			token, err := ssocreds.StandardCachedTokenFilepath("start")
-			require.NoError(t, err)
-			require.NoError(t, os.MkdirAll(filepath.Dir(token), 0o700))
-			cached := `{"accessToken": "t", "expiresAt": "2999-01-01T00:00:00Z"}`
-			if c.hasExpired {
-				cached = `{"accessToken": "old", "expiresAt": "2001-01-01T00:00:00Z", "refreshToken": "r", "clientId": "c",
-					"clientSecret": "s"}`
-			}
+			services := serveSignOn(t, strings.Contains(c.config, signOn), c.hasExpired)
 			for path, text := range map[string]string{
-				token: cached,
 				filepath.Join(os.Getenv("HOME"), ".aws", "credentials"): c.credentials,
 				filepath.Join(os.Getenv("HOME"), "helper"):              "#!/bin/sh\necho '" + output + "'\n",
 			} {
@@ -202,6 +176,38 @@ func TestCredentialsOfAProfile(t *testing.T) {
 			require.Equal(t, "id a#b", got.AccessKeyID+" "+got.SecretAccessKey)
 		})
 	}
+}
+
+// serveSignOn caches a token of single sign-on, and directs all services of AWS to a server that accepts it.
+func serveSignOn(t *testing.T, isExpected, hasExpired bool) *httptest.Server {
+	services := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if hasExpired && r.URL.Path == "/token" {
+			fmt.Fprint(w, `{"accessToken": "t", "expiresIn": 3600}`)
+			return
+		}
+		assert.Equal(t, "t", r.Header.Get("X-Amz-Sso_bearer_token"))
+		assert.Equal(t, "/federation/credentials", r.URL.Path)
+		assert.True(t, isExpected)
+		fmt.Fprint(w, `{"roleCredentials": {"accessKeyId": "id", "secretAccessKey": "a#b"}}`)
+	}))
+	t.Cleanup(services.Close)
+	for _, variable := range []string{
+		"AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_ENDPOINT_URL",
+		"AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL_SSO", "AWS_ENDPOINT_URL_SSO_OIDC",
+	} {
+		t.Setenv(variable, services.URL)
+	}
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "")
+	token, err := ssocreds.StandardCachedTokenFilepath("start")
+	require.NoError(t, err)
+	require.NoError(t, os.MkdirAll(filepath.Dir(token), 0o700))
+	cached := `{"accessToken": "t", "expiresAt": "2999-01-01T00:00:00Z"}`
+	if hasExpired {
+		cached = `{"accessToken": "old", "expiresAt": "2001-01-01T00:00:00Z", "refreshToken": "r", "clientId": "c",
+			"clientSecret": "s"}`
+	}
+	require.NoError(t, os.WriteFile(token, []byte(cached), 0o600))
+	return services
 }
 
 func TestRegionAndAuthoritiesOfAProfile(t *testing.T) {
