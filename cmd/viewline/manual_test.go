@@ -25,7 +25,7 @@ var (
 	flagWord   = regexp.MustCompile(`^\[?(--[a-z][a-z0-9-]*|-[a-z]$)`)
 	plainWord  = regexp.MustCompile(`^[a-z][a-z-]*$`)
 	// removal matches the changelog's announcement of a deleted command, as scripts/interfaces.py does.
-	removal = regexp.MustCompile("The command `viewline [^`]+` is gone")
+	removal = regexp.MustCompile("The (command|flag) `viewline [^`]+` is gone")
 )
 
 // commandTree returns the root command, with its global flags.
