@@ -1,5 +1,22 @@
 // Package historyfile reads and writes the history of one client process of a benchmark, one record at a time.
-// docs/internals/FORMATS.md specifies the format.
+//
+// Numbers in parentheses are sizes in bytes, and integers are little-endian. A file starts with "VLBH" and version 1
+// (4). Each record then has a length (4), a CRC-32C (4) of its payload and all earlier ones, and the payload. That
+// starts with a type (1), and the types ascend:
+//
+//  1. The header occurs once. It is JSON with run (a random id), client (from 1) and clients.
+//  2. Client 1 has a seed for each key before the run: a write, its version, and its expiry or 0.
+//  3. Transactions are ordered by timestamp, an update before the snapshots. Each has its timestamp, flags
+//     (1: snapshot), and lists of reads, ranges and writes.
+//  4. The footer occurs once. It is JSON with the figures; see historyFooter in package bench.
+//
+// In types 2 and 3, numbers are unsigned varints, and strings and lists start with their length.
+//
+//   - A read is a key, a version, a hash and flags (1: present, 2: the version is unknown).
+//   - A range is its start and its end.
+//   - A write is a key, a hash and flags (1: delete). With flag 2, the txn.WriteKind, the TTL in milliseconds and the
+//     value follow. With flag 4, the lower and the upper bound of an add follow them, in two's complement.
+//   - A hash has the value's length plus 1 in its upper 32 bits, and its CRC-32 (IEEE) in the lower. 0 means unknown.
 package historyfile
 
 import (
