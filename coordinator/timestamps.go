@@ -115,7 +115,7 @@ func (s *Server) allocate(t *term, round []*waiter) []*waiter {
 			continue
 		}
 		if w.users != nil {
-			w.response = s.usersResponse(w.users)
+			w.response = s.usersResponse(t, w.users)
 			continue
 		}
 		if w.count == 0 {

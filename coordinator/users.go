@@ -12,11 +12,18 @@ import (
 
 // usersResponse returns the table of users, or only its version if the caller has it already. It follows a read
 // barrier, so it includes every change that was acknowledged before the request arrived.
-func (s *Server) usersResponse(request *pb.UsersRequest) *pb.Response {
+func (s *Server) usersResponse(t *term, request *pb.UsersRequest) *pb.Response {
 	answer := &pb.UsersResponse{Version: s.state.Users().Version()}
 	if request.Have == nil || request.GetHave() != answer.GetVersion() {
 		answer = wire.Users(s.state.Users())
 	}
+	now := s.run.Now().Sub(t.began).Milliseconds()
+	if request.Holder == nil { // For 1.5.0: its nodes confirm nothing.
+		t.holders.Untracked(now)
+	} else if request.GetHolder() != 0 {
+		t.holders.Sent(request.GetHolder(), request.Have, answer.GetVersion(), now)
+	}
+	answer.InForce = t.holders.InForce(answer.GetVersion(), now)
 	return &pb.Response{Body: &pb.Response_Users{Users: answer}}
 }
 

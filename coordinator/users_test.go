@@ -112,3 +112,22 @@ func TestUsersNeedAReadBarrier(t *testing.T) {
 		require.NotNil(t, (<-answer).GetUsers())
 	})
 }
+
+// For 1.5.0: its nodes name no holder, and so confirm nothing.
+func TestNoVersionIsInForceBesideAnOlderNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 1, nil)
+		m := g.members[0]
+		g.elect(m, false)
+		ask := func(request *pb.Request) *pb.Response { return <-m.ask(request, time.Time{}) }
+		command := &pb.Request{Body: &pb.Request_Users{Users: &pb.UsersRequest{Holder: new(uint64(0))}}}
+		ask(changeUser(0, root(), false))
+		require.EqualValues(t, 1, ask(command).GetUsers().GetInForce())
+		ask(usersSince(1))
+		ask(changeUser(1, alice(), false))
+		time.Sleep(grants.ValidMillis * time.Millisecond)
+		require.Zero(t, ask(command).GetUsers().GetInForce())
+		time.Sleep(time.Second)
+		require.EqualValues(t, 2, ask(command).GetUsers().GetInForce())
+	})
+}

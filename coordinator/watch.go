@@ -141,6 +141,7 @@ type watcherState struct {
 	primary    state.Primary
 	membership membership
 	bound      uint64
+	users      uint64 // the version of the user table
 }
 
 // nextUpdate returns the changes since seen, or nil if there are none and no heartbeat is due. It also returns a
@@ -151,9 +152,12 @@ func (s *Server) nextUpdate(seen *watcherState, heartbeat bool) (*pb.WatchMapRes
 	}
 	update := &pb.WatchMapResponse{
 		Cluster: s.options.Cluster[:], Bound: uint64(s.state.Mark()), CoordinatorPrimary: s.primary.Address, NotMember: s.membership.removed,
-		ClockMillis: s.clockForWatchers(), Lag: wire.Lag(s.lag.after(0)),
+		ClockMillis: s.clockForWatchers(), Lag: wire.Lag(s.lag.after(0)), UsersVersion: s.state.Users().Version(),
 	}
 	changed := heartbeat || update.Bound != seen.bound || s.primary != seen.primary || s.membership != seen.membership
+	if update.UsersVersion != seen.users {
+		seen.users, changed = update.UsersVersion, true
+	}
 	if s.membership.group != nil && s.membership != seen.membership {
 		update.Coordinator = groupMessage(s.membership.group)
 	}

@@ -275,7 +275,7 @@ type TLS struct {
 	// Mode is TLSRequire (the default) or TLSPrefer, which is for migrating a running cluster to TLS: the node then also
 	// accepts plaintext, and falls back to it for nodes that do not use TLS yet.
 	Mode string `toml:"mode,omitempty"`
-	// Administrators are users with full access, regardless of the cluster's user table.
+	// Administrators are users whose certificates have full access, regardless of the cluster's user table.
 	Administrators []string `toml:"administrators,omitempty"`
 }
 

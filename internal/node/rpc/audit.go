@@ -203,7 +203,7 @@ func (srv *StreamServer) guardUnary(ctx context.Context, request any, info *grpc
 // for a long time, is authorized again.
 func (s *clientStream) wrapRespond(request *pb.Request, respond func(*pb.Response)) func(*pb.Response) {
 	switch body := request.GetBody().(type) {
-	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch:
+	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch, *pb.Request_Lock:
 		if s.caller == nil || s.caller.identity.Kind == access.Node {
 			return respond
 		}

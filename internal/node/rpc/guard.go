@@ -34,7 +34,8 @@ type Guard struct {
 	users          atomic.Pointer[grants.Copy]
 }
 
-// NewGuard returns a Guard without a user table. administrators have full access regardless of the table.
+// NewGuard returns a Guard without a user table. The certificates of administrators have full access regardless of
+// the table, but their tokens do not.
 func NewGuard(administrators []string, e env.Env) *Guard {
 	g := &Guard{administrators: administrators, env: env.Or(e)}
 	g.start = g.env.Now()
@@ -153,9 +154,6 @@ func (c *caller) lookup(table *grants.Table) *permissions {
 	}
 	if user != nil {
 		found.rights = grants.NewRights(user.Grants)
-		if c.token != nil && slices.Contains(c.guard.administrators, c.identity.Name) {
-			found.rights = administratorRights()
-		}
 	}
 	return found
 }

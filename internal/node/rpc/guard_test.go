@@ -193,3 +193,16 @@ func TestTokens(t *testing.T) {
 		require.Equal(t, pb.Code_CODE_DENIED, open.authorizeRequest(&pb.Request{Body: &pb.Request_Timestamps{}}).GetCode(), "it was revoked")
 	})
 }
+
+func TestOnlyTheCertificateOfAnAdministratorHasFullAccess(t *testing.T) {
+	g := NewGuard([]string{"admin"}, nil)
+	admin := grants.User{Name: "admin", Tokens: []grants.Token{{Hash: sha256.Sum256([]byte("5ec4e7"))}}}
+	g.Renew(tableOf(t, 1, admin.Grant(grants.Grant{Right: grants.Read, Prefix: "public/"})), time.Now())
+	require.Nil(t, g.callerOf(as(access.User, "admin")).authorizeRequest(readOf("secret/1")))
+
+	stranger := access.Identity{Kind: access.Stranger}
+	token := g.callerOf(calls(stranger, credentials.PrivacyAndIntegrity, grants.TokenText("admin", "5ec4e7")))
+	require.Nil(t, token.authorizeRequest(readOf("public/1")))
+	require.Equal(t, pb.Code_CODE_DENIED, token.authorizeRequest(readOf("secret/1")).GetCode())
+	require.ErrorContains(t, token.authorizeCall(pb.AdminService_Reconfigure_FullMethodName, nil), "may not change")
+}

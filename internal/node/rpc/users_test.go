@@ -102,12 +102,15 @@ func testUserStreamOverTLS(t *testing.T) {
 
 	ask(4, &pb.Request{Body: &pb.Request_Watch{Watch: &pb.WatchRequest{Ranges: []*pb.NameRange{{From: []byte("a/"), To: []byte("a0")}}}}})
 	ask(5, read("a/1"))
-	waiting := h.handler.take(2)
+	ask(6, &pb.Request{Body: &pb.Request_Lock{Lock: &pb.LockRequest{Claim: 1, Shared: [][]byte{[]byte("a/1")}, Reads: 1}}})
+	waiting := h.handler.take(3)
 	renew(2, grants.User{Name: "alice"})
 	waiting[0].respond(&pb.Response{Body: &pb.Response_Watch{Watch: &pb.WatchResponse{Mark: 7}}})
 	require.Equal(t, pb.Code_CODE_DENIED, answer(4).GetError().GetCode())
 	waiting[1].respond(&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{}}})
 	require.Equal(t, pb.Code_CODE_DENIED, answer(5).GetError().GetCode())
+	waiting[2].respond(&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{}}})
+	require.Equal(t, pb.Code_CODE_DENIED, answer(6).GetError().GetCode())
 }
 
 // The audit log has the caller, the source address and the result of each change, whether it was allowed or denied.

@@ -104,7 +104,9 @@ func openLazyRouter(options route.Options, guard *rpc.Guard) *lazyRouter {
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &lazyRouter{ready: make(chan struct{}), opened: time.Now(), cancel: cancel}
 	if guard != nil {
-		r.opener.Go(func() { (&userPoller{guard: guard, logger: options.Logger, fetch: r.fetchUsers}).run(ctx) })
+		poller := newUserPoller(guard, options.Logger, r.fetchUsers)
+		options.NoteUsers = poller.noteVersion
+		r.opener.Go(func() { poller.run(ctx) })
 	}
 	r.opener.Go(func() {
 		for ctx.Err() == nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/node/config"
+	"github.com/viewline/viewline/internal/node/provision"
 	"github.com/viewline/viewline/internal/node/rpc"
 	"github.com/viewline/viewline/internal/parts/access/grants"
 	"github.com/viewline/viewline/internal/parts/route"
@@ -29,48 +30,76 @@ func (n *RunningNode) hasStaticAdministrator() bool {
 	return n.process.TLS == nil || config.AllowsPlaintext(n.process.TLS) || len(n.process.TLS.Administrators) > 0
 }
 
-// userPoller keeps the user table of a node's guard current.
+// usersFetcher sends a request to the coordinator.
+type usersFetcher func(context.Context, *pb.UsersRequest) (*pb.UsersResponse, error)
+
+// userPoller keeps the user table of a node's guard current. Each request also tells the coordinator which version the
+// guard uses, for the commands that wait until a change is in force.
 type userPoller struct {
-	guard  *rpc.Guard
-	logger *slog.Logger
-	fetch  func(context.Context, *pb.UsersRequest) (*pb.UsersResponse, error)
+	guard    *rpc.Guard
+	logger   *slog.Logger
+	fetch    usersFetcher
+	holder   uint64
+	outdated chan struct{} // ends the pause between two polls
+}
+
+func newUserPoller(guard *rpc.Guard, logger *slog.Logger, fetch usersFetcher) *userPoller {
+	return &userPoller{
+		guard: guard, logger: logger, fetch: fetch, holder: provision.RandomID(), outdated: make(chan struct{}, 1),
+	}
+}
+
+// noteVersion causes a poll at once if the guard's table is older than version.
+func (p *userPoller) noteVersion(version uint64) {
+	if version > p.guard.Users().Version() {
+		select {
+		case p.outdated <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // run polls until ctx ends.
 func (p *userPoller) run(ctx context.Context) {
 	for synced := false; ctx.Err() == nil; {
 		asked := time.Now()
-		err := p.refresh(ctx, asked, synced)
+		confirmed, err := p.refresh(ctx, asked, synced)
 		// After a failure, fetch the whole table: a forced coordinator may have lost changes and reused their version numbers.
 		if synced = err == nil; !synced {
 			p.logger.Debug("cannot fetch the users from the coordinator", "error", err)
 			env.Pause(ctx, usersRetryInterval)
-			continue
+		} else if confirmed {
+			select {
+			case <-ctx.Done():
+			case <-p.outdated:
+			case <-time.After(usersPollInterval - time.Since(asked)):
+			}
 		}
-		env.Pause(ctx, usersPollInterval-time.Since(asked))
 	}
 }
 
-// refresh fetches the table once. If synced is set, the response omits the users when the version is unchanged.
-func (p *userPoller) refresh(ctx context.Context, asked time.Time, synced bool) error {
+// refresh fetches the table once, and reports whether the request has confirmed the current version. If synced is set,
+// the response omits the users when the version is unchanged.
+func (p *userPoller) refresh(ctx context.Context, asked time.Time, synced bool) (confirmed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, usersPollInterval)
 	defer cancel()
-	table, request := p.guard.Users(), &pb.UsersRequest{}
+	table, request := p.guard.Users(), &pb.UsersRequest{Holder: &p.holder}
 	if synced {
 		have := table.Version()
 		request.Have = &have
 	}
 	response, err := p.fetch(ctx, request)
 	if err != nil {
-		return err
+		return false, err
 	}
-	if !synced || response.GetVersion() != table.Version() {
+	confirmed = synced && response.GetVersion() == table.Version()
+	if !confirmed {
 		if table, err = wire.ParseUsers(response); err != nil {
-			return err
+			return false, err
 		}
 	}
 	p.guard.Renew(table, asked)
-	return nil
+	return confirmed, nil
 }
 
 // fetchUsers sends a request to the coordinator's primary.

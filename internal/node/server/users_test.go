@@ -25,7 +25,7 @@ func TestUserPollerFetchesChanges(t *testing.T) {
 		var mu sync.Mutex // guards what follows, and table
 		var away error
 		asked, whole := 0, 0
-		f := &userPoller{guard: rpc.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), fetch: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
+		f := newUserPoller(rpc.NewGuard(nil, nil), slog.New(slog.DiscardHandler), func(ctx context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			asked++
@@ -37,7 +37,7 @@ func TestUserPollerFetchesChanges(t *testing.T) {
 			}
 			whole++
 			return wire.Users(table), nil
-		}}
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		over := make(chan struct{})
 		go func() {
@@ -49,7 +49,7 @@ func TestUserPollerFetchesChanges(t *testing.T) {
 		time.Sleep(10*usersPollInterval + time.Millisecond)
 		synctest.Wait()
 		mu.Lock()
-		require.Equal(t, 11, asked)
+		require.Equal(t, 12, asked, "the second request confirms the table")
 		require.Equal(t, 1, whole)
 		table, err = table.Change(grants.Change{Seen: 1, User: grants.User{Name: "bob"}})
 		require.NoError(t, err)
@@ -73,8 +73,12 @@ func TestUserPollerFetchesChanges(t *testing.T) {
 func TestUserPollerResyncsAfterForcedCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := make(chan *grants.Table)
-		f := &userPoller{guard: rpc.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), fetch: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
-			table := <-answers
+		f := newUserPoller(rpc.NewGuard(nil, nil), slog.New(slog.DiscardHandler), func(ctx context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
+			var table *grants.Table
+			select {
+			case table = <-answers:
+			case <-ctx.Done():
+			}
 			if table == nil {
 				return nil, errors.New("away")
 			}
@@ -82,7 +86,7 @@ func TestUserPollerResyncsAfterForcedCoordinator(t *testing.T) {
 				return &pb.UsersResponse{Version: table.Version()}, nil
 			}
 			return wire.Users(table), nil
-		}}
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		go f.run(ctx)
 		for _, name := range []string{"alice", "", "carol"} {

@@ -186,6 +186,9 @@ func (r *Router) applyUpdate(w *mapWatcher, update *pb.WatchMapResponse) error {
 	if r.options.KeepCoordinators != nil {
 		r.options.KeepCoordinators(epoch, coordinators)
 	}
+	if r.options.NoteUsers != nil {
+		r.options.NoteUsers(update.GetUsersVersion())
+	}
 	if update.GetCoordinatorPrimary() != "" && !update.GetNotMember() {
 		r.endRound(&w.takeover, "")
 	}

@@ -43,6 +43,8 @@ type Options struct {
 	// CoordinatorsEpoch is the last persisted epoch, or 0; members of earlier epochs are ignored.
 	CoordinatorsEpoch uint64
 	KeepCoordinators  func(epoch uint64, addresses []string)
+	// NoteUsers, if set, is called after every update with the version of the user table. It must not block.
+	NoteUsers func(version uint64)
 	// Cluster is the expected cluster id. If it is zero, all Coordinators that respond must have the same id.
 	Cluster [16]byte
 	// Dial is added to the Router's own gRPC options for every connection, and overrides them. Without credentials,

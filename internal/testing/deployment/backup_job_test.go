@@ -116,8 +116,7 @@ func (j *backupJob) install(location string) {
 	j.follow("Install")
 	j.awaitRedundancy()
 	j.run(`vl put a 1; vl user add backup read:
-		vl user token backup | kubectl create secret generic viewline-backup --from-file=token=/dev/stdin
-		sleep 10`) // until every node knows the token
+		vl user token backup | kubectl create secret generic viewline-backup --from-file=token=/dev/stdin`)
 }
 
 func (j *backupJob) runJob(name, condition, pruneCodes string) []string {

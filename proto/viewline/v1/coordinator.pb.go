@@ -256,7 +256,8 @@ type WatchMapResponse struct {
 	// The responding replica's clock, in milliseconds since the Unix epoch. A client uses it to estimate a past timestamp
 	// while the coordinator has no primary. 0: an older server, or timestamps are far ahead of this clock.
 	ClockMillis   uint64        `protobuf:"varint,8,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"`
-	Lag           *TimestampLag `protobuf:"bytes,9,opt,name=lag,proto3" json:"lag,omitempty"` // of the high-water mark; it corrects the estimate
+	Lag           *TimestampLag `protobuf:"bytes,9,opt,name=lag,proto3" json:"lag,omitempty"`                                         // of the high-water mark; it corrects the estimate
+	UsersVersion  uint64        `protobuf:"varint,10,opt,name=users_version,json=usersVersion,proto3" json:"users_version,omitempty"` // as in UsersResponse; it only prompts nodes to fetch the users
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -352,6 +353,13 @@ func (x *WatchMapResponse) GetLag() *TimestampLag {
 		return x.Lag
 	}
 	return nil
+}
+
+func (x *WatchMapResponse) GetUsersVersion() uint64 {
+	if x != nil {
+		return x.UsersVersion
+	}
+	return 0
 }
 
 type Member struct {
@@ -1305,8 +1313,11 @@ func (x *User) GetTokens() []*UserToken {
 
 // UsersRequest lists all users. Only nodes and administrators may send it.
 type UsersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Have          *uint64                `protobuf:"varint,1,opt,name=have,proto3,oneof" json:"have,omitempty"` // the version that the caller has
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Have  *uint64                `protobuf:"varint,1,opt,name=have,proto3,oneof" json:"have,omitempty"` // the version that the caller has; a node uses no earlier one
+	// The random id of the process that authorizes requests with the response. 0: the caller keeps no copy.
+	// For 1.5.0: its nodes omit this, so a caller without it may keep a copy.
+	Holder        *uint64 `protobuf:"fixed64,2,opt,name=holder,proto3,oneof" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1348,10 +1359,18 @@ func (x *UsersRequest) GetHave() uint64 {
 	return 0
 }
 
+func (x *UsersRequest) GetHolder() uint64 {
+	if x != nil && x.Holder != nil {
+		return *x.Holder
+	}
+	return 0
+}
+
 type UsersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // the number of changes so far
-	Users         []*User                `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`      // ascending by name; none if the caller has this version
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`                // the number of changes so far
+	Users         []*User                `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`                     // ascending by name; none if the caller has this version
+	InForce       uint64                 `protobuf:"varint,3,opt,name=in_force,json=inForce,proto3" json:"in_force,omitempty"` // no node grants access by an earlier version; 0: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1398,6 +1417,13 @@ func (x *UsersResponse) GetUsers() []*User {
 		return x.Users
 	}
 	return nil
+}
+
+func (x *UsersResponse) GetInForce() uint64 {
+	if x != nil {
+		return x.InForce
+	}
+	return 0
 }
 
 // ChangeUserRequest creates, replaces or removes a user. CODE_INVALID_ARGUMENT: the user is invalid, or the change
@@ -2725,7 +2751,7 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12\x1c\n" +
 	"\tplacement\x18\x03 \x01(\bR\tplacement\x12\x12\n" +
-	"\x04tags\x18\x04 \x01(\bR\x04tags\"\xf5\x02\n" +
+	"\x04tags\x18\x04 \x01(\bR\x04tags\"\x9a\x03\n" +
 	"\x10WatchMapResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12'\n" +
 	"\x03map\x18\x02 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x122\n" +
@@ -2736,7 +2762,9 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"not_member\x18\a \x01(\bR\tnotMember\x12!\n" +
 	"\fclock_millis\x18\b \x01(\x04R\vclockMillis\x12+\n" +
-	"\x03lag\x18\t \x01(\v2\x19.viewline.v1.TimestampLagR\x03lag\"V\n" +
+	"\x03lag\x18\t \x01(\v2\x19.viewline.v1.TimestampLagR\x03lag\x12#\n" +
+	"\rusers_version\x18\n" +
+	" \x01(\x04R\fusersVersion\"V\n" +
 	"\x06Member\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x18\n" +
@@ -2795,13 +2823,16 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x06grants\x18\x02 \x03(\v2\x16.viewline.v1.UserGrantR\x06grants\x12.\n" +
-	"\x06tokens\x18\x03 \x03(\v2\x16.viewline.v1.UserTokenR\x06tokens\"0\n" +
+	"\x06tokens\x18\x03 \x03(\v2\x16.viewline.v1.UserTokenR\x06tokens\"X\n" +
 	"\fUsersRequest\x12\x17\n" +
-	"\x04have\x18\x01 \x01(\x04H\x00R\x04have\x88\x01\x01B\a\n" +
-	"\x05_have\"R\n" +
+	"\x04have\x18\x01 \x01(\x04H\x00R\x04have\x88\x01\x01\x12\x1b\n" +
+	"\x06holder\x18\x02 \x01(\x06H\x01R\x06holder\x88\x01\x01B\a\n" +
+	"\x05_haveB\t\n" +
+	"\a_holder\"m\n" +
 	"\rUsersResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12'\n" +
-	"\x05users\x18\x02 \x03(\v2\x11.viewline.v1.UserR\x05users\"f\n" +
+	"\x05users\x18\x02 \x03(\v2\x11.viewline.v1.UserR\x05users\x12\x19\n" +
+	"\bin_force\x18\x03 \x01(\x04R\ainForce\"f\n" +
 	"\x11ChangeUserRequest\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\x04R\x04seen\x12%\n" +
 	"\x04user\x18\x02 \x01(\v2\x11.viewline.v1.UserR\x04user\x12\x16\n" +

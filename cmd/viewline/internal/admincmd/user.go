@@ -5,9 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -16,12 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/parts/access/grants"
-	"github.com/viewline/viewline/internal/parts/route"
-	"github.com/viewline/viewline/internal/parts/wire"
-	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/txn"
 )
 
 // Errors of the user commands.
@@ -44,7 +37,8 @@ plaintext connections have full access. A grant is one of the following, where P
   viewline user grant alice --key-format text 'write:("tenant","acme")'
   viewline user token alice                        # a token, for clients without a certificate
 
-A change takes effect on all nodes within 10 seconds.
+A command returns when its change is in force on all nodes. While a node is unreachable, or after a
+failover of the coordinator, that takes up to 10 seconds, which --timeout does not limit.
 
 With -o json and without --key-format text, a grant whose prefix is not valid UTF-8 is in
 grants_base64 instead of grants.`,
@@ -201,7 +195,7 @@ func (a *app) userChangeCommand(use, short string, args cobra.PositionalArgs, ch
 				return cli.Usage(err)
 			}
 			return a.withUsers(cmd.Context(), func(ctx context.Context, users *userClient) error {
-				changed, err := users.update(ctx, arguments[0], func(user *grants.User) (*grants.User, error) { return change(arguments[0], user, requested) })
+				changed, err := a.updateUser(ctx, users, arguments[0], func(user *grants.User) (*grants.User, error) { return change(arguments[0], user, requested) })
 				if err != nil || changed == nil {
 					return err
 				}
@@ -279,7 +273,7 @@ token removes the user's expired tokens.`,
 			}
 			return a.withUsers(cmd.Context(), func(ctx context.Context, users *userClient) error {
 				if revoked != "" {
-					_, err := users.update(ctx, arguments[0], func(user *grants.User) (*grants.User, error) { return withoutToken(user, revoked) })
+					_, err := a.updateUser(ctx, users, arguments[0], func(user *grants.User) (*grants.User, error) { return withoutToken(user, revoked) })
 					return err
 				}
 				return a.newToken(ctx, users, arguments[0], ttl)
@@ -319,7 +313,7 @@ func (a *app) newToken(ctx context.Context, users *userClient, name string, ttl 
 	if err != nil {
 		return err
 	}
-	_, err = users.update(ctx, name, func(user *grants.User) (*grants.User, error) {
+	_, err = a.updateUser(ctx, users, name, func(user *grants.User) (*grants.User, error) {
 		if user == nil {
 			return nil, errNoUser
 		}
@@ -336,99 +330,3 @@ func (a *app) newToken(ctx context.Context, users *userClient, name string, ttl 
 	return err
 }
 
-// writeAdministrators prints the administrators from the nodes' node.toml files, who are not in the user table.
-func (a *app) writeAdministrators(ctx context.Context) error {
-	groups, err := a.Groups(ctx)
-	if err != nil {
-		return err
-	}
-	nodes := operator.SettingValues(operator.Survey(ctx, groups, a.DialOptions...), operator.SettingAdministrators)
-	text := ""
-	for _, names := range slices.Sorted(maps.Keys(nodes)) {
-		if names != "" {
-			text += fmt.Sprintf("Administrators in node.toml at %s: %s\n", strings.Join(nodes[names], ", "), strings.ReplaceAll(names, ",", ", "))
-		}
-	}
-	_, err = fmt.Fprint(a.Out, text)
-	return err
-}
-
-// userClient reads and changes the user table at the coordinator.
-type userClient struct {
-	router interface {
-		Do(ctx context.Context, call route.Call) (*pb.Response, error)
-	}
-}
-
-// withUsers connects to the coordinator and calls use. --timeout limits both.
-func (a *app) withUsers(ctx context.Context, use func(context.Context, *userClient) error) (err error) {
-	parent := ctx
-	defer func() { err = cli.InterruptedRequest(parent, err) }()
-	ctx, cancel := a.WithTimeout(ctx)
-	defer cancel()
-	if err := a.PrepareConnection(); err != nil {
-		return err
-	}
-	defer a.NoteConnecting()()
-	router, err := route.Open(ctx, route.Options{Coordinators: a.Coordinators, RefusedTimeout: cli.RefusedTimeout, Dial: a.DialOptions})
-	if errors.Is(err, route.ErrDenied) {
-		return cli.CoordinatorError(err)
-	}
-	if errors.Is(err, route.ErrWrongCluster) || errors.Is(err, route.ErrNoMap) {
-		return err
-	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", cli.ErrNoCoordinator, err)
-	}
-	defer func() { err = errors.Join(err, router.Close()) }()
-	return use(ctx, &userClient{router: router})
-}
-
-func (u *userClient) read(ctx context.Context) (*grants.Table, error) {
-	response, err := u.router.Do(ctx, route.Call{
-		Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Users{Users: &pb.UsersRequest{}}}, Resend: true,
-	})
-	if err != nil {
-		return nil, cli.CoordinatorError(err)
-	}
-	return wire.ParseUsers(response.GetUsers())
-}
-
-// now returns the earlier of the cluster's time and this machine's, in Unix milliseconds. A token that has expired by then has expired
-// even if one of the two clocks is ahead.
-func (u *userClient) now(ctx context.Context) (uint64, error) {
-	response, err := u.router.Do(ctx, route.Call{
-		Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: 1}}}, Resend: true,
-	})
-	if err != nil {
-		return 0, cli.CoordinatorError(err)
-	}
-	return min(txn.Timestamp(response.GetTimestamps().GetFirst()).Millis(), uint64(time.Now().UnixMilli())), nil
-}
-
-// update applies modify to a user with compare-and-set on the table's version, and retries on a conflict or a lost
-// response. A nil user means that the user does not exist.
-func (u *userClient) update(ctx context.Context, name string, modify func(*grants.User) (*grants.User, error)) (*grants.User, error) {
-	var updated *grants.User
-	for unknown := false; ; {
-		table, err := u.read(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if unknown && updated.Equal(table.User(name)) {
-			return updated, nil // the change was applied, but its response was lost
-		}
-		if updated, err = modify(table.User(name)); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
-		}
-		change := grants.Change{Seen: table.Version(), User: grants.User{Name: name}, Remove: updated == nil}
-		if updated != nil {
-			change.User = *updated
-		}
-		_, err = u.router.Do(ctx, route.Call{Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_ChangeUser{ChangeUser: wire.ChangeUser(&change)}}})
-		unknown = unknown || errors.Is(err, route.ErrOutcomeUnknown)
-		if err == nil || !errors.Is(err, route.ErrStale) && !errors.Is(err, route.ErrOutcomeUnknown) {
-			return updated, cli.CoordinatorError(err)
-		}
-	}
-}

@@ -2,8 +2,10 @@ package admincmd
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +14,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/parts/access/grants"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/parts/wire"
@@ -64,7 +67,7 @@ func TestBadCredentialsDifferFromAMissingGrant(t *testing.T) {
 		defer cancel()
 		token, err := issue(10 * time.Second)
 		require.NoError(t, err)
-		time.Sleep(2 * grants.AskMillis * time.Millisecond)
+		time.Sleep(time.Second)
 		options := c.ClerkOptions()
 		options.Token = grants.TokenText("job", "unknown")
 		_, err = clerk.Dial(ctx, options)
@@ -143,4 +146,42 @@ func TestUpdateSucceedsWhenItsResponseIsLost(t *testing.T) {
 	})
 	require.NoError(t, err)
 	require.EqualValues(t, 2, coordinator.table.Version())
+}
+
+// A coordinator of 1.5.0, like lossyCoordinator, does not say which version is in force.
+func TestWithoutConfirmationAChangeWaitsForAllCopiesToExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		users, began := &userClient{router: &lossyCoordinator{}}, time.Now()
+		_, err := users.update(t.Context(), "ann", func(*grants.User) (*grants.User, error) {
+			return &grants.User{Name: "ann"}, nil
+		})
+		require.NoError(t, err)
+		interrupted, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.Error(t, users.awaitInForce(interrupted))
+		require.NoError(t, users.awaitInForce(t.Context()))
+		require.Equal(t, grants.ExpiredMillis*time.Millisecond, time.Since(began))
+	})
+}
+
+func TestGrantsOfAnAdministratorsTokensNeedNewNodes(t *testing.T) {
+	read := grants.Grant{Right: grants.Read}
+	plain := grants.User{Name: "admin"}.Grant(read)
+	withToken := plain.AddToken(grants.Token{}, 0)
+	administering := withToken.Grant(grants.Grant{Right: grants.Administer})
+	for name, row := range map[string]struct {
+		before, after *grants.User
+		refused       bool
+	}{
+		"a new token":               {&plain, &withToken, true},
+		"a revoked grant":           {&withToken, new(withToken.Revoke(read)), true},
+		"a revoked token":           {&withToken, &plain, false},
+		"a removed user":            {&withToken, nil, false},
+		"a user without tokens":     {&plain, new(plain.Revoke(read)), false},
+		"a user who may administer": {&administering, new(administering.Revoke(read)), false},
+	} {
+		err := checkTokensObeyGrants(row.before, row.after, []operator.Replica{{Version: "1.5.0+d50b9eba"}})
+		require.Equal(t, row.refused, errors.Is(err, clerk.ErrUpgrade), name)
+		require.NoError(t, checkTokensObeyGrants(row.before, row.after, []operator.Replica{{Version: "1.6.0"}}), name)
+	}
 }

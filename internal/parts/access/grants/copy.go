@@ -1,10 +1,12 @@
 package grants
 
 // Each node polls the coordinator for the user table every AskMillis, and uses a response for ValidMillis. A change is
-// therefore in force on every node after ValidMillis.
+// therefore in force on every node after ValidMillis at the latest. ExpiredMillis is that time on the clock of another
+// machine, which may run 1% faster.
 const (
-	AskMillis   = 3000
-	ValidMillis = 10_000
+	AskMillis     = 3000
+	ValidMillis   = 10_000
+	ExpiredMillis = ValidMillis + ValidMillis/100
 )
 
 // Copy is a node's cached user table. It is immutable. Times are milliseconds of a monotonic clock.
@@ -18,7 +20,7 @@ func NewCopy() *Copy { return &Copy{asked: -ValidMillis} }
 
 // Renew returns the Copy after a response. asked is a time before the request was sent.
 func (c *Copy) Renew(table *Table, asked int64) *Copy {
-	if asked <= c.asked { // rule: Asked
+	if asked < c.asked { // rule: Asked
 		return c // the response to a later request has already arrived
 	}
 	return &Copy{table: table, asked: asked}

@@ -15,12 +15,15 @@ import (
 // query is a node's request for the users. answer is the coordinator's response.
 type query struct {
 	asked, arrives, returns int64
+	have                    *uint64
 	answer                  *Table
 }
 
-// distribution simulates a coordinator that changes its users at random times, and a node that polls for them. The
-// network delays and drops messages, and has long partitions.
+// distribution simulates a coordinator that changes its users and its primary at random times, and a node that polls
+// for the users. The network delays and drops messages, and has long partitions.
 type distribution struct {
+	rules   omit.Set
+	holders *Holders
 	random  *rand.Rand
 	current *Table
 	// changed has the time at which the change to each version was acknowledged.
@@ -39,8 +42,13 @@ func (d *distribution) delay() int64 {
 	return d.random.Int64N(50)
 }
 
-// step simulates a millisecond. It returns an error if the node still uses a table that was replaced ValidMillis ago.
+// step simulates a millisecond. It returns an error if the node still uses a table that was replaced ValidMillis ago,
+// or whose successor the primary takes to be in force.
 func (d *distribution) step(now int64) error {
+	if d.holders == nil || d.random.IntN(40_000) == 0 {
+		d.holders = NewHolders(d.current.Version(), now)
+		d.rules.Apply(d.holders)
+	}
 	if d.random.IntN(5000) == 0 {
 		next, err := d.current.Change(Change{Seen: d.current.Version(), User: User{Name: fmt.Sprint("u", now%7)}})
 		if err != nil {
@@ -54,7 +62,11 @@ func (d *distribution) step(now int64) error {
 	}
 	if now%AskMillis == 0 && now >= d.cut {
 		arrives := now + d.delay()
-		d.under = append(d.under, &query{asked: now, arrives: arrives, returns: arrives + d.delay()})
+		q := &query{asked: now, arrives: arrives, returns: arrives + d.delay()}
+		if d.random.IntN(3) > 0 {
+			q.have = new(d.copy.Latest().Version())
+		}
+		d.under = append(d.under, q)
 	}
 	for _, q := range d.under {
 		if q.arrives == now {
@@ -62,12 +74,18 @@ func (d *distribution) step(now int64) error {
 			if d.deposed != nil {
 				q.answer = d.deposed
 			}
+			d.holders.Sent(1, q.have, q.answer.Version(), now)
 		}
-		if q.returns == now {
+		if q.returns == now && q.answer.Version() >= d.copy.Latest().Version() { // a node has one request at a time
 			if mutant, ok := any(d.copy).(interface{ SetNow(int64) }); ok {
 				mutant.SetNow(now) // only the mutant of RuleAsked uses the time of the response
 			}
 			d.copy = d.copy.Renew(q.answer, q.asked)
+		}
+	}
+	if used := d.copy.Latest().Version(); now%10 == 0 && used > 0 && d.copy.Valid(now) {
+		if inForce := d.holders.InForce(d.current.Version(), now); used < inForce {
+			return fmt.Errorf("at %d ms a node goes by version %d, although %d is in force", now, used, inForce)
 		}
 	}
 	next := d.changed[d.copy.Latest().Version()+1]
@@ -81,6 +99,7 @@ func (d *distribution) step(now int64) error {
 func play(rules omit.Set, deposed bool) error {
 	for seed := range uint64(30) {
 		d := &distribution{random: rand.New(rand.NewPCG(seed, 1)), changed: map[uint64]int64{}, copy: NewCopy()}
+		d.rules = rules
 		rules.Apply(d.copy)
 		if deposed {
 			d.deposed = &Table{}
