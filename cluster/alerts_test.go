@@ -39,6 +39,7 @@ func alertFaults() map[string]alertFault {
 		"ReplicaMissing": {series: "ready" + shard + "1 gone", also: "NoneToSpare"},
 		"NoPrimary":      {series: "serving" + shard + "1 gone"},
 		"NodeSick":       {series: `sick{group="1",reason="disk_slow"} 0 1`},
+		"Contradiction":  {series: "node_contradictions{} 0 1"},
 		"Lag":            {series: "replication_lag_operations" + shard + "0 9000"},
 		"SlowRequests": {series: `node_request_duration_seconds_count{} 0+100
 			node_request_duration_seconds_bucket{le="0.5"} 0+100 0+90`},

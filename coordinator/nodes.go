@@ -189,6 +189,9 @@ func (s *Server) describeNodes(counters map[string]uint64) {
 	}
 	for _, node := range nodes {
 		counters["nodes."+node.Health.String()]++
+		for _, name := range node.KeptDirectories {
+			counters["kept."+name+" on "+node.Address] = 1
+		}
 	}
 	counters["steps.running"], counters["steps.queued"] = uint64(current.Count(plan.Running)), uint64(current.Count(plan.Queued))
 	counters["steps.blocked"] = uint64(current.Count(plan.Blocked))

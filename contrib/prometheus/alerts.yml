@@ -69,6 +69,14 @@ groups:
           summary: "Node {{ $labels.instance }} is sick: {{ $labels.reason }}."
           description: "Check its disk, or its link to the coordinator's primary. It recovers by itself when the fault ends."
 
+      - alert: ViewlineContradiction
+        expr: viewline_node_contradictions > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A replica on {{ $labels.instance }} contradicts its group: acknowledged writes may be lost."
+          description: "`viewline status` names it. Keep all directories until you have decided which data are right."
+
       # A group of one or two never tolerates a failure, so it is excluded.
       - alert: ViewlineNoneToSpare
         expr: |

@@ -28,6 +28,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="ViewlineNodeSick", instance="a", reason="disk_stalled"}', value: 1}
 
+  - name: a node keeps a replica that contradicts its group
+    interval: 15s
+    input_series:
+      - {series: 'up{job="viewline", instance="a"}', values: 1+0x60}
+      - {series: 'viewline_node_contradictions{instance="a"}', values: 1+0x60}
+      - {series: 'viewline_node_contradictions{instance="b"}', values: 0+0x60}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ViewlineContradiction", instance="a"}', value: 1}
+
   - name: a group of one has none to spare, and that is no news
     interval: 15s
     input_series:

@@ -158,6 +158,8 @@
 //     entries (snapshots.go).
 //   - A leader repairs a diverged log with one round trip and one batch for each entry. Here it skips whole terms
 //     (divergence.go).
+//   - A follower replaces even applied entries if its leader has others, as after a majority has returned to old copies
+//     of its storage. Here it stops with ErrReplaced (history.go).
 //   - If the writes of a term and a vote take longer than the election timeout, no election succeeds. Here the timeout
 //     grows with the duration of the last write, and with each term that gets no leader (election.go).
 //   - A leader may lose a new voter's acknowledgement of its own promotion, which then stays uncommitted. Here a barrier

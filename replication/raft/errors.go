@@ -16,6 +16,9 @@ var (
 	ErrDamaged = errors.New("raft: damaged storage")
 	// ErrLogLost: the only member of a group crashed with DurabilityMemory, so acknowledged operations are lost.
 	ErrLogLost = errors.New("raft: acknowledged log entries are lost")
+	// ErrReplaced: the leader's log contradicts entries that are committed here, so some members have lost what they
+	// acknowledged. The replica stops, and keeps its log.
+	ErrReplaced = errors.New("raft: the other replicas have lost committed operations")
 	// ErrNoStorage: the directory does not contain the storage of a Raft replica.
 	ErrNoStorage = errors.New("raft: no storage")
 	// ErrExists: the directory given to Create is not empty.

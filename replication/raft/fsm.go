@@ -8,6 +8,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -51,6 +52,10 @@ type fsm struct {
 	applied                     atomic.Uint64 // all entries up to this index that the library passes to an FSM have been applied
 	dispatched                  atomic.Uint64 // the last operation passed to the state machine, which may still be applying it
 	operationsSince, bytesSince uint64        // applied since the last snapshot; used by the library's goroutine only
+
+	// lastApplied is the last entry that was applied from the log, or nil. progressed is signaled when it changes.
+	lastApplied atomic.Pointer[position]
+	progressed  chan struct{}
 
 	// members is the membership of the newest applied epoch. changed is called when it changes.
 	members atomic.Pointer[membership]
@@ -97,7 +102,10 @@ func (f *fsm) ApplyBatch(logs []*hraft.Log) []any {
 		begin = end
 	}
 	if len(logs) > 0 && f.haltReason() == nil {
-		storeMax(&f.applied, logs[len(logs)-1].Index)
+		last := logs[len(logs)-1]
+		storeMax(&f.applied, last.Index)
+		f.lastApplied.Store(&position{last.Index, last.Term})
+		env.Notify(f.progressed)
 	}
 	if f.snapshotDue() {
 		f.operationsSince, f.bytesSince = 0, 0

@@ -88,9 +88,13 @@ func (p *pipeline) send(
 	if len(request.Entries) == 0 && position == p.reported && p.rpc.followerTerm.Load() <= request.Term {
 		return f, nil
 	}
+	message := encodeAppend(request)
+	if p.reported.runID != 0 && position.runID != p.reported.runID { // the follower may have another log now
+		message.LastCommand = p.rpc.log.lastCommand(request.PrevLogEntry)
+	}
 	p.reported = position
 	var err error
-	if f.call, err = p.rpc.begin(p.id, encodeAppend(request)); err != nil {
+	if f.call, err = p.rpc.begin(p.id, message); err != nil {
 		return nil, err
 	}
 	select {

@@ -37,7 +37,8 @@ type Replica struct {
 	checkpointWaiters checkpointWaiters
 	lostLog           lostLog
 	counters          counters
-	reason            string // why the replica is recovering, if it is
+	reason            string   // why the replica is recovering, if it is
+	inheritedCommit   position // from the commit hint of an earlier run
 
 	leading       atomic.Uint64 // the view in which this replica is the primary; 0: none
 	barrierTerm   atomic.Uint64 // the last term in which this replica, as leader, applied a barrier
@@ -118,13 +119,14 @@ func (r *Replica) build() error {
 		},
 		inner: o.StateMachine, counters: &r.counters, fail: r.fail, stopErr: r.stopErr, requestSnapshot: r.requestSnapshot,
 		every: o.CheckpointEvery, everyMax: o.CheckpointEveryMax, bytes: uint64(o.CheckpointBytes),
-		changed: r.membersChanged, restoring: store.newestState, worker: make(worker),
+		changed: r.membersChanged, restoring: store.newestState, worker: make(worker), progressed: make(chan struct{}, 1),
 	}
 	r.machine.members.Store(o.firstMembership())
 	r.reads.notify = r.signalReadAck
 	r.rpc = newRPC(o, r.reads, &r.lostLog, telemetry.NewNotices(o.Logger), &r.counters)
 	r.rpc.election, r.rpc.onAsk, r.rpc.onAskResponse = r, r.handleMembershipRequest, r.handleMembershipResponse
 	r.rpc.readIndex, r.rpc.serveRepair, r.rpc.backlog = r.readIndex, r.serveRepair, r.newBacklog()
+	r.rpc.checkHistory = r.checkHistory
 	storedTerm := r.counters.lastTerm.Load()
 	r.rpc.leases.start(o, storedTerm)
 	var library atomic.Pointer[hraft.Raft]
@@ -176,6 +178,10 @@ func (r *Replica) build() error {
 // start starts the goroutines of a replica whose library runs.
 func (r *Replica) start() {
 	o := r.options
+	r.inheritCommit()
+	if o.Storage.directory != "" {
+		r.running.Go(r.storeCommitHints)
+	}
 	r.workers.Go(func() { r.machine.worker.serve(r.stopping) })
 	r.workers.Go(func() { r.guard.writer.worker.serve(r.stopping) })
 	r.running.Go(r.propose)
@@ -316,7 +322,7 @@ func (r *Replica) Close() error {
 		r.stop()
 		<-r.stopped
 		var err error
-		if r.failed() == nil && !r.lostLog.recovering() {
+		if failure := r.failed(); (failure == nil || errors.Is(failure, ErrReplaced)) && !r.lostLog.recovering() {
 			err = r.options.Storage.pin.Explain(r.options.Storage.saveClean())
 		}
 		r.closeErr = errors.Join(err, r.options.Storage.Close())

@@ -45,6 +45,8 @@ type rpc struct {
 
 	// leads reports whether this replica is the leader of a term; set before the library runs.
 	leads func(term uint64) bool
+	// checkHistory is Replica.checkHistory.
+	checkHistory func(*pb.RaftMessage) error
 	// appliedIndex returns the index up to which everything is applied, or about to be.
 	appliedIndex func() uint64
 	// onSnapshot is called for each snapshot that is sent to a follower.
@@ -102,6 +104,7 @@ func newRPC(o Options, r *readQuorum, f *lostLog, n *telemetry.Notices, c *count
 	t.writer = newLogWriter(nil) // until the replica sets its own
 	t.space = &diskSpace{storage: o.Storage}
 	t.onSnapshot, t.onDamagedSnapshot = func(hraft.ServerID, uint64, uint64) {}, func(error) {}
+	t.checkHistory = func(*pb.RaftMessage) error { return nil }
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	return t
 }

@@ -137,6 +137,9 @@ func (rpcs *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 	store := rpcs.options.Storage.snapshots
 	switch in.message.GetKind() {
 	case pb.RaftKind_RAFT_KIND_APPEND_ENTRIES:
+		if err := rpcs.checkHistory(in.message); err != nil {
+			return call, nil, err
+		}
 		if err := rpcs.space.admitEntries(in); err != nil {
 			return call, nil, err
 		}
@@ -152,6 +155,9 @@ func (rpcs *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 		rpcs.allowUnknownCandidate(in, call.Command)
 	case pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT:
 		rpcs.follow(in)
+		if err := rpcs.checkHistory(in.message); err != nil {
+			return call, nil, err
+		}
 		if in.message.GetIndex() <= max(store.newestIndex(), rpcs.appliedIndex()) {
 			call.Command = emptyAppend(in.from, in.message)
 			return call, func() {}, nil

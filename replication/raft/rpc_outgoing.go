@@ -21,6 +21,7 @@ func (rpcs *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraf
 	limitAppend(a, rpcs.options.BatchBytesMax)
 	sent := rpcs.reads.now()
 	request := encodeAppend(a)
+	request.LastCommand = rpcs.log.lastCommand(a.PrevLogEntry)
 	request.DiskFull = rpcs.space.needsReserve(a)
 	if isHeartbeatRequest(a) {
 		request.HeartbeatCommit = rpcs.appliedIndex()

@@ -18,7 +18,14 @@ import (
 // and report the loss, because following the others would delete what may be the last copy.
 func TestTheReplicaWithTheNewerHistoryStops(t *testing.T) {
 	t.Parallel()
-	for name, more := range map[string]int{"the others have less": 0, "the others have other operations": 5} {
+	for name, row := range map[string]struct {
+		more         int
+		checkpointed bool
+	}{
+		"the others have less":             {0, false},
+		"the others have other operations": {5, false},
+		"its checkpoint has the write":     {5, true},
+	} {
 		testutil.RunVirtual(t, name, func(t *testing.T) {
 			g := newGroup(t, 3, nil)
 			g.mustCommit(1, 3)
@@ -28,13 +35,16 @@ func TestTheReplicaWithTheNewerHistoryStops(t *testing.T) {
 			g.start(2)
 			g.stop(0)
 			g.commit([]byte("new"))
+			if row.checkpointed {
+				require.NoError(t, g.replicas[1].Checkpoint(t.Context()))
+			}
 			g.stop(1)
 			g.stop(2)
 			require.NoError(t, os.RemoveAll(g.directories[2]))
 			g.directories[2] = copied
 			g.start(0)
 			g.start(2)
-			g.mustCommit(4, 3+more)
+			g.mustCommit(4, 3+row.more)
 			g.primary()
 			g.start(1)
 			g.eventually("the replica stops", func() bool { return g.replicas[1].Status().Failure != nil })

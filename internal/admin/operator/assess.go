@@ -60,6 +60,8 @@ type GroupHealth struct {
 	failed int
 	// damaged is set if a replica waits for the checkpoint of another.
 	damaged bool
+	// contradicted is set if a replica has stopped because it contradicts the others.
+	contradicted bool
 	// lasting is set if a problem does not pass by itself, and unreached if one may be this machine's.
 	lasting, unreached bool
 	// hiddenPrimary is the result of describeHiddenPrimary.
@@ -87,7 +89,8 @@ func Assess(replicas []Replica) Assessment {
 		}
 	}
 	result.Sentence = cmp.Or(describeNoContact(replicas),
-		describeSickNodes(replicas)+summarize(groups)+describeClockSkew(replicas)+describeClones(replicas))
+		describeKeptDirectories(replicas)+describeSickNodes(replicas)+summarize(groups)+
+			describeClockSkew(replicas)+describeClones(replicas))
 	return result
 }
 
@@ -121,6 +124,8 @@ func assessGroup(replicas []Replica) GroupHealth {
 			}
 		case r.cause == health.DiskFailing:
 			g.lasting = true
+		case r.cause.IsContradiction():
+			g.lasting, g.contradicted = true, true
 		case r.cause == health.CheckpointDamaged:
 			g.damaged = true
 		case r.cause == health.DiskFull && problem == r.ownProblem:
@@ -274,6 +279,8 @@ func (r *Replica) problem(newest viewID) string {
 		return fmt.Sprintf("was created with backend %s, but its group uses %s: it cannot participate, put back its original directory", r.Backend, newest.backend)
 	case Sickness(r) != "": // describeSickNodes gives the cause
 		return "is on the sick node " + r.Address
+	case r.cause.IsContradiction():
+		return fmt.Sprintf("on %s contradicts its group, and has stopped: %s", r.Address, health.ContradictionRemedy)
 	case r.cause == health.CheckpointDamaged:
 		return "has a damaged checkpoint and waits for that of another replica"
 	case r.isRecovering() && r.Reason != "":
@@ -406,6 +413,8 @@ func (g *GroupHealth) remedy() string {
 		return "start " + listReplicas(g.stopped) + ", or check the network of this machine"
 	case len(g.stopped) > 0:
 		return "start " + listReplicas(g.stopped)
+	case g.contradicted:
+		return "keep all directories"
 	case g.lasting:
 		return "repair the disk or the network, and it resumes by itself"
 	default:

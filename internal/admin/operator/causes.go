@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/parts/health"
+	"github.com/viewline/viewline/internal/parts/health/counters"
 )
 
 // Sickness returns the problem of a replica if it is one of its node's disk or network, and otherwise "".
@@ -34,6 +35,23 @@ func describeSickNodes(replicas []Replica) (text string) {
 		}
 	}
 	return text
+}
+
+// describeKeptDirectories returns a sentence on the former replicas that have contradicted their groups, or "". Their
+// nodes may have no member, so the coordinator's primary reports them.
+func describeKeptDirectories(replicas []Replica) string {
+	var kept []string
+	for i := range replicas {
+		if r := &replicas[i]; r.Group == coordinatorGroup && r.Serving {
+			kept = counters.OfCoordinator(r.Counters).KeptDirectories
+		}
+	}
+	if len(kept) == 0 {
+		return ""
+	}
+	slices.Sort(kept)
+	return fmt.Sprintf("A replaced replica has contradicted its group, and may hold writes that the group has lost "+
+		"(%s): %s. ", strings.Join(kept, ", "), health.ContradictionRemedy)
 }
 
 // connectionProblem describes the error of a request if its cause may be on this machine, and otherwise returns "". A

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/parts/health"
 	"github.com/viewline/viewline/internal/parts/health/counters"
 )
 
@@ -338,7 +339,7 @@ func DivergenceWarning(replicas []Replica) string {
 	if len(sentences) == 0 {
 		return ""
 	}
-	return strings.Join(sentences, " ") + " Replace the replica that differs from the majority, as if its disk were lost."
+	return strings.Join(sentences, " ") + " To decide between them, " + health.ContradictionRemedy + "."
 }
 
 // nameReplicas names replicas of one group: "replicas 1, 2".

@@ -54,6 +54,11 @@ func IsDamaged(err error) bool {
 	}, func(damage error) bool { return errors.Is(err, damage) })
 }
 
+// IsLogConflict reports whether a replica has stopped because another log contradicts what it has committed.
+func IsLogConflict(err error) bool {
+	return errors.Is(err, core.ErrReplaced) || errors.Is(err, raft.ErrReplaced)
+}
+
 // Backend is a replication protocol with its storage.
 type Backend interface {
 	// Name returns the backend's name in configuration files.

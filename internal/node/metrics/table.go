@@ -246,6 +246,8 @@ func nodeMetrics() []metric {
 			"Unix time at which the cluster first ran with --backup-max-age, or 0. Kept by the coordinator's nodes."),
 		gauge("node_backup_last_success_timestamp_seconds", "backup_last_success",
 			"Unix time at which the last successful backup ended, or 0. Kept by the coordinator's nodes."),
+		gauge("node_contradictions", "contradictions",
+			"Replicas that contradict their groups, and kept directories of former ones."),
 		secondsGauge("node_disk_delay_seconds", "disk_delay_milliseconds",
 			"Longest duration of a pending disk operation or a recent log write, beyond what its size explains."),
 		secondsGauge("node_coordinator_silence_seconds", "coordinator_silence_milliseconds",

@@ -43,7 +43,7 @@ type Host interface {
 	Record(a roster.Assignment) error
 	// Open opens a recorded replica, in place of a damaged one if that is open.
 	Open(a roster.Assignment) error
-	// Delete closes a replica if it is open, and deletes its directory if it has one.
+	// Delete closes a replica if it is open, and deletes its directory unless an operator must decide about that.
 	Delete(a roster.Assignment) error
 	// Replica returns the open replica of a group, or nil.
 	Replica(group uint32) *Replica

@@ -161,6 +161,7 @@ func (a *agent) report(ctx context.Context) *plan.Report {
 	}
 	disk := a.disk.Load()
 	report.DiskBytes, report.DiskFreeBytes, report.History = disk.total, disk.free, a.currentRecord().History
+	report.KeptDirectories = a.node.keptDirectories()
 	a.reconciler.Report(ctx, report)
 	return report
 }
@@ -300,9 +301,18 @@ func (a *agent) Open(task roster.Assignment) (err error) {
 func (a *agent) Delete(task roster.Assignment) (err error) {
 	defer a.node.storePin().ExplainResult(&err)
 	if r := a.node.localOf(task.Group); r != nil {
+		r.tasks.stop() // so that it neither resumes nor marks its directory meanwhile
+		if err := r.markContradiction(); err != nil && !r.data.IsAbsent() {
+			return err
+		}
 		if err := a.node.removeReplica(r); err != nil {
 			r.options.Logger.Warn("closing a retired replica", "error", err)
 		}
+	}
+	if a.store.mustKeep(a.directory(task)) {
+		a.node.options.Logger.Warn("keeping a retired replica that has contradicted its group; "+health.ContradictionRemedy,
+			"directory", a.directory(task))
+		return nil
 	}
 	if err := deleteReplica(a.directory(task)); err != nil {
 		return err

@@ -75,7 +75,7 @@ func (n *RunningNode) insertReplica(cfg *config.NodeConfig) *localReplica {
 func (n *RunningNode) addReplica(cfg *config.NodeConfig) error {
 	r := n.insertReplica(cfg)
 	n.warnOfFileLimit()
-	if err := r.openAgain(); r.repairOf(err) != nil {
+	if err := r.openAgain(); r.repairOf(err) != nil || contradictionOf(err) != nil {
 		r.replaceWithStandIn(err)
 	} else if err != nil {
 		return errors.Join(err, n.removeReplica(r))

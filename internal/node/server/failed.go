@@ -23,7 +23,7 @@ func (r *localReplica) tolerates(err error) bool {
 	home := r.node.home
 	managed := r.node.owner.isManaged()
 	switch {
-	case r.repairOf(err) != nil:
+	case r.repairOf(err) != nil, contradictionOf(err) != nil:
 		return true
 	case home == nil, !managed && r.config.Group == config.CoordinatorGroup, home.forming:
 		return false
@@ -96,6 +96,9 @@ func (r *localReplica) standIn(cause error) *rpc.Replica {
 	case persistentFailure:
 		message = "the replica keeps failing although its disk works; it is kept until it is rebuilt"
 		failed.status.Failure = adviseRestore(fmt.Errorf("a file keeps failing although the disk works: %w", cause))
+	case contradictionFailure:
+		message, cause = "the replica has stopped, and keeps its data; "+health.ContradictionRemedy, contradictionOf(cause)
+		failed.status.Failure = cause
 	case noFailure, otherFailure:
 	}
 	if class != r.closedAs || r.closedBy.Error() != cause.Error() {
@@ -148,6 +151,9 @@ func (f *failedReplica) closedError() error {
 
 // condition returns the cause of the stand-in's failure or reason.
 func (f *failedReplica) condition() health.Condition {
+	if found := contradictionOf(f.status.Failure); found != nil {
+		return health.Condition{Cause: found.cause}
+	}
 	causes := map[failureClass]health.Cause{
 		diskFailure: health.DiskFailing, checkpointFailure: health.CheckpointDamaged,
 	}

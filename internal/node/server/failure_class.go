@@ -27,6 +27,9 @@ const (
 	// persistentFailure is any other I/O error that recurs although the disk works. The planner rebuilds the replica at
 	// once. Until then the node keeps reopening it, because the error may still pass.
 	persistentFailure
+	// contradictionFailure is a contradiction between a replica and its group. The replica stays closed, and the planner
+	// replaces it after --dead-after, but its directory is kept.
+	contradictionFailure
 	// otherFailure is all the rest. A running replica has then stopped for safety, and only a restart of its node opens
 	// it again. A closed one was refused, as with the directory of another replica, and the node keeps trying. The
 	// planner replaces either after --dead-after.
@@ -58,6 +61,8 @@ func classify(failure error, facts failureFacts) failureClass {
 	switch {
 	case failure == nil:
 		return noFailure
+	case contradictionOf(failure) != nil:
+		return contradictionFailure
 	case facts.absent:
 		return diskFailure
 	case facts.running && errors.Is(failure, fs.ErrNotExist): // its next start tells whether a file is lost

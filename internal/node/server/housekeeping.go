@@ -64,6 +64,7 @@ func (a *agent) doChores(ctx context.Context) {
 			}
 		}
 		a.measureDisk()
+		a.findKeptDirectories()
 		a.deleteSuperseded(next.replicas)
 	}
 }
@@ -98,7 +99,7 @@ func (a *agent) deleteSuperseded(replicas []plan.Replica) {
 	for _, entry := range entries {
 		prefix, path := directoryPrefix(entry.Name()), filepath.Join(a.store.options.Directory, entry.Name())
 		id, err := strconv.ParseUint(entry.Name()[len(prefix):], 10, 32)
-		if err != nil || uint32(id) >= replaced[prefix] || !a.deleting.CompareAndSwap(false, true) {
+		if err != nil || uint32(id) >= replaced[prefix] || a.store.mustKeep(path) || !a.deleting.CompareAndSwap(false, true) {
 			continue
 		}
 		a.Go(func(context.Context) {

@@ -357,6 +357,7 @@ func (s *Store) recordedConfigs(record *provision.Record) (configs []*config.Nod
 	for _, replica := range record.Replicas {
 		directory := replica.Directory(s.options.Directory)
 		switch {
+		case replica.Deleted && s.mustKeep(directory):
 		case replica.Deleted:
 			if err := os.RemoveAll(directory); err != nil {
 				return nil, fmt.Errorf("cluster: %w", err)

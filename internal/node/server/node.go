@@ -66,6 +66,7 @@ type RunningNode struct {
 	// tasks, which include the owner's, end before the drain.
 	tasks     tasks
 	processID uint64     // random
+	version   string     // of the program
 	ended     chan error // see end
 	// sicknessTasks outlast the drain, which a hung disk would otherwise turn into an outage.
 	sicknessTasks tasks
@@ -74,6 +75,8 @@ type RunningNode struct {
 	conditions    atomic.Pointer[conditions]
 	healthChecked atomic.Bool // by a request to the admin port; see isProbeDue
 	peersChecked  atomic.Bool // see checkMigration
+	// kept is the result of findKeptDirectories, or nil.
+	kept atomic.Pointer[[]string]
 	// elected wakes the sicknessWatch when a replica has a new election.
 	elected chan struct{}
 	// opening limits the waits of replicas that are being opened. It ends with an interrupted start, and with
@@ -125,6 +128,7 @@ func newNode(configs []*config.NodeConfig, options NodeOptions, owner owner, hom
 		options: options, owner: owner, home: home, processID: provision.RandomID(),
 		done: make(chan struct{}), ended: make(chan error, 1), elected: make(chan struct{}, 1),
 	}
+	n.version = cmp.Or(options.Version, buildinfo.Current().String())
 	n.opening, n.stopOpening = context.WithCancel(context.Background())
 	memory := budget.MemoryOptions{Budget: options.test.memoryBudget, SetGoLimit: options.setGoMemoryLimit}
 	if home != nil {
@@ -241,7 +245,7 @@ func (n *RunningNode) openRPC() (err error) {
 	options := rpc.Options{
 		Guard: n.guard, Tap: n.tap, Files: n.files,
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
-		Version: cmp.Or(n.options.Version, buildinfo.Current().String()), SessionsMax: n.process.SessionsMax,
+		Version: n.version, SessionsMax: n.process.SessionsMax,
 		Transport:  transport.Options{Pass: n.passes, Dial: DialThrough(n.options.Network, n.process.Address)},
 		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.home != nil && n.home.forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS),

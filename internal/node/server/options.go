@@ -61,6 +61,8 @@ type testSwitches struct {
 	diskFaults diskwatch.Faults
 	// wrapEngine, if set, replaces the engine of each shard.
 	wrapEngine func(rowfiles.Engine) rowfiles.Engine
+	// wrapMachine, if set, replaces the state machine of each shard.
+	wrapMachine func(replication.StateMachine) replication.StateMachine
 	// withoutDiskTimings hides the disk's operations from the node, as if they were calls that nothing times.
 	withoutDiskTimings bool
 }

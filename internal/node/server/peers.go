@@ -46,8 +46,9 @@ type pollResult struct {
 // memberReport is what the node of another member has reported about it.
 type memberReport struct {
 	health.Peer
-	status *pb.ReplicaStatus
-	disk   budget.MemberDisk
+	status  *pb.ReplicaStatus
+	release string
+	disk    budget.MemberDisk
 	// spareBytes is the space by which its data may grow, as it has reported that.
 	spareBytes uint64
 }
@@ -156,6 +157,7 @@ func (r *watchedReplica) parseReport(
 		Silence: health.Millis(vitals.CoordinatorSilenceMillis),
 		Contact: health.Millis(vitals.CoordinatorContactMillis), WellPeers: s.GetWellPeers(),
 	}}
+	report.release = result.status.GetVersion()
 	// A member that lacks committed operations overstates its space, by at most their size or that of the whole shard.
 	_, lacking := r.node.disks.StateOf(r.config.Group)
 	missed := min(uint64(own.Commit)-min(uint64(own.Commit), s.GetOp()), math.MaxInt32)

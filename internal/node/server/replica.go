@@ -63,6 +63,11 @@ type localReplica struct {
 	wellPeers atomic.Pointer[[]uint32]
 	// election is the last one on a nearly full disk, or nil.
 	election atomic.Pointer[election]
+	// hasher is nil unless a replica with a state is open. verdict is the latest one, or nil, and resumes counts the
+	// returns from a contradiction.
+	hasher  atomic.Pointer[statehash.Machine]
+	verdict atomic.Pointer[health.Verdict]
+	resumes atomic.Int32
 	// tableFailure receives the error of a table that cannot be used. It is nil unless an open replica can spill.
 	tableFailure <-chan error
 	// closers stop the replica's components, in this order.
@@ -117,6 +122,7 @@ func (r *localReplica) close() error {
 		err = errors.Join(err, end())
 	}
 	r.closers, r.tableFailure = nil, nil
+	r.hasher.Store(nil)
 	return r.data.Pin().Explain(err)
 }
 
@@ -139,6 +145,9 @@ func (r *localReplica) openStorage() (err error) {
 	r.onClose(r.directory.Close)
 	pin := r.directory.Pin()
 	defer pin.ExplainResult(&err)
+	if err := r.checkUnmarked(pin.Path()); err != nil {
+		return err
+	}
 	if err := provision.CreateStorage(r.config, pin.Path()); err != nil {
 		return err
 	}
@@ -200,6 +209,7 @@ func (r *localReplica) open() (_ *rpc.Replica, err error) {
 	handover, _ := serving.(rpc.HandoverPreparer) // only the coordinator has one
 	if machine != nil {
 		hashed := statehash.New(machine, r.options.Tuning.StateHashEvery)
+		r.hasher.Store(hashed)
 		r.onClose(hashed.Close)
 		serving, machine = hashReportingServer{serving, hashed}, hashed
 	}
@@ -354,6 +364,9 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("cluster: %w", err)
+	}
+	if wrap := r.options.test.wrapMachine; wrap != nil {
+		return serving, wrap(serving.Machine()), nil
 	}
 	return serving, serving.Machine(), nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/base/sys/fsutil"
 	"github.com/viewline/viewline/internal/node/config"
 	"github.com/viewline/viewline/internal/parts/checkpoint/repair"
+	"github.com/viewline/viewline/internal/parts/health"
 	"github.com/viewline/viewline/internal/parts/health/diskwatch"
 )
 
@@ -78,6 +79,9 @@ func (r *localReplica) keepOpen(ctx context.Context) error {
 				return nil
 			}
 			r.replaceWithStandIn(failure)
+			if r.closedAs == contradictionFailure {
+				continue
+			}
 		case checkpointFailure:
 			r.repairCheckpoint(ctx, repair.Of(r.closedBy))
 			r.closeFailed()
@@ -86,6 +90,10 @@ func (r *localReplica) keepOpen(ctx context.Context) error {
 				return r.closedBy
 			}
 			return nil
+		case contradictionFailure:
+			if !r.awaitResume(ctx) {
+				return nil
+			}
 		case diskFailure, persistentFailure, otherFailure:
 		}
 		if r.closedAs == persistentFailure { // if it fails only after it has opened, the planner must see it closed
@@ -101,8 +109,8 @@ func (r *localReplica) keepOpen(ctx context.Context) error {
 // stopNotifier is a replica that reports at once when it stops.
 type stopNotifier interface{ Done() <-chan struct{} }
 
-// awaitFailure waits for a failure that reopening may cure. It returns nil if ctx ends first. After any other failure
-// the stopped replica stays in its place, and reports that itself.
+// awaitFailure waits for a contradiction, or a failure that reopening may cure. It returns nil if ctx ends first. After
+// any other failure the stopped replica stays in its place, and reports that itself.
 func (r *localReplica) awaitFailure(ctx context.Context) error {
 	ticker := time.NewTicker(reopenInterval)
 	defer ticker.Stop()
@@ -121,8 +129,15 @@ func (r *localReplica) awaitFailure(ctx context.Context) error {
 			stopped = nil
 		case <-ticker.C:
 		}
-		if failure := r.failure(); classify(failure, failureFacts{running: true}) == diskFailure {
+		switch failure := r.failure(); classify(failure, failureFacts{running: true}) {
+		case diskFailure:
 			return withoutDamage(failure, r.config.Data)
+		case contradictionFailure:
+			return failure
+		default:
+		}
+		if why := r.currentVerdict().Stop; why != "" {
+			return &contradiction{cause: health.Outvoted, description: why}
 		}
 		if r.directory.IsDeleted() {
 			return missingError(r.config.Data)

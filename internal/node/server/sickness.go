@@ -63,6 +63,7 @@ func (n *RunningNode) vitalCounters() map[string]uint64 {
 	counted := map[string]uint64{
 		"disk_delay_milliseconds": uint64(disk.Delay), "disk_read_delay_milliseconds": uint64(disk.ReadDelay),
 		backupExpectedSince: backups.expectedSince, backupLastSuccess: backups.lastSuccess,
+		"contradictions": n.contradictions(),
 	}
 	if n.router != nil {
 		contact := n.router.contact()
@@ -90,6 +91,7 @@ type sicknessWatch struct {
 type watchedReplica struct {
 	*localReplica
 	assessor   health.Assessor
+	arbiter    health.Arbiter
 	waited     health.Millis
 	shortage   health.Millis // for how long writers have waited for memory, while nothing has freed any
 	suspicious bool
@@ -216,6 +218,7 @@ func (w *sicknessWatch) assess(replicas []*watchedReplica) {
 			r.handover.failed.Store(false)
 		}
 		group, disks := r.describeGroup()
+		r.judge()
 		r.wellPeers.Store(new(group.WellPeers()))
 		w.node.disks.Inform(r.config.Group, budget.DiskOfQuorum(disks, group.Members/2), r.leastSpare())
 		r.othersHistoryRoom.Store(r.leastHistoryRoom())

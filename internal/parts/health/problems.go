@@ -22,6 +22,10 @@ const (
 	CheckpointDamaged Cause = "checkpoint_damaged"
 	// PrimaryUnheard: it is a backup that hears no primary.
 	PrimaryUnheard Cause = "primary_unheard"
+	// These are contradictions. LogConflict: it has stopped because another log contradicts what it has committed.
+	// Outvoted: it was stopped because a majority contradicts it.
+	LogConflict Cause = "log_conflict"
+	Outvoted    Cause = "outvoted"
 	// Other is any problem without a cause of its own.
 	Other Cause = "other"
 )

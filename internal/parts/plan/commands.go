@@ -258,6 +258,8 @@ type Summary struct {
 	Problem                      string
 	// Sequence is that of its last heartbeat, or 0.
 	Sequence uint64
+	// KeptDirectories is as in Report.
+	KeptDirectories []string
 }
 
 // Describe returns the nodes in the order of their addresses, and the groups that are not complete. It omits removed nodes
@@ -269,7 +271,7 @@ func (p *Planner) Describe(c Cluster) (nodes []Summary, incomplete []uint32) {
 		summary := Summary{Node: h.Node, Health: h.health, Replicas: h.replicas + h.leftovers, Primaries: h.primaries, Load: h.load, DataBytes: h.bytes}
 		if h.report != nil {
 			summary.MemoryBytes, summary.Problem = h.report.MemoryBytes, h.report.Problem
-			summary.Sequence = h.report.Sequence
+			summary.Sequence, summary.KeptDirectories = h.report.Sequence, h.report.KeptDirectories
 		}
 		summary.LogicalBytes, summary.Problem = logicalBytes[h], cmp.Or(h.sickness(), summary.Problem)
 		if h.HeldUntilMillis <= p.unixMillis {

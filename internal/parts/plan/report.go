@@ -30,6 +30,8 @@ type Report struct {
 	InitialPolicy roster.Policy
 	// Problem says why the node cannot carry out an assignment or an order.
 	Problem string
+	// KeptDirectories has the names of former replicas that have contradicted their groups.
+	KeptDirectories []string
 }
 
 // Replica is a replica that a node has created.

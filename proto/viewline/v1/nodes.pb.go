@@ -1178,7 +1178,8 @@ type HeartbeatRequest struct {
 	// Empty: unknown.
 	PossibleAddresses []string `protobuf:"bytes,22,rep,name=possible_addresses,json=possibleAddresses,proto3" json:"possible_addresses,omitempty"`
 	PossibleSince     uint64   `protobuf:"varint,23,opt,name=possible_since,json=possibleSince,proto3" json:"possible_since,omitempty"`
-	ReadsSlowly       bool     `protobuf:"varint,25,opt,name=reads_slowly,json=readsSlowly,proto3" json:"reads_slowly,omitempty"` // its last reads of data files were slow, which only a primary would notice
+	ReadsSlowly       bool     `protobuf:"varint,25,opt,name=reads_slowly,json=readsSlowly,proto3" json:"reads_slowly,omitempty"`            // its last reads of data files were slow, which only a primary would notice
+	KeptDirectories   []string `protobuf:"bytes,26,rep,name=kept_directories,json=keptDirectories,proto3" json:"kept_directories,omitempty"` // the names of up to 16 former replicas that have contradicted their groups
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1323,6 +1324,13 @@ func (x *HeartbeatRequest) GetReadsSlowly() bool {
 		return x.ReadsSlowly
 	}
 	return false
+}
+
+func (x *HeartbeatRequest) GetKeptDirectories() []string {
+	if x != nil {
+		return x.KeptDirectories
+	}
+	return nil
 }
 
 type HostedReplica struct {
@@ -2324,7 +2332,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06assign\x18\x04 \x03(\v2\x17.viewline.v1.AssignmentR\x06assign\x12/\n" +
 	"\x06retire\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\x06retire\x12+\n" +
 	"\x04drop\x18\x06 \x03(\v2\x17.viewline.v1.AssignmentR\x04drop\x12.\n" +
-	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\x84\x05\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xaf\x05\n" +
 	"\x10HeartbeatRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\x06R\aprocess\x12\x1a\n" +
@@ -2343,7 +2351,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\x12-\n" +
 	"\x12possible_addresses\x18\x16 \x03(\tR\x11possibleAddresses\x12%\n" +
 	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\x12!\n" +
-	"\freads_slowly\x18\x19 \x01(\bR\vreadsSlowlyJ\x04\b\x18\x10\x19R\x0fmeasures_shards\"\xb6\x02\n" +
+	"\freads_slowly\x18\x19 \x01(\bR\vreadsSlowly\x12)\n" +
+	"\x10kept_directories\x18\x1a \x03(\tR\x0fkeptDirectoriesJ\x04\b\x18\x10\x19R\x0fmeasures_shards\"\xb6\x02\n" +
 	"\rHostedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +

@@ -1392,8 +1392,11 @@ type RaftMessage struct {
 	ReleasedTerm uint64 `protobuf:"varint,23,opt,name=released_term,json=releasedTerm,proto3" json:"released_term,omitempty"`
 	// In a heartbeat, whose commit must be 0: an index that the leader has committed. It only serves to measure lag.
 	HeartbeatCommit uint64 `protobuf:"varint,24,opt,name=heartbeat_commit,json=heartbeatCommit,proto3" json:"heartbeat_commit,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// In some APPEND_ENTRIES requests: the last command up to index, by which a follower can tell two histories of one
+	// term apart.
+	LastCommand   *RaftCommandDigest `protobuf:"bytes,25,opt,name=last_command,json=lastCommand,proto3" json:"last_command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RaftMessage) Reset() {
@@ -1594,6 +1597,74 @@ func (x *RaftMessage) GetHeartbeatCommit() uint64 {
 	return 0
 }
 
+func (x *RaftMessage) GetLastCommand() *RaftCommandDigest {
+	if x != nil {
+		return x.LastCommand
+	}
+	return nil
+}
+
+// RaftCommandDigest identifies a command of a Raft log by its content.
+type RaftCommandDigest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	Checksum      uint32                 `protobuf:"fixed32,3,opt,name=checksum,proto3" json:"checksum,omitempty"` // as in a stored entry
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RaftCommandDigest) Reset() {
+	*x = RaftCommandDigest{}
+	mi := &file_viewline_v1_replication_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RaftCommandDigest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RaftCommandDigest) ProtoMessage() {}
+
+func (x *RaftCommandDigest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_replication_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RaftCommandDigest.ProtoReflect.Descriptor instead.
+func (*RaftCommandDigest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_replication_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *RaftCommandDigest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *RaftCommandDigest) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *RaftCommandDigest) GetChecksum() uint32 {
+	if x != nil {
+		return x.Checksum
+	}
+	return 0
+}
+
 var File_viewline_v1_replication_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_replication_proto_rawDesc = "" +
@@ -1709,7 +1780,7 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x1e\n" +
 	"\n" +
 	"extensions\x18\x04 \x01(\fR\n" +
-	"extensions\"\x8b\x06\n" +
+	"extensions\"\xce\x06\n" +
 	"\vRaftMessage\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.viewline.v1.RaftKindR\x04kind\x12\x16\n" +
 	"\x06answer\x18\x02 \x01(\bR\x06answer\x12\x12\n" +
@@ -1738,7 +1809,12 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"\tdisk_full\x18\x15 \x01(\bR\bdiskFull\x12\x14\n" +
 	"\x05lease\x18\x16 \x01(\x04R\x05lease\x12#\n" +
 	"\rreleased_term\x18\x17 \x01(\x04R\freleasedTerm\x12)\n" +
-	"\x10heartbeat_commit\x18\x18 \x01(\x04R\x0fheartbeatCommit*\xc2\x03\n" +
+	"\x10heartbeat_commit\x18\x18 \x01(\x04R\x0fheartbeatCommit\x12A\n" +
+	"\flast_command\x18\x19 \x01(\v2\x1e.viewline.v1.RaftCommandDigestR\vlastCommand\"Y\n" +
+	"\x11RaftCommandDigest\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
+	"\bchecksum\x18\x03 \x01(\aR\bchecksum*\xc2\x03\n" +
 	"\x06VRKind\x12\x17\n" +
 	"\x13VR_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fVR_KIND_PREPARE\x10\x01\x12\x16\n" +
@@ -1785,7 +1861,7 @@ func file_viewline_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_viewline_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_viewline_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_viewline_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_viewline_v1_replication_proto_goTypes = []any{
 	(VRKind)(0),                     // 0: viewline.v1.VRKind
 	(RaftKind)(0),                   // 1: viewline.v1.RaftKind
@@ -1803,6 +1879,7 @@ var file_viewline_v1_replication_proto_goTypes = []any{
 	(*RaftMembership)(nil),          // 13: viewline.v1.RaftMembership
 	(*RaftEntry)(nil),               // 14: viewline.v1.RaftEntry
 	(*RaftMessage)(nil),             // 15: viewline.v1.RaftMessage
+	(*RaftCommandDigest)(nil),       // 16: viewline.v1.RaftCommandDigest
 }
 var file_viewline_v1_replication_proto_depIdxs = []int32{
 	4,  // 0: viewline.v1.ExchangeRequest.hello:type_name -> viewline.v1.PeerHello
@@ -1814,15 +1891,16 @@ var file_viewline_v1_replication_proto_depIdxs = []int32{
 	1,  // 6: viewline.v1.RaftMessage.kind:type_name -> viewline.v1.RaftKind
 	14, // 7: viewline.v1.RaftMessage.entries:type_name -> viewline.v1.RaftEntry
 	13, // 8: viewline.v1.RaftMessage.membership:type_name -> viewline.v1.RaftMembership
-	2,  // 9: viewline.v1.PeerService.Exchange:input_type -> viewline.v1.ExchangeRequest
-	7,  // 10: viewline.v1.PeerService.FetchCheckpoint:input_type -> viewline.v1.FetchCheckpointRequest
-	3,  // 11: viewline.v1.PeerService.Exchange:output_type -> viewline.v1.ExchangeResponse
-	8,  // 12: viewline.v1.PeerService.FetchCheckpoint:output_type -> viewline.v1.FetchCheckpointResponse
-	11, // [11:13] is the sub-list for method output_type
-	9,  // [9:11] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	16, // 9: viewline.v1.RaftMessage.last_command:type_name -> viewline.v1.RaftCommandDigest
+	2,  // 10: viewline.v1.PeerService.Exchange:input_type -> viewline.v1.ExchangeRequest
+	7,  // 11: viewline.v1.PeerService.FetchCheckpoint:input_type -> viewline.v1.FetchCheckpointRequest
+	3,  // 12: viewline.v1.PeerService.Exchange:output_type -> viewline.v1.ExchangeResponse
+	8,  // 13: viewline.v1.PeerService.FetchCheckpoint:output_type -> viewline.v1.FetchCheckpointResponse
+	12, // [12:14] is the sub-list for method output_type
+	10, // [10:12] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_replication_proto_init() }
@@ -1836,7 +1914,7 @@ func file_viewline_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_replication_proto_rawDesc), len(file_viewline_v1_replication_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

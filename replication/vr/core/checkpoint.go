@@ -74,7 +74,8 @@ func (r *Replica) CheckpointInstalled(meta CheckpointMeta) {
 	hash, retained := r.log.hashAt(meta.Op)
 	same := retained && hash == meta.Hash
 	if retained && !same && meta.Op <= r.commit {
-		r.fail("op-number %d is committed with hash %x here, and has %x in a checkpoint", meta.Op, hash, meta.Hash)
+		r.fail("op-number %d is committed with hash %x here, and has %x in a checkpoint: %w",
+			meta.Op, hash, meta.Hash, ErrReplaced)
 		return
 	}
 	if !same {

@@ -49,7 +49,7 @@ func (r *Replica) onPrepare(m *Message) {
 		r.catchUp()
 		return
 	}
-	if !r.appendLinked(m.First, m.PreviousHash, m.Entries) {
+	if !r.appendLinked(m) {
 		return
 	}
 	r.advanceCommit(r.commitMax) // rule: EpochIsCommitted
@@ -58,11 +58,12 @@ func (r *Replica) onPrepare(m *Message) {
 
 // appendLinked appends the missing part of a suffix, within the view in which the replica is normal. Both logs extend
 // the same inherited log, so any difference is a broken invariant, unless it is in a part that came from a checkpoint.
-func (r *Replica) appendLinked(first OpNumber, previous Hash, entries []Entry) bool {
-	if hash, ok := r.log.hashAt(first - 1); ok && hash != previous {
-		r.failOnConflict(first-1, previous, r.view)
+func (r *Replica) appendLinked(m *Message) bool {
+	if hash, ok := r.log.hashAt(m.First - 1); ok && hash != m.PreviousHash {
+		r.failOnConflictWith(m, m.First-1, m.PreviousHash)
 		return false
 	}
+	entries := m.Entries
 	for i := range entries {
 		op := entries[i].Op
 		if op > r.log.last() {
@@ -70,7 +71,7 @@ func (r *Replica) appendLinked(first OpNumber, previous Hash, entries []Entry) b
 			break
 		}
 		if hash, ok := r.log.hashAt(op); ok && hash != entries[i].Hash {
-			r.failOnConflict(op, entries[i].Hash, r.view)
+			r.failOnConflictWith(m, op, entries[i].Hash)
 			return false
 		}
 	}

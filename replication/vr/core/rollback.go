@@ -176,8 +176,18 @@ func (r *Replica) failOnConflict(op OpNumber, hash Hash, view ViewNumber) {
 		r.failWith(&ReplacedError{First: op, Last: r.commit, View: view})
 	default:
 		own, _ := r.log.hashAt(op)
-		r.fail("op-number %d has hash %x here and %x in view %d; committed up to %d", op, own, hash, view, r.commit)
+		r.fail("op-number %d has hash %x here and %x in view %d; committed up to %d: %w",
+			op, own, hash, view, r.commit, ErrReplaced)
 	}
+}
+
+// failOnConflictWith is failOnConflict for the log in a message. If both replicas have committed the op-number, no
+// checkpoint explains the difference.
+func (r *Replica) failOnConflictWith(m *Message, op OpNumber, hash Hash) {
+	if op <= min(r.commit, m.Commit) {
+		r.failWith(&ReplacedError{First: op, Last: r.commit, View: m.View})
+	}
+	r.failOnConflict(op, hash, m.View)
 }
 
 // failOnShortLog is like failOnConflict, for a log that ends before an operation committed here.

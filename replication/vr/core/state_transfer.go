@@ -205,7 +205,7 @@ func (r *Replica) offloadPrimary(from ReplicaID) bool {
 // appendMissing appends entries of the view in which this replica is normal.
 func (r *Replica) appendMissing(m *Message) {
 	before := r.log.last()
-	if m.First > before+1 || !r.appendLinked(m.First, m.PreviousHash, m.Entries) {
+	if m.First > before+1 || !r.appendLinked(m) {
 		return
 	}
 	r.advanceCommit(r.commitMax)
@@ -234,7 +234,7 @@ func (r *Replica) bufferLog(m *Message) {
 	}
 	if m.First != t.next || m.PreviousHash != t.previous {
 		if len(t.buffer) == 0 && m.First == t.next && t.next <= r.commit+1 {
-			r.failOnConflict(t.next-1, m.PreviousHash, m.View)
+			r.failOnConflictWith(m, t.next-1, m.PreviousHash)
 			r.transfer = nil
 		}
 		return

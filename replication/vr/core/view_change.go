@@ -284,6 +284,9 @@ func (r *Replica) adoptLog(m *Message) bool {
 func (r *Replica) conflictsWithCommitted(m *Message) bool {
 	if m.Op < r.commit {
 		r.failOnShortLog(m.Op, r.commit, m.View)
+		if own, ok := r.log.hashAt(m.Op); ok && own != m.Hash {
+			r.failOnConflictWith(m, m.Op, m.Hash)
+		}
 		return true
 	}
 	differs := func(op OpNumber, hash Hash) bool {
@@ -291,7 +294,7 @@ func (r *Replica) conflictsWithCommitted(m *Message) bool {
 		if !ok || op > r.commit || own == hash {
 			return false
 		}
-		r.failOnConflict(op, hash, m.View)
+		r.failOnConflictWith(m, op, hash)
 		return true
 	}
 	if differs(m.Op, m.Hash) || differs(m.First-1, m.PreviousHash) {

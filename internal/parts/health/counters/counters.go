@@ -156,6 +156,8 @@ type Coordinator struct {
 	// Zones has, for each zone, the number of groups that would stop without it. Only the primary reports it, and only
 	// if the zones are explicit.
 	Zones map[string]uint64
+	// KeptDirectories are those of former replicas that have contradicted their groups, each as "NAME on ADDRESS".
+	KeptDirectories []string
 }
 
 // OfCoordinator converts the counters of a replica.
@@ -164,6 +166,9 @@ func OfCoordinator(values map[string]uint64) Coordinator {
 	for name, groups := range values {
 		if zone, found := strings.CutPrefix(name, "zones."); found {
 			c.Zones[zone] = groups
+		}
+		if directory, found := strings.CutPrefix(name, "kept."); found {
+			c.KeptDirectories = append(c.KeptDirectories, directory)
 		}
 	}
 	return c

@@ -26,6 +26,13 @@ func shorten(reason string) string {
 	return strings.ToValidUTF8(reason[:min(len(reason), reasonBytesMax)], "")
 }
 
+// namesMax limits Report.KeptDirectories.
+const namesMax = 16
+
+func limitNames(names []string) []string {
+	return wire.Each(names[:min(len(names), namesMax)], shorten)
+}
+
 // Report converts a report to its message.
 func Report(r *plan.Report) *pb.HeartbeatRequest {
 	return &pb.HeartbeatRequest{
@@ -33,6 +40,7 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 		NewestShardFormat: r.ShardFormat, NewestCoordinatorFormat: r.CoordinatorFormat, InitialPolicy: wire.Policy(r.InitialPolicy), Problem: r.Problem,
 		DiskBytes: r.DiskBytes, DiskFreeBytes: r.DiskFreeBytes,
 		PossibleAddresses: r.History.Possible, PossibleSince: r.History.Since, ReadsSlowly: r.ReadsSlowly,
+		KeptDirectories: limitNames(r.KeptDirectories),
 		Replicas: wire.Each(r.Replicas, func(r plan.Replica) *pb.HostedReplica {
 			m := &pb.HostedReplica{
 				Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: r.Present, Failed: r.Failed,
@@ -63,7 +71,7 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 		DiskBytes: m.GetDiskBytes(), DiskFreeBytes: m.GetDiskFreeBytes(),
 		History: roster.AddressHistory{Possible: m.GetPossibleAddresses(), Since: m.GetPossibleSince()},
 
-		ReadsSlowly: m.GetReadsSlowly(),
+		ReadsSlowly: m.GetReadsSlowly(), KeptDirectories: limitNames(m.GetKeptDirectories()),
 	}
 	for i, hosted := range m.GetReplicas() {
 		replica := plan.Replica{
