@@ -270,7 +270,8 @@ func SettingValues(replicas []Replica, key string) map[string][]string {
 }
 
 // SettingsWarning returns a line for each setting that differs among the members of a group, or "". Administrators are
-// compared among all nodes. Groups with the same difference share a line.
+// compared among all nodes. Groups with the same difference share a line. A group whose members run different versions
+// is skipped, because their defaults may differ.
 func SettingsWarning(replicas []Replica) string {
 	var lines []string
 	compare := func(replicas []Replica, key string) {
@@ -295,6 +296,9 @@ func SettingsWarning(replicas []Replica) string {
 	}
 	delete(keys, SettingAdministrators)
 	for _, group := range slices.Sorted(maps.Keys(groups)) {
+		if hasSeveralVersions(groups[group]) {
+			continue
+		}
 		for _, key := range slices.Sorted(maps.Keys(keys)) {
 			compare(groups[group], key)
 		}
@@ -303,6 +307,16 @@ func SettingsWarning(replicas []Replica) string {
 		lines = append(lines[:namedMax], fmt.Sprintf("There are %d more differences; see the settings in: viewline status -o json", more))
 	}
 	return strings.Join(lines, "\n")
+}
+
+func hasSeveralVersions(replicas []Replica) bool {
+	versions := map[string]bool{}
+	for i := range replicas {
+		if version := replicas[i].Version; version != "" {
+			versions[version] = true
+		}
+	}
+	return len(versions) > 1
 }
 
 // stateHash is the hash of a replica's state after a given operation.

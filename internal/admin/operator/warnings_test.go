@@ -143,3 +143,14 @@ func TestDecisionsNote(t *testing.T) {
 	require.Equal(t, "Decision records, outside the memory limit: shard 1 (15 MB, 1000000 of 4000000 records, outcomes for 10m0s).", DecisionsNote(shard(1e6, 600_000)))
 	require.Contains(t, DecisionsNote(shard(4e6, 210_000)), "outcomes for 3m30s). When the budget is reached, outcomes are forgotten early.")
 }
+
+func TestSettingsMayDifferDuringARollingUpgrade(t *testing.T) {
+	replicas := []Replica{
+		{Group: 1, Address: "a:1", Version: "1.5.0", Settings: map[string]string{"leases": "true"}},
+		{Group: 1, Address: "b:1", Version: "1.6.0", Settings: map[string]string{"leases": "false"}},
+		{Group: 1, Address: "c:1", Error: "no answer"},
+	}
+	require.Empty(t, SettingsWarning(replicas))
+	replicas[0].Version = "1.6.0"
+	require.Contains(t, SettingsWarning(replicas), "Nodes disagree on leases")
+}

@@ -78,6 +78,8 @@ func (n *RunningNode) vitalCounters() map[string]uint64 {
 type sicknessWatch struct {
 	node  *RunningNode
 	began time.Time
+	// resumedAt is the end of the last pause of the process, or zero.
+	resumedAt time.Time
 	// vitals are those that all replicas share.
 	vitals   health.Vitals
 	replicas map[*localReplica]*watchedReplica // the open ones
@@ -198,10 +200,14 @@ func (w *sicknessWatch) probeCoordinator() {
 
 // assess decides the conditions of some replicas, and acts on them.
 func (w *sicknessWatch) assess(replicas []*watchedReplica) {
+	if w.node.diskTimings.Beat() {
+		w.resumedAt = time.Now()
+	}
 	w.vitals.Disk = w.node.diskState()
 	if w.node.router != nil {
 		contact := w.node.router.contact()
-		w.vitals.Unanswered, w.vitals.Coordinator = diskwatch.Millis(contact.Unanswered), contact.Primary
+		unanswered := min(contact.Unanswered, time.Since(w.resumedAt)) // a paused process reads no responses
+		w.vitals.Unanswered, w.vitals.Coordinator = diskwatch.Millis(unanswered), contact.Primary
 		w.vitals.Reconnected = diskwatch.Millis(contact.Steady) < health.SteadyContact
 	}
 	next := conditions{}

@@ -27,6 +27,8 @@ const (
 	// readDelayTTL is long, because a backup hardly reads. If it forgot its slow reads, the primary's role would keep
 	// moving between equally slow disks.
 	readDelayTTL = time.Hour
+	// beatGapMax is the most that a pause adds to an operation, which must not suffice for a stall.
+	beatGapMax = time.Duration(health.StallMin) * time.Millisecond / 2
 )
 
 // Operation is a kind of disk operation. Each has its own latency, because cached reads would hide slow fsyncs.
@@ -69,6 +71,35 @@ type Timings struct {
 	mu      sync.Mutex
 	pending []pendingOperation // a slot is free if its due is zero
 	history [operationCount]history
+	// beatAt is the time of the last Beat, or zero. paused is the sum of the pauses before it.
+	beatAt time.Time
+	paused time.Duration
+}
+
+// Beat shows that the process runs, and reports whether it was paused since the last call. After the first call, it must
+// be called more often than beatGapMax. The rest of a longer gap is a pause, such as by SIGSTOP, and does not count
+// against the disk.
+func (t *Timings) Beat() (wasPaused bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	pause := t.pauseAt(now)
+	t.beatAt, t.paused = now, t.paused+pause
+	return pause > 0
+}
+
+// pauseAt returns the length of the pause since the last Beat. The caller holds mu.
+func (t *Timings) pauseAt(now time.Time) time.Duration {
+	if t.beatAt.IsZero() {
+		return 0
+	}
+	return max(now.Sub(t.beatAt)-beatGapMax, 0)
+}
+
+// now reads a clock that stands still while the process is paused. The caller holds mu.
+func (t *Timings) now() time.Time {
+	now := time.Now()
+	return now.Add(-t.paused - t.pauseAt(now))
 }
 
 type pendingOperation struct {
@@ -128,9 +159,9 @@ func (m *Monitor) Do(operation Operation, bytes int, run func() error) error {
 }
 
 func (t *Timings) begin(operation Operation, bytes int) (slot int) {
-	due := time.Now().Add(allowance(int64(bytes)))
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	due := t.now().Add(allowance(int64(bytes)))
 	slot = slices.IndexFunc(t.pending, func(p pendingOperation) bool { return p.due.IsZero() })
 	if slot < 0 {
 		slot, t.pending = len(t.pending), append(t.pending, pendingOperation{})
@@ -140,9 +171,9 @@ func (t *Timings) begin(operation Operation, bytes int) (slot int) {
 }
 
 func (t *Timings) end(slot int) {
-	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	now := t.now()
 	ended := t.pending[slot]
 	t.pending[slot] = pendingOperation{}
 	t.history[ended.operation].add(Millis(now.Sub(ended.due)), now)
@@ -182,9 +213,9 @@ func (h *history) sorted(now time.Time, ttl time.Duration) (delays [samples]heal
 
 // State returns how the disk is doing.
 func (t *Timings) State() (state health.Disk) {
-	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	now := t.now()
 	for _, p := range t.pending {
 		if !p.due.IsZero() {
 			state.AddPending(p.operation.String(), Millis(now.Sub(p.due)))

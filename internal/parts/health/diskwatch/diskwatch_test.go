@@ -62,3 +62,27 @@ func TestSlowReadsAreRememberedForLong(t *testing.T) {
 		require.Equal(t, health.Disk{ReadDelay: 200}, m.State())
 	})
 }
+
+func TestAPauseOfTheProcessIsNoDelayOfTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &Monitor{Timings: &Timings{}}
+		require.False(t, m.Beat())
+		require.NoError(t, m.Do(Write, 0, func() error {
+			time.Sleep(time.Minute)
+			require.Less(t, m.State().Pending, health.StallMin, "before the next beat")
+			require.True(t, m.Beat())
+			require.Less(t, m.State().Pending, health.StallMin)
+			return nil
+		}))
+		require.Less(t, m.State().Delay, health.StallMin)
+
+		require.NoError(t, m.Do(Write, 0, func() error {
+			for range 20 {
+				time.Sleep(250 * time.Millisecond)
+				require.False(t, m.Beat())
+			}
+			require.EqualValues(t, 5000, m.State().Pending, "the disk hangs while the process runs")
+			return nil
+		}))
+	})
+}
