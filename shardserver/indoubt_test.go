@@ -209,7 +209,7 @@ func TestLargeTransactionsHaveLongerTimeouts(t *testing.T) {
 func TestUnreachableShardDoesNotExhaustPreparedLimit(t *testing.T) {
 	for name, tune := range map[string]func(*Options){
 		"in number": func(o *Options) { o.PreparedMax = 100 },
-		"in bytes":  func(o *Options) { o.preparedBytesMax = 100 << 10 },
+		"in bytes":  func(o *Options) { o.PreparedBytesMax = 100 << 10 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -136,9 +136,12 @@ type Options struct {
 	// 65,536 each.
 	waitsMax    int
 	InFlightMax int
-	// preparedBytesMax limits the total size of the prepared transactions; above it, the primary admits no more.
+	// PreparedBytesMax limits the total size of the prepared transactions; above it, the primary admits no more.
 	// Default: 512 MiB.
-	preparedBytesMax int
+	PreparedBytesMax int
+	// WatchBytesMax limits the size of the waiting watch requests, and their number to one for each KiB. The default and
+	// the maximum are 32 MiB and 16,384.
+	WatchBytesMax int
 	// heldBackBytesMax limits the old versions that are kept only because a transaction is undecided. While another
 	// shard is unreachable, one such transaction can retain every old version of this shard. Above the limit, the shard
 	// refuses writes. Default: 4 GiB.
@@ -160,7 +163,7 @@ type Options struct {
 	// PreparedMax, DecisionsMax and ReadStampsMax limit the replicated state: prepared transactions, decision records
 	// and read timestamps. They must be the same on every replica of the shard. The defaults are those of package
 	// history. The transactions that involve any one other shard may use at most half of PreparedMax and of
-	// preparedBytesMax.
+	// PreparedBytesMax.
 	PreparedMax   int
 	DecisionsMax  int
 	ReadStampsMax int

@@ -72,7 +72,8 @@ func StreamLimitWarning(replicas []Replica) string {
 	if len(nodes) == 0 {
 		return ""
 	}
-	return "At the stream limit and refusing new clients: " + strings.Join(nodes, ", ") + ". To allow more, raise sessions_max in node.toml and restart."
+	return "At the stream limit and refusing new clients: " + strings.Join(nodes, ", ") +
+		". To allow more, raise sessions_max in node.toml, or the node's memory if the limit is below that, and restart."
 }
 
 // RetainedVersionsWarning lists the shards that retain old versions because of an undecided transaction, or returns "".

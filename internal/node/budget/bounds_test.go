@@ -60,3 +60,12 @@ func TestGoMemoryLimitFollowsTheReplicas(t *testing.T) {
 	m.Measure()
 	require.Equal(t, []int64{70, 275, 480, 275}, limits)
 }
+
+func TestPreparedTransactionsAndWatchesFollowTheMemory(t *testing.T) {
+	for setting, want := range map[config.Size][2]int{
+		0: {0, 0}, 32 * mib: {32, 8}, 96 * mib: {48, 24}, 4096 * mib: {512, 32}, config.MemoryAuto: {64, 32},
+	} {
+		a := NewMemory(MemoryOptions{Budget: 128 * mib}).Open(&config.NodeConfig{Group: 1, Replica: 1, Memory: setting})
+		require.Equal(t, want, [2]int{a.PreparedBytesMax() / mib, a.WatchBytesMax() / mib}, setting)
+	}
+}

@@ -167,6 +167,25 @@ func (a *MemoryAccount) LogBytesMax() int64 {
 	return limit
 }
 
+// PreparedBytesMax returns the memory for the replica's prepared transactions, or 0 if it has no limit. The largest
+// transaction fits beside some others.
+func (a *MemoryAccount) PreparedBytesMax() int { return a.partOfLimit(2, 32<<20, 512<<20) }
+
+// WatchBytesMax is PreparedBytesMax for the waiting watches. Those of one clerk fit.
+func (a *MemoryAccount) WatchBytesMax() int { return a.partOfLimit(4, 8<<20, 32<<20) }
+
+// partOfLimit returns a fraction of the replica's limit within some bounds, or 0 if it has none.
+func (a *MemoryAccount) partOfLimit(divisor, least, most int64) int {
+	limit := int64(a.setting)
+	if a.setting == config.MemoryAuto {
+		limit = a.memory.EqualShare()
+	}
+	if limit <= 0 {
+		return 0
+	}
+	return int(min(max(limit/divisor, least), most))
+}
+
 // OfShards returns the sum of the shards' memory limits, from which the caches of spilled shards are sized.
 func (m *Memory) OfShards() int64 {
 	var fixed, shared int64

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/viewline/viewline/internal/base/sys/fastio"
 	"github.com/viewline/viewline/internal/node/openfiles"
-	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // InsecureListenError means that a node would accept plaintext on an address that other machines can reach.
@@ -79,24 +77,13 @@ func ShareBudget(listener net.Listener, files *openfiles.Budget, priority openfi
 	return limited
 }
 
-// admitStream refuses a client's session or map watch on the last connections of the budget. Clients keep those
-// streams open, so they would lock the other nodes out.
-func (n *Node) admitStream(ctx context.Context, who *caller, method string) error {
-	files := n.options.Files
-	lasting := method == pb.SessionService_Session_FullMethodName || method == pb.MapService_WatchMap_FullMethodName
-	if files == nil || !lasting || fromNode(ctx, who) || !files.Exceeded(openfiles.Clients) {
-		return nil
-	}
-	n.counters.streamsRejected.Add(1)
-	message := fmt.Sprintf("this node's limit of %d open files (ulimit -n) allows no more clients", files.Limit())
-	return clientLimitError(message, "connections", files.Connections(openfiles.Clients))
-}
-
 // limitListener limits the open connections, and can close them all. On its own, gRPC would wait at shutdown for a connection
 // that was accepted but sends nothing.
 type limitListener struct {
 	net.Listener
 	max int
+	// maxForMemory, if set, returns a further limit.
+	maxForMemory func() int
 	// files, if set, is a budget that the connections share with others.
 	files    *openfiles.Budget
 	priority openfiles.Priority
@@ -134,7 +121,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 func (l *limitListener) add(raw net.Conn) *trackedConn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed || len(l.open) >= l.max {
+	if l.closed || len(l.open) >= l.max || l.maxForMemory != nil && len(l.open) >= l.maxForMemory() {
 		l.refused++
 		return nil
 	}

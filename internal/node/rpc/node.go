@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -44,6 +45,8 @@ type Node struct {
 	transport *transport.Transport
 	health    *health
 	stopOnce  sync.Once
+	// mapWatches counts those of clients.
+	mapWatches atomic.Int64
 }
 
 // Open opens the listener and prepares the server; connections wait until Serve is called. Errors are ErrOptions,
@@ -68,7 +71,7 @@ func Open(options Options) (*Node, error) {
 		StreamServer: newStreamServer(options), listener: newLimitListener(listener, options.ConnectionsMax),
 		transport: streams,
 	}
-	n.listener.files = options.Files
+	n.listener.files, n.listener.maxForMemory = options.Files, n.connectionsForMemory
 	n.server = grpc.NewServer(n.serverOptions()...)
 	n.health = newHealth(n)
 	streams.RegisterServer(n.server)
@@ -100,9 +103,11 @@ func (n *Node) serverOptions() []grpc.ServerOption {
 				}
 				return deniedStatus(err)
 			}
-			if err := n.admitStream(stream.Context(), who, info.FullMethod); err != nil {
+			release, err := n.admitStream(stream.Context(), who, info.FullMethod)
+			if err != nil {
 				return err
 			}
+			defer release()
 			// Long-lived streams (WatchMap, health) end when the node stops.
 			ctx, cancel := context.WithCancel(stream.Context())
 			defer cancel()

@@ -18,8 +18,9 @@ const (
 	requestShare, responseShare = 16, 8
 )
 
-// SetMemory sizes the budgets of requests and responses for a node with this much memory. 0 is unlimited.
+// SetMemory sizes the budgets of clients, requests and responses for a node with this much memory. 0 is unlimited.
 func (srv *StreamServer) SetMemory(bytes int64) {
+	srv.memory.Store(bytes)
 	srv.requests.setMax(bytes / requestShare)
 	responses := int64(srv.options.ResponseBytesTotal / int(classCount))
 	if bytes > 0 {

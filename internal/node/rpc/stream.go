@@ -146,6 +146,10 @@ func (srv *StreamServer) openStream(stream pb.SessionService_SessionServer) (*cl
 		srv.counters.streamsRejected.Add(1)
 		return nil, streamLimitError(*taken)
 	}
+	if taken == &srv.openCounts.clients && *taken >= srv.clientsForMemory() {
+		srv.counters.streamsRejected.Add(1)
+		return nil, srv.memoryLimitError()
+	}
 	*taken++
 	s := &clientStream{
 		id: srv.counters.streams.Add(1), node: srv, stream: stream, caller: who, isRestore: isRestore(stream.Context()), openCount: taken,

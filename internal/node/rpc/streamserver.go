@@ -25,6 +25,7 @@ type StreamServer struct {
 	counters counters
 	budgets  *[classCount]budget
 	requests requestBudget
+	memory   atomic.Int64 // see SetMemory
 	denials  lograte.Limiter
 	replicas atomic.Pointer[map[uint32]*Replica] // by group; the map is immutable and is replaced as a whole
 	draining atomic.Bool                         // new requests are refused
@@ -179,7 +180,7 @@ func (srv *StreamServer) Counters() map[string]uint64 {
 	counters := map[string]uint64{
 		"sessions_open":        open,
 		"sessions":             c.streams.Load(),
-		"sessions_max":         uint64(srv.options.SessionsMax),
+		"sessions_max":         uint64(srv.clientsMax()),
 		"sessions_refused":     c.streamsRejected.Load(),
 		"requests":             c.requests.Load(),
 		"request_frames":       c.frames.Load(),

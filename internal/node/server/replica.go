@@ -358,6 +358,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		Disk: disk, MovesEnabled: r.directory.MovesEnabled(), ObserveQueueWait: r.node.latencies.ObserveQueueWait,
 		PageBytesMax: r.options.test.pageBytes, Backlog: &r.backlog, MayRest: r.mayRest,
 		DecisionBytesMax: bounds.Decisions, ReadStampBytesMax: bounds.ReadStamps, DropsBeforeRestore: bounds.Process > 0,
+		PreparedBytesMax: r.memory.PreparedBytesMax(), WatchBytesMax: r.memory.WatchBytesMax(),
 		ExtraHistoryBytesMax: r.extraHistoryBytesMax,
 		ExtraHistory:         r.keepsExtraHistory(),
 		LocalCoordinator:     r.localCoordinator,

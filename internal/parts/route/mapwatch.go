@@ -432,6 +432,8 @@ type probeResult struct {
 	foreign bool
 	// refused: the connection was refused immediately, by the server or, for its certificate, by this side.
 	refused bool
+	// full: the node accepts no more clients.
+	full bool
 }
 
 // classify interprets the error of a subscription.
@@ -450,7 +452,7 @@ func (r *Router) classify(address string, err error) probeResult {
 	case status.Code(err) == codes.Unimplemented:
 		return probeResult{text: address + " is " + r.describeServer(address) + ", not a coordinator", other: true}
 	default:
-		return probeResult{text: address + ": " + message}
+		return probeResult{text: address + ": " + message, full: status.Code(err) == codes.ResourceExhausted}
 	}
 }
 
@@ -498,10 +500,11 @@ func (r *Router) recordProbe(address string, err error) bool {
 	}
 	r.probes[address] = found
 	var texts []string
-	others, refused, foreign := 0, 0, false
+	others, refused, foreign, full := 0, 0, false, false
 	for _, address := range r.options.Coordinators {
 		if found, asked := r.probes[address]; asked {
 			texts, foreign = append(texts, found.text), foreign || found.foreign
+			full = full || found.full
 			if found.other {
 				others++
 			}
@@ -511,6 +514,9 @@ func (r *Router) recordProbe(address string, err error) bool {
 		}
 	}
 	r.failure = errors.New(strings.Join(texts, "; "))
+	if full {
+		r.failure = fmt.Errorf("%w: %w", ErrFull, r.failure)
+	}
 	most, timeout := len(r.options.Coordinators), r.options.RefusedTimeout
 	switch {
 	case foreign && len(texts) == most:
