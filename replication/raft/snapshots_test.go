@@ -97,16 +97,18 @@ func TestOpenAlignsLogWithSnapshot(t *testing.T) {
 }
 
 // TestAppendSkipsEntriesCoveredBySnapshot checks that such entries are skipped, and that a message that conflicts with
-// the snapshot's last entry is rejected.
+// the snapshot's last entry stops the replica.
 func TestAppendSkipsEntriesCoveredBySnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, p, machine := follower(t, left(t, 1, 1, 2, 2))
+		replica, p, machine := follower(t, left(t, 1, 1, 2, 2))
 		require.True(t, p.install(8, 3, "a").GetAgree())
 		require.True(t, p.extend(5, 1, 6, "old").GetAgree())
 		require.True(t, p.extend(0, 0, 6, "old", "old").GetAgree())
-		require.False(t, p.extend(8, 2, 9, "b").GetAgree())
 		require.True(t, p.extend(5, 1, 9, "old", "old", "old", "b").GetAgree())
 		requireNotes(t, machine, "a", "b")
+		p.ask(appendAfter(position{8, 2}, 3, "b"))
+		synctest.Wait()
+		require.ErrorIs(t, replica.Status().Failure, ErrReplaced)
 	})
 }
 
@@ -203,8 +205,8 @@ func TestLogIsKeptBackToPreviousSnapshot(t *testing.T) {
 		require.NoError(t, g.DeleteRange(91, 100))
 		require.Equal(t, [2]uint64{51, 90}, bounds())
 		require.NoError(t, failure)
-		require.ErrorIs(t, g.DeleteRange(80, 90), ErrDamaged)
-		require.ErrorIs(t, failure, ErrDamaged)
+		require.ErrorIs(t, g.DeleteRange(80, 90), ErrReplaced)
+		require.ErrorIs(t, failure, ErrReplaced)
 		require.Equal(t, [2]uint64{51, 90}, bounds())
 	})
 }

@@ -16,7 +16,8 @@ func TestSessionLimitWarning(t *testing.T) {
 		{Group: 1, Address: "c:1", NodeCounters: map[string]uint64{"sessions_open": 6, "sessions_max": 6}},
 	}
 	require.Empty(t, StreamLimitWarning(replicas[:2]))
-	require.Equal(t, "At the stream limit and refusing new clients: c:1 (6 clients). To allow more, raise sessions_max in node.toml and restart.", StreamLimitWarning(replicas))
+	require.Equal(t, "At the stream limit and refusing new clients: c:1 (6 clients). To allow more, raise "+
+		"sessions_max in node.toml, or the node's memory if the limit is below that, and restart.", StreamLimitWarning(replicas))
 }
 
 // TestMachines: the status shows the number of primaries on each machine, and gives advice if one machine has all
@@ -103,7 +104,7 @@ func TestDivergenceWarning(t *testing.T) {
 		"one differs": {
 			[]Replica{holds(1, 3, 10, 5), holds(1, 2, 10, 6), holds(1, 1, 10, 5), holds(2, 1, 10, 7)},
 			"Replicas of group 1 hold different data after the same operations: replicas 1, 3 and replica 2." +
-				" Replace the replica that differs from the majority, as if its disk were lost.",
+				` To decide between them, see "A replica that contradicts its group" in docs/operate/FAILURES.md.`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, DivergenceWarning(c.replicas)) })
