@@ -83,3 +83,21 @@ func (r *Replica) storeCommitHints() {
 		}
 	}
 }
+
+// leaderlessTimeouts is the number of ViewChangeTimeouts after which a restarted replica stops waiting for a leader.
+const leaderlessTimeouts = 4
+
+// applyInheritedCommit applies the entries that the hint covers, if no leader has committed anything since the start.
+// Until then the replica may not even know its members, which its node needs to find out that they contradict it.
+func (r *Replica) applyInheritedCommit() {
+	ticker := time.NewTicker(leaderlessTimeouts * r.options.ViewChangeTimeout)
+	defer ticker.Stop()
+	for r.raft.AppliedIndex() < r.inheritedCommit.index {
+		select {
+		case <-r.stopping:
+			return
+		case <-ticker.C:
+			r.learnCommit(r.inheritedCommit.index, r.inheritedCommit.term)
+		}
+	}
+}

@@ -311,7 +311,8 @@ func (g *guard) deleteStep(from, to uint64) (more bool, err error) {
 	first, last := g.bounds()
 	if newest, previous := g.stores.snapshots.indexes(); from <= newest {
 		if to > newest {
-			return false, g.stopReplica("truncate the log", fmt.Errorf("%w: the leader's log conflicts from entry %d, but entries up to %d are committed", ErrReplaced, from, newest))
+			return false, g.stopReplica("truncate the log", fmt.Errorf(
+				"%w: the leader's log conflicts from entry %d, but entries up to %d are committed", ErrReplaced, from, newest))
 		}
 		from, to = first, min(to, g.retainForRestores(previous))
 		if more = to >= first+truncateEntriesMax && g.stores.wal == nil; more {

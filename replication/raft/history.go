@@ -84,8 +84,8 @@ func isSameEntry(own *hraft.Log, other *pb.RaftEntry) bool {
 // digestSearchMax limits the entries that lastCommand reads. Each term begins with two that are equal in all histories.
 const digestSearchMax = 8
 
-// lastCommand describes the last command up to an index, or returns nil. It reads the command, so a leader sends it only
-// until a follower's log is known to match.
+// lastCommand describes the last command up to an index, or returns nil. It reads the command, so a leader sends it
+// only until a follower's log is known to match.
 func (g *guard) lastCommand(index uint64) *pb.RaftCommandDigest {
 	var entry hraft.Log
 	for back := range min(index, digestSearchMax) {

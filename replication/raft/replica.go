@@ -181,6 +181,7 @@ func (r *Replica) start() {
 	r.inheritCommit()
 	if o.Storage.directory != "" {
 		r.running.Go(r.storeCommitHints)
+		r.running.Go(r.applyInheritedCommit)
 	}
 	r.workers.Go(func() { r.machine.worker.serve(r.stopping) })
 	r.workers.Go(func() { r.guard.writer.worker.serve(r.stopping) })

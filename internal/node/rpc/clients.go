@@ -49,8 +49,8 @@ func (srv *StreamServer) memoryLimitError() error {
 }
 
 // admitStream refuses a client's session or map watch on the last connections of the budget. Clients keep those
-// streams open, so they would lock the other nodes out. It also refuses a map watch beyond the node's memory; openStream
-// does that for a session. The caller must call release when an admitted stream ends.
+// streams open, so they would lock the other nodes out. It also refuses a map watch beyond the node's memory;
+// openStream does that for a session. The caller must call release when an admitted stream ends.
 func (n *Node) admitStream(ctx context.Context, who *caller, method string) (release func(), err error) {
 	isMapWatch := method == pb.MapService_WatchMap_FullMethodName
 	if !isMapWatch && method != pb.SessionService_Session_FullMethodName || fromNode(ctx, who) {

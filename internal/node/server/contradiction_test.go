@@ -83,7 +83,8 @@ func (f *fleet) forkHistory(firstElections, secondElections int) {
 		}
 	}
 	f.settle(f.manager(f.found(3)...))
-	_, err := f.manager(1).SetPolicy(f.ctx, manage.Policy{Mode: manage.Repair, DeadAfter: 40 * time.Second}, manage.ChangeOptions{})
+	policy := manage.Policy{Mode: manage.Repair, DeadAfter: 40 * time.Second}
+	_, err := f.manager(1).SetPolicy(f.ctx, policy, manage.ChangeOptions{})
 	require.NoError(f, err)
 	time.Sleep(time.Second)
 	f.killRunning()

@@ -190,6 +190,21 @@ func (r *Replica) failOnConflictWith(m *Message, op OpNumber, hash Hash) {
 	r.failOnConflict(op, hash, m.View)
 }
 
+// failIfLeftBehind stops a replica without a primary if that of an earlier view has committed another history. The
+// others have then forgotten this replica's view, and would ignore it for as long as their primary works.
+func (r *Replica) failIfLeftBehind(m *Message) {
+	if r.primary != nil || !r.primaryLostFor(r.config.ViewChangeTicksMin) {
+		return
+	}
+	op := min(r.commit, m.Commit)
+	if _, ok := r.log.hashAt(op); ok && r.log.viewAt(op) > m.View {
+		r.failWith(&ReplacedError{First: op, Last: r.commit, View: m.View})
+	}
+	if own, ok := r.log.hashAt(m.First - 1); ok && m.Kind == KindPrepare && m.First-1 <= op && own != m.PreviousHash {
+		r.failWith(&ReplacedError{First: m.First - 1, Last: r.commit, View: m.View})
+	}
+}
+
 // failOnShortLog is like failOnConflict, for a log that ends before an operation committed here.
 func (r *Replica) failOnShortLog(last, committed OpNumber, view ViewNumber) {
 	if committed > r.installedOp {

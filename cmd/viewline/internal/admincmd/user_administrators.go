@@ -40,7 +40,8 @@ func (a *app) updateUser(
 	// The survey must leave time for the change, also beside a node that hangs.
 	surveying, cancel := context.WithTimeout(ctx, min(cmp.Or(a.Timeout, time.Minute)/4, time.Second))
 	defer cancel()
-	listing := slices.DeleteFunc(operator.Survey(surveying, users.groups, a.DialOptions...), func(r operator.Replica) bool {
+	replicas := operator.Survey(surveying, users.groups, a.DialOptions...)
+	listing := slices.DeleteFunc(replicas, func(r operator.Replica) bool {
 		return !slices.Contains(config.SplitNames(r.Settings[operator.SettingAdministrators]), name)
 	})
 	if len(listing) > 0 {

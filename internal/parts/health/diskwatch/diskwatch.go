@@ -76,9 +76,9 @@ type Timings struct {
 	paused time.Duration
 }
 
-// Beat shows that the process runs, and reports whether it was paused since the last call. After the first call, it must
-// be called more often than beatGapMax. The rest of a longer gap is a pause, such as by SIGSTOP, and does not count
-// against the disk.
+// Beat shows that the process runs, and reports whether it was paused since the last call. After the first call, it
+// must be called more often than beatGapMax. The rest of a longer gap is a pause, such as by SIGSTOP, and does not
+// count against the disk.
 func (t *Timings) Beat() (wasPaused bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
