@@ -52,7 +52,10 @@ func (r *Replica) findContradiction(m *pb.RaftMessage) uint64 {
 	if m.GetTerm() < r.raft.CurrentTerm() { // a deposed leader may lack committed entries
 		return 0
 	}
-	if known.excludes(position{m.GetIndex(), m.GetIndexTerm()}) { // rule: CommittedStays
+	var snapshot position // requests are not compared with the log up to there
+	snapshot.index, snapshot.term = r.options.Storage.snapshots.lastEntry()
+	isExcluded := func(p position) bool { return known.excludes(p) || snapshot.excludes(p) }
+	if isExcluded(position{m.GetIndex(), m.GetIndexTerm()}) { // rule: CommittedStays
 		return m.GetIndex()
 	}
 	var own hraft.Log
@@ -65,7 +68,7 @@ func (r *Replica) findContradiction(m *pb.RaftMessage) uint64 {
 		index := m.GetIndex() + 1 + uint64(i)
 		isLogged := r.guard.GetLog(index, &own) == nil
 		replaces := isLogged && own.Term != entry.GetTerm()
-		if known.excludes(position{index, entry.GetTerm()}) || replaces && index <= committed { // rule: CommittedStays
+		if isExcluded(position{index, entry.GetTerm()}) || replaces && index <= committed { // rule: CommittedStays
 			return index
 		}
 		if isLogged && !replaces && !isSameEntry(&own, entry) { // rule: TermHasOneLog
