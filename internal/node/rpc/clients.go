@@ -10,10 +10,13 @@ import (
 )
 
 const (
-	// clientBytes is the memory of an idle client with TLS: a connection for its stream and one for the map, with their
-	// buffers and goroutines. Clients may use 1/clientShare of the node's memory.
-	clientBytes = 128 << 10
-	clientShare = 4
+	// connectionBytes is the memory of an idle connection without its read buffer, mostly the stacks of its goroutines.
+	// A client has one for its stream, and one for the map. Clients may use 1/clientShare of the node's memory.
+	connectionBytes = 48 << 10
+	clientShare     = 4
+	// A node with less than smallMemory has small read buffers. Large ones save system calls in bulk transfers.
+	smallMemory                      = 4 << 30
+	smallReadBuffer, largeReadBuffer = 16 << 10, 64 << 10
 	// spareMapWatches lets commands fetch the map from a node that accepts no more clients.
 	spareMapWatches = 32
 	// spareConnections are for other nodes, commands, and clients that are being refused. A connection beyond them is
@@ -21,10 +24,19 @@ const (
 	spareConnections = 512
 )
 
+// readBufferBytes returns the size of each connection's read buffer.
+func (o *Options) readBufferBytes() int {
+	if o.Memory > 0 && o.Memory < smallMemory {
+		return smallReadBuffer
+	}
+	return largeReadBuffer
+}
+
 // clientsForMemory returns the number of clients that fit the node's memory.
 func (srv *StreamServer) clientsForMemory() int {
 	const unlimited = math.MaxInt32 / 4
 	if memory := srv.memory.Load(); memory > 0 {
+		clientBytes := 2 * int64(connectionBytes+srv.options.readBufferBytes())
 		return int(min(max(memory/clientShare/clientBytes, 1), unlimited))
 	}
 	return unlimited

@@ -122,6 +122,8 @@ type Options struct {
 	// limit for connections grows with SessionsMax, since each stream needs a connection.
 	SessionsMax    int
 	ConnectionsMax int
+	// Memory is the first argument of SetMemory. It also sizes the buffers of connections, which never change.
+	Memory int64
 	// Files, if set, limits the connections further.
 	Files *openfiles.Budget
 	// EndRestore is set if the node is waiting for a restore to finish. It durably records that the restore has finished, so

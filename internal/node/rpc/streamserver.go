@@ -64,6 +64,7 @@ func newStreamServer(options Options) *StreamServer {
 	s.replicas.Store(&map[uint32]*Replica{})
 	s.restoring.Store(options.EndRestore != nil)
 	s.forming.Store(options.Forming)
+	s.SetMemory(options.Memory)
 	return s
 }
 
