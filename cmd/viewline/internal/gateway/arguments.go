@@ -30,7 +30,7 @@ func requestHeaders() []requestHeader {
 		{name: idempotencyHeader},
 		{name: idempotencyTTLHeader},
 		{name: timeoutHeader},
-		{name: turnHeader, isValid: isTurn, expected: newTurn + " or the unchanged token of a turn"},
+		{name: turnHeader}, // a token is opaque, and an unknown one is that of a turn which has ended
 	}
 }
 
@@ -50,10 +50,6 @@ func isTagList(value string) bool {
 			return false
 		}
 	}
-}
-
-func isTurn(value string) bool {
-	return value == newTurn || new(readSet).UnmarshalText([]byte(value)) == nil
 }
 
 // parseQuery sets c.query. It fails if the operation would drop a parameter: one that is unknown, repeated or empty.

@@ -51,7 +51,6 @@ func TestMalformedHeadersAreRefused(t *testing.T) {
 			{put, "If-None-Match: ,", "including their quotes"},
 			{put, `If-Match: "a" "b"`, "including their quotes"},
 			{read, "If-None-Match: *", "only to /v1/keys"},
-			{read, "Viewline-Turn: null", "token of a turn"},
 			{read, "Viewline-Call: id=1, id=2", `"id" is repeated`},
 		} {
 			method, path, _ := strings.Cut(row.request, " ")
