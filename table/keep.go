@@ -153,6 +153,7 @@ func (m *merger) mergeList(p place, v versions) ([]byte, error) {
 	elements := make([]listElement, len(stored))
 	for i := range stored {
 		e := &elements[i]
+		e.stored = stored[i]
 		if i < len(read) {
 			e.read = read[i]
 		}
@@ -177,24 +178,27 @@ func (m *merger) mergeList(p place, v versions) ([]byte, error) {
 	case m.isRepair || !opens(v.next, '['):
 		return v.next, nil
 	default:
-		return m.mergeChangedList(elements, splitArray(v.next))
+		return m.mergeChangedList(p, elements, splitArray(v.next))
 	}
 }
 
 // listElement is an element of a stored list.
 type listElement struct {
-	read, kept []byte
-	inexact    string // the path of a value in it that the row type would change
+	stored, read, kept []byte
+	inexact            string // the path of a value in it that the row type would change
 }
 
 // mergeChangedList finds the unchanged elements by their content, because they may have moved. It fails if an inexact
-// value could belong to a changed element, or to one of several equal ones.
-func (m *merger) mergeChangedList(elements []listElement, next [][]byte) ([]byte, error) {
+// value could belong to a changed element, or to one of several equal ones. The other elements are paired in order. They
+// hold only exact values, so a wrong pair can change only a spelling.
+func (m *merger) mergeChangedList(p place, elements []listElement, next [][]byte) (_ []byte, err error) {
 	positions := map[string][]int{}
 	for i, element := range next {
 		positions[string(element)] = append(positions[string(element)], i)
 	}
 	first := map[string]listElement{}
+	var edited []listElement
+	isKept := make([]bool, len(next))
 	for _, e := range elements {
 		twin, hasTwin := first[string(e.read)]
 		if !hasTwin {
@@ -207,9 +211,20 @@ func (m *merger) mergeChangedList(elements []listElement, next [][]byte) ([]byte
 			return nil, inChangedList(path)
 		}
 		if len(found) > 0 {
-			next[found[0]] = e.kept
+			next[found[0]], isKept[found[0]] = e.kept, true
 			positions[string(e.read)] = found[1:]
+		} else if mayBeEdited {
+			edited = append(edited, e)
 		}
+	}
+	for i := 0; i < len(next) && len(edited) > 0; i++ {
+		if isKept[i] {
+			continue
+		}
+		if next[i], err = m.merge(p.element(), versions{edited[0].stored, edited[0].read, next[i]}); err != nil {
+			return nil, err
+		}
+		edited = edited[1:]
 	}
 	return joinArray(next), nil
 }
@@ -220,7 +235,10 @@ func inChangedList(path string) error {
 
 // mergeObject keeps the stored order, so that a write that changes nothing stores the same bytes.
 func (m *merger) mergeObject(p place, v versions) ([]byte, error) {
-	o := objects{splitObject(v.stored), splitObject(v.read), splitObject(v.next), splitObject(nil), map[string]bool{}}
+	o := objects{
+		stored: splitObject(v.stored), read: splitObject(v.read), next: splitObject(v.next), merged: splitObject(nil),
+		paired: map[string]bool{}, respelled: map[string]string{},
+	}
 	unknown := len(m.unknown)
 	for _, name := range o.stored.names {
 		if err := m.mergeMember(p, o, name); err != nil {
@@ -245,10 +263,15 @@ func (m *merger) mergeObject(p place, v versions) ([]byte, error) {
 type objects struct {
 	stored, read, next, merged *object
 	paired                     map[string]bool // the names of read and next that have a stored member
+	// respelled is the cache of sameKey.
+	respelled map[string]string
 }
 
 func (m *merger) mergeMember(p place, o objects, storedName string) error {
 	name, quoted, stored := storedName, o.stored.quoted[storedName], o.stored.values[storedName]
+	if p.shape.is(reflect.Map) && !o.read.has(name) {
+		name = m.sameKey(p, o, name)
+	}
 	if !o.read.has(name) && !o.next.has(name) && !p.shape.is(reflect.Map) {
 		at := p.member(name, quoted)
 		if indexFold(m.dropped, at.path) >= 0 {
@@ -277,6 +300,21 @@ func (m *merger) mergeMember(p place, o objects, storedName string) error {
 		o.merged.set(storedName, quoted, value)
 	}
 	return err
+}
+
+// sameKey returns the program's spelling of a map's stored key, unless another stored key has a claim to that.
+func (m *merger) sameKey(p place, o objects, name string) string {
+	encoding := func(quoted []byte) string { return string(m.reencode("", p.member("", quoted).rowWith("null"))) }
+	if len(o.respelled) == 0 {
+		for _, other := range o.read.names {
+			o.respelled[encoding(o.read.quoted[other])] = other
+		}
+	}
+	key := encoding(o.stored.quoted[name])
+	if other, exists := o.respelled[key]; exists && key != "" && !o.stored.has(other) && !o.paired[other] {
+		return other
+	}
+	return name
 }
 
 // otherCase returns the program's spelling of a stored name, unless another stored member has a claim to that.

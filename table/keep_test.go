@@ -49,6 +49,7 @@ type (
 		Slice     []part          `json:",omitempty"`
 		Array     [2]int          `json:",omitzero"`
 		Map       map[string]part `json:",omitempty"`
+		Numbered  map[int]int     `json:",omitempty"`
 		Any       any             `json:",omitempty"`
 		Raw       json.RawMessage `json:",omitempty"`
 		Own       aliased         `json:",omitzero"`
@@ -248,7 +249,15 @@ func TestUnchangedValuesKeepTheirText(t *testing.T) {
 		},
 		{
 			name: "edited element, other spelling", stored: `"Slice":[{"F":1.50}]`, next: `"Slice":[{"A":1,"F":1.5}]`,
-			want: `"Slice":[{"A":1,"F":1.5}]`,
+			want: `"Slice":[{"F":1.50,"A":1}]`,
+		},
+		{
+			name: "edited after a removal", stored: `"Slice":[{"A":1},{"a":0,"F":2.0},{"A":3}]`,
+			next: `"Slice":[{"A":1},{"F":4}]`, want: `"Slice":[{"A":1},{"a":0,"F":4}]`,
+		},
+		{
+			name: "other spelling of a key", stored: `"Numbered":{"01":1,"02":2,"03":3}`, next: `"Numbered":{"1":1,"2":5}`,
+			want: `"Numbered":{"01":1,"2":5}`,
 		},
 	}
 	store := richStore(t)
@@ -257,6 +266,7 @@ func TestUnchangedValuesKeepTheirText(t *testing.T) {
 		`"text":"\ud800"`, "\"text\":\"caf\xe9\"", `"text":"<"`, `"Time":"2030-01-01T00:00:00.1234567891+00:00"`,
 		`"Streamed":{"Cents":3,"Currency":"JPY"}`, `"Rounded":{"Amount":1.5,"Currency":"JPY"}`,
 		`"Map":{"a":{"F":` + wide + `},"b":null}`, `"Array":[1]`, `"Any":[1.0]`, `"Slice":[]`,
+		`"Numbered":{"01":1}`,
 	} {
 		var row rich
 		require.NoError(t, store.codec.Unmarshal([]byte(`{"ID":1,`+member+`}`), &row))
