@@ -236,3 +236,18 @@ func testShellLoopsLoseNoIncrement(t *testing.T, backend string) {
 	require.Equal(t, s.run("get", "plain-tally"), s.run("get", "plain"))
 	require.Equal(t, s.run("get", "locked-tally"), s.run("get", "locked"))
 }
+
+// Each signal arrives in another part of the start. The command would run for longer than the test waits.
+func TestLockLosesNoEarlySignal(t *testing.T) {
+	s := scripts{newFleet(t, "vr"), t.TempDir()}
+	for i := range 12 {
+		holder := s.begin(fmt.Sprintf(`echo >begun-%d; exec $V lock job-%d -- sleep 9999`, i, i))
+		s.await(fmt.Sprint("begun-", i))
+		time.Sleep(time.Duration(i*i) * 2 * time.Millisecond)
+		require.NoError(t, holder.SignalGroup(syscall.SIGTERM))
+		testutil.Eventually(t, "the lock ends", func() bool { return !holder.Running() })
+		var exit *exec.ExitError
+		require.ErrorAs(t, holder.Wait(), &exit)
+		require.Contains(t, []int{-1, cli.ExitInterrupted, 128 + int(syscall.SIGTERM)}, exit.ExitCode())
+	}
+}

@@ -27,6 +27,8 @@ const (
 	graceShare = 20
 	// enclosingVariable lists the fingerprints of the terms under which a command runs, however deeply nested.
 	enclosingVariable = "VIEWLINE_LOCK_ENCLOSING"
+	// notRun is the hint for an interrupt before the command.
+	notRun = "the command was not run"
 )
 
 var (
@@ -35,7 +37,7 @@ var (
 	errLockNested = cli.NewError(cli.ExitCondition, "an enclosing viewline lock holds this lease",
 		"the command was not run; omit the inner lock, or give it another name")
 	errLockLost = cli.NewError(cli.ExitCondition, "the command has lost its lease",
-		"it may have done some or all of its work; if the cluster was slow, pass a longer --ttl")
+		"it may have done some or all of its work; unless its key was changed, a longer --ttl may help")
 )
 
 const lockHelp = `Wait for the lease at the key NAME, run COMMAND, and release the lease when that and all processes
@@ -76,6 +78,7 @@ type lockRequest struct {
 type lockJob struct {
 	*app
 	lockRequest
+	missed func() os.Signal // see supervise.Job
 }
 
 func (a *app) lockCommand() *cobra.Command {
@@ -115,7 +118,8 @@ func (a *app) lockCommand() *cobra.Command {
 	}
 	flags := command.Flags()
 	flags.DurationVar(&r.Options.Lasts, "ttl", lease.DefaultLasts, "how long others wait after the holder crashes")
-	flags.DurationVar(&r.Wait, "wait", 0, "give up if the lease is still held after this time (default: never)")
+	flags.DurationVar(&r.Wait, "wait", 0, "give up if the lease is still held after this time (default: never); "+
+		"--timeout limits the wait for the cluster")
 	flags.StringVar(&r.Options.Owner, "owner", "", "the holder's name in the lease's value (default: HOST/PID)")
 	cli.CommandLineOnly(flags, "ttl", "wait", "owner")
 	return command
@@ -123,7 +127,6 @@ func (a *app) lockCommand() *cobra.Command {
 
 // run returns when no process of the command is left.
 func (j lockJob) run(ctx context.Context, interrupts <-chan supervise.Interrupt) error {
-	const notRun = "the command was not run"
 	ctx, stopCancelling := cancelAtInterrupt(ctx, interrupts)
 	defer stopCancelling()
 	c, err := j.Dial(ctx)
@@ -239,7 +242,7 @@ func (j lockJob) runCommand(term *lease.Term, interrupts <-chan supervise.Interr
 	})
 	j.ConnectStreams(command)
 	result, err := supervise.Job{
-		Command: command, Interrupts: interrupts, Held: term.Context(),
+		Command: command, Interrupts: interrupts, Missed: j.missed, Held: term.Context(),
 		Grace: func() time.Duration {
 			if errors.Is(ctxerr.Cause(term.Context()), clerk.ErrCondition) { // another caller may have the lease already
 				return 0

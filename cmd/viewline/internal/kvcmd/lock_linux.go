@@ -16,13 +16,16 @@ import (
 const keeperCommand, witnessCommand = "keep-lease", "witness-signals"
 
 // runLock leaves the lease and the command to a keeper. That gets the global flags as the command does, in variables.
-func (a *app) runLock(_ context.Context, request lockRequest) error {
+func (a *app) runLock(ctx context.Context, request lockRequest) error {
 	keeper := exec.Command(supervise.Self, keeperCommand, "--output=table", "--timeout="+a.Timeout.String())
 	keeper.Env = append(os.Environ(), request.Variables...)
 	a.ConnectStreams(keeper)
 	witness := exec.Command(supervise.Self, witnessCommand)
 	witness.Env = []string{}
-	status, err := supervise.Front(keeper, witness, request)
+	status, err := supervise.Front(ctx, keeper, witness, request)
+	if errors.Is(err, supervise.ErrNotStarted) {
+		return cli.Interrupted(ctx, err, notRun)
+	}
 	if errors.Is(err, supervise.ErrKeeperDied) {
 		return cli.NewError(cli.ExitCondition, err.Error(),
 			"the command was killed if it had begun, and the lease expires")
@@ -44,6 +47,7 @@ func (a *app) lockHelpers() []*cobra.Command {
 			if err != nil {
 				return cli.Usage(err)
 			}
+			j.missed = link.Missed
 			err = j.run(cmd.Context(), link.Interrupts)
 			link.Finish() // not deferred, because a panic leaves the processes to the front
 			return err

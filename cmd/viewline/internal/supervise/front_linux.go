@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"context"
 	"encoding/gob"
 	"errors"
 	"fmt"
@@ -25,9 +26,14 @@ const witnessWindow = 200 * time.Millisecond
 // ErrKeeperDied means that the keeper has ended unexpectedly, and that the front has killed the command's processes.
 var ErrKeeperDied = errors.New("the process that held the lease has died")
 
+// ErrNotStarted means that the keeper has ended before it had the request, so the command has not run.
+var ErrNotStarted = errors.New("the process that takes the lease has ended while it was starting")
+
 // Front starts a keeper and a witness, passes signals on, and returns the keeper's exit code. The keeper gets one more
 // argument, with which it must call Attach to receive the request. The witness must call Witness.
-func Front(keeper, witness *exec.Cmd, request any) (status int, err error) {
+//
+// ctx must end at the signals that arrive before the call. If it has ended by the time of the request, that is not sent.
+func Front(ctx context.Context, keeper, witness *exec.Cmd, request any) (status int, err error) {
 	if err := adoptOrphans(); err != nil {
 		return 0, err
 	}
@@ -48,6 +54,10 @@ func Front(keeper, witness *exec.Cmd, request any) (status int, err error) {
 	defer close(done)
 	go func() {
 		<-reports // the witness is ready
+		if ctx.Err() != nil {
+			_ = keeper.Process.Kill() // it may have ended
+			return
+		}
 		encoder := gob.NewEncoder(link)
 		_ = encoder.Encode(request) // writes fail only if the keeper has ended
 		relay(done, signals, reports, func(interrupt Interrupt) { _ = encoder.Encode(interrupt) })
@@ -56,11 +66,15 @@ func Front(keeper, witness *exec.Cmd, request any) (status int, err error) {
 		killDescendants(strangers)
 		return 0, err
 	}
-	if finished, _ := link.Read(make([]byte, 1)); finished == 0 {
+	switch stage, _ := io.ReadFull(link, make([]byte, stageFinished)); stage {
+	case stageFinished:
+		return statusOf(keeper.ProcessState.Sys().(syscall.WaitStatus)), nil
+	case stageAttached:
 		killDescendants(strangers)
 		return 0, fmt.Errorf("%w: %v", ErrKeeperDied, keeper.ProcessState)
+	default:
+		return 0, fmt.Errorf("%w: %v", ErrNotStarted, keeper.ProcessState)
 	}
-	return statusOf(keeper.ProcessState.Sys().(syscall.WaitStatus)), nil
 }
 
 // startKeeper returns a connection to the keeper. It does not use ExtraFiles, which would replace the descriptors that

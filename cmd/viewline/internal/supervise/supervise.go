@@ -49,6 +49,9 @@ type Job struct {
 	Command *exec.Cmd
 	// Interrupts are passed on, and a second one kills the processes. So does the closing of the channel.
 	Interrupts <-chan Interrupt
+	// Missed, if set, is called after the start. It returns a signal to the process group that may have preceded the
+	// command, or nil.
+	Missed func() os.Signal
 	// When Held ends, the processes get SIGTERM, and SIGKILL after the time that Grace then returns.
 	Held  context.Context
 	Grace func() time.Duration
@@ -104,6 +107,11 @@ type supervisor struct {
 
 func (s *supervisor) await() Result {
 	exited, lost, interrupts := s.family.exited, s.job.Held.Done(), s.job.Interrupts
+	if s.job.Missed != nil {
+		if missed, exists := s.job.Missed().(syscall.Signal); exists {
+			s.pass(Interrupt{Signal: missed}, true)
+		}
+	}
 	for {
 		select {
 		case <-s.family.empty:

@@ -3,6 +3,7 @@ package supervise
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"syscall"
 	"testing"
@@ -20,6 +21,7 @@ type scene struct {
 	interrupts chan Interrupt
 	lose       func()
 	grace      time.Duration
+	missed     os.Signal
 }
 
 func (s *scene) exit() { close(s.exited) }
@@ -48,6 +50,10 @@ func play(rule omit.Rule, script func(*scene)) (log []string) {
 	context.AfterFunc(running, func() { close(s.empty) })
 	job := Job{Interrupts: s.interrupts, Held: held, Grace: func() time.Duration { return s.grace }}
 	job.Waiting = func() { note("waiting") }
+	job.Missed = func() os.Signal {
+		synctest.Wait() // for the script's first step
+		return s.missed
+	}
 	go script(s)
 	tested := &supervisor{job: job, family: s.family}
 	if rule != "" {
@@ -78,6 +84,10 @@ func TestSupervisor(t *testing.T) {
 			s.interrupt(term, false, time.Millisecond)
 			s.interrupt(term, true, 0)
 		}, []string{"0s terminated", "1m0s 143"}},
+		"a signal to the group before the command": {"", func(s *scene) {
+			s.missed = interrupt
+			s.interrupt(interrupt, true, 0)
+		}, []string{"0s interrupt", "1m0s 130"}},
 		"the same signal later": {"", func(s *scene) {
 			s.interrupt(interrupt, false, time.Second)
 			s.interrupt(interrupt, false, 0)
