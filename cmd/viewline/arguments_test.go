@@ -79,8 +79,10 @@ func twoValues(flag *pflag.Flag) []string {
 	if flag.Name == "output" {
 		return []string{"table", "json"}
 	}
-	candidates := []string{"1", "2", "true", "false", "1s", "2s", "raw", "text", "1=a", "1=b", "auto", "literal", "skip",
-		"import", "1%", "2%"}
+	candidates := []string{
+		"1", "2", "true", "false", "1s", "2s", "raw", "text", "1=a", "1=b", "auto", "literal", "skip",
+		"import", "1%", "2%",
+	}
 	return slices.DeleteFunc(candidates, func(value string) bool {
 		return flag.Value.Set(value) != nil || flag.Value.Type() == "bool" && value == "1"
 	})[:2]

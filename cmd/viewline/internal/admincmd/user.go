@@ -329,4 +329,3 @@ func (a *app) newToken(ctx context.Context, users *userClient, name string, ttl 
 	_, err = fmt.Fprintln(a.Out, grants.TokenText(name, secret))
 	return err
 }
-
