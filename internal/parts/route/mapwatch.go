@@ -477,8 +477,8 @@ func (r *Router) describeServer(address string) string {
 }
 
 // recordProbe records why an address sent no updates. It returns false if there will never be a first map: only another
-// cluster responds, the server denies access, no address is a coordinator, or all have refused connections for
-// RefusedTimeout.
+// cluster responds, the server denies access, no address is a coordinator, all are full, or all have refused
+// connections for RefusedTimeout.
 func (r *Router) recordProbe(address string, err error) bool {
 	if r.current.Load() != nil {
 		return true
@@ -500,11 +500,13 @@ func (r *Router) recordProbe(address string, err error) bool {
 	}
 	r.probes[address] = found
 	var texts []string
-	others, refused, foreign, full := 0, 0, false, false
+	others, refused, full, foreign := 0, 0, 0, false
 	for _, address := range r.options.Coordinators {
 		if found, asked := r.probes[address]; asked {
 			texts, foreign = append(texts, found.text), foreign || found.foreign
-			full = full || found.full
+			if found.full {
+				full++
+			}
 			if found.other {
 				others++
 			}
@@ -514,13 +516,15 @@ func (r *Router) recordProbe(address string, err error) bool {
 		}
 	}
 	r.failure = errors.New(strings.Join(texts, "; "))
-	if full {
+	if full > 0 {
 		r.failure = fmt.Errorf("%w: %w", ErrFull, r.failure)
 	}
 	most, timeout := len(r.options.Coordinators), r.options.RefusedTimeout
 	switch {
 	case foreign && len(texts) == most:
 		r.failure = fmt.Errorf("%w: %w", ErrWrongCluster, r.failure)
+		return r.failOpen()
+	case full == most:
 		return r.failOpen()
 	case others == most:
 		r.failure = fmt.Errorf("%w: %w", ErrNoCoordinator, r.failure)
