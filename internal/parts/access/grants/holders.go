@@ -1,6 +1,6 @@
 package grants
 
-import "maps"
+import "slices"
 
 // holdersMax limits the processes that Holders tracks.
 const holdersMax = 4096
@@ -9,20 +9,20 @@ const holdersMax = 4096
 // learns of a node from its requests, so it also covers nodes that are in no group. Times are milliseconds of a
 // monotonic clock.
 type Holders struct {
-	known map[uint64]holder // by process
+	known []holder
 	// untrackedUntil is when the last copy that known lacks has expired.
 	untrackedUntil int64
 }
 
 // holder is a process that may use a version, or any later one, until a time.
 type holder struct {
-	version uint64
-	until   int64
+	process, version uint64
+	until            int64
 }
 
 // NewHolders returns the Holders of a term that begins now, with this version of the table.
 func NewHolders(version uint64, now int64) *Holders {
-	h := &Holders{known: map[uint64]holder{}, untrackedUntil: now}
+	h := &Holders{untrackedUntil: now}
 	if version > 0 { // copies of the first table grant nothing
 		h.Untracked(now)
 	}
@@ -38,17 +38,20 @@ func (h *Holders) Untracked(now int64) {
 // said so.
 func (h *Holders) Sent(process uint64, have *uint64, version uint64, now int64) {
 	h.expire(now)
-	earlier, isKnown := h.known[process]
+	at := slices.IndexFunc(h.known, func(held holder) bool { return held.process == process })
 	switch {
-	case !isKnown && len(h.known) == holdersMax:
+	case at < 0 && len(h.known) == holdersMax:
 		h.Untracked(now)
 		return
 	case have != nil:
 		version = min(version, *have) // rule: ConfirmedCopy
-	case isKnown:
-		version = earlier.version // rule: ConfirmedCopy
+	case at >= 0:
+		version = h.known[at].version // rule: ConfirmedCopy
 	}
-	h.known[process] = holder{version: version, until: now + ExpiredMillis}
+	if at >= 0 {
+		h.known = slices.Delete(h.known, at, at+1)
+	}
+	h.known = append(h.known, holder{process: process, version: version, until: now + ExpiredMillis})
 }
 
 // InForce returns the earliest version by which a node may still grant access, or 0 if that is unknown.
@@ -64,5 +67,5 @@ func (h *Holders) InForce(current uint64, now int64) uint64 {
 }
 
 func (h *Holders) expire(now int64) {
-	maps.DeleteFunc(h.known, func(_ uint64, held holder) bool { return now >= held.until })
+	h.known = slices.DeleteFunc(h.known, func(held holder) bool { return now >= held.until })
 }

@@ -19,7 +19,7 @@ func TestAVersionIsInForceOnceAllHoldersConfirmOrExpire(t *testing.T) {
 func TestHoldersBeyondTheLimitAreUntracked(t *testing.T) {
 	h := NewHolders(0, 0)
 	for process := range uint64(holdersMax) {
-		h.known[process] = holder{version: 1, until: 10}
+		h.known = append(h.known, holder{process: process, version: 1, until: 10})
 	}
 	h.Sent(holdersMax, nil, 1, 5)
 	require.Len(t, h.known, holdersMax)
