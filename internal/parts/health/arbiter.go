@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 )
 
@@ -43,7 +42,7 @@ type Verdict struct {
 // conflict stops again.
 type Arbiter struct {
 	// differing has the members whose state hash differed when it was last comparable.
-	differing map[uint32]bool
+	differing []uint32
 }
 
 // Judge returns the verdict on a replica that has resumed a number of times. peers are the other members that respond.
@@ -94,16 +93,16 @@ func (a *Arbiter) isHashOutvoted(own Standing, peers []Standing, members int) bo
 
 // isDisputed remembers a difference while the hashes are of different operations.
 func (a *Arbiter) isDisputed(own Standing, peers []Standing, members []uint32) bool {
-	if a.differing == nil {
-		a.differing = map[uint32]bool{}
-	}
 	for _, peer := range peers {
-		if peer.Cause.IsContradiction() {
-			a.differing[peer.Replica] = false
-		} else if own.HashAt > 0 && peer.HashAt == own.HashAt {
-			a.differing[peer.Replica] = peer.Hash != own.Hash
+		hasStopped := peer.Cause.IsContradiction()
+		if !hasStopped && (own.HashAt == 0 || peer.HashAt != own.HashAt) {
+			continue
+		}
+		a.differing = slices.DeleteFunc(a.differing, func(id uint32) bool { return id == peer.Replica })
+		if !hasStopped && peer.Hash != own.Hash {
+			a.differing = append(a.differing, peer.Replica)
 		}
 	}
-	maps.DeleteFunc(a.differing, func(id uint32, differs bool) bool { return !differs || !slices.Contains(members, id) })
+	a.differing = slices.DeleteFunc(a.differing, func(id uint32) bool { return !slices.Contains(members, id) })
 	return len(a.differing) > 0
 }
