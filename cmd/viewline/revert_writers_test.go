@@ -51,15 +51,15 @@ func TestRevertLeavesKeysThatChangeBack(t *testing.T) {
 		at := f.at()
 		f.run("put a bad", "delete b c", "put d bad", "put e bad --for 500ms", "put f bad", "put g bad")
 		f.run("revert --all --save fix" + at)
-		f.run("put a new", "put a bad", "put b new", "delete b", "delete c d")
+		f.run("put a new", "put a bad", "put b new", "delete b", "delete c d") // c is absent, and so unchanged
 		time.Sleep(time.Second)
 		got := f.run("revert --resume fix --apply --exact=false")
-		require.Contains(f, got.err, "4 keys were not reverted")
-		require.Contains(f, got.err, "fix/changed.jsonl\n  a\n  b\n  c\n  d\n")
-		f.requireKeys("a=bad e=old f=old g=old")
+		require.Contains(f, got.err, "3 keys were not reverted")
+		require.Contains(f, got.err, "fix/changed.jsonl\n  a\n  b\n  d\n")
+		f.requireKeys("a=bad c=old e=old f=old g=old")
 
 		f.run("put g new")
-		want := revert.Report{Replace: 2, Delete: 1, Atomic: true, Reverted: 2, Changed: 1}
+		want := revert.Report{Replace: 2, Delete: 2, Atomic: true, Reverted: 3, Changed: 1}
 		require.Equal(f, want, f.report("--undo fix --apply --exact=false"))
 		f.requireKeys("a=bad f=bad g=new")
 	})
