@@ -113,7 +113,7 @@ func (r *Replica) onCommit(m *Message) {
 // which this replica is a normal backup. A message of a later view starts a state transfer (VRR 5.2).
 func (r *Replica) acceptFromPrimary(m *Message) bool {
 	if m.View < r.view {
-		r.failIfLeftBehind(m)
+		r.failIfLeftBehind(m) // rule: OtherHistoryStops
 		return false
 	}
 	if m.View > r.view || r.status != StatusNormal {

@@ -184,7 +184,7 @@ func (r *Replica) failOnConflict(op OpNumber, hash Hash, view ViewNumber) {
 // failOnConflictWith is failOnConflict for the log in a message. If both replicas have committed the op-number, no
 // checkpoint explains the difference.
 func (r *Replica) failOnConflictWith(m *Message, op OpNumber, hash Hash) {
-	if op <= min(r.commit, m.Commit) {
+	if op <= min(r.commit, m.Commit) { // rule: OtherHistoryStops
 		r.failWith(&ReplacedError{First: op, Last: r.commit, View: m.View})
 	}
 	r.failOnConflict(op, hash, m.View)

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -64,6 +65,29 @@ func TestVoteOfARolledBackReplicaIsIgnored(t *testing.T) {
 		vote = suffix(KindDoViewChange, 1, 7, log, 1)
 		vote.LastNormalView = 1
 		require.NotEmpty(t, ofKind(b.step(vote), KindStartView))
+	}
+}
+
+// The primary of view 1 has committed two operations of another history.
+func TestReplicaWithAnotherHistoryStops(t *testing.T) {
+	own, later := entries("a", 1, 1), entries("a", 1, 4)
+	for name, restored := range map[string]Restored{
+		"below the checkpoint": {
+			HardState:  HardState{View: 1, LastNormalView: 1, Commit: 2},
+			Checkpoint: CheckpointMeta{Op: 2, View: 1, Hash: hashOf(own, 2)},
+		},
+		"in a later view": {HardState: HardState{View: 5, LastNormalView: 5, Commit: 2}, Entries: later},
+	} {
+		for _, broken := range mutantModes() {
+			b := newHarness(t, 1, restored, omitIf(broken, "core.RuleOtherHistoryStops")...)
+			if restored.HardState.View > 1 {
+				b.ticks(b.Replica.config.ViewChangeTicksMax)
+			}
+			prepare := suffix(KindPrepare, 2, 1, entries("b", 1, 1, 1), 3)
+			prepare.Commit = 2
+			require.NoError(t, b.Step(withTo(prepare, 1)), name)
+			require.Equal(t, !broken, errors.Is(b.Failure(), ErrReplaced), "%s: %v", name, b.Failure())
+		}
 	}
 }
 

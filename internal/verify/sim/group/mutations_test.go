@@ -103,6 +103,7 @@ func protocolMutants() []mutant {
 		{rule: "core.RuleOwnLogDurable", behind: true},
 		{rule: "core.RuleWitnessOwn", witness: true, directed: "TestWitnessKeepsEntriesBelowTheSourceLog"},
 		{rule: "core.RuleOldStorageStops", directed: "TestRolledBackReplicaStops"},
+		{rule: "core.RuleOtherHistoryStops", directed: "TestReplicaWithAnotherHistoryStops"},
 	}
 }
 
