@@ -1,6 +1,8 @@
 package table_test
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"testing"
 
@@ -51,9 +53,11 @@ func BenchmarkPut(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {
 					row.Lines[0].Count++
-					tx := c.Begin()
-					require.NoError(b, orders.Put(ctx, tx, row))
-					tx.Abort()
+					err := c.Update(ctx, func(tx *clerk.Txn) error {
+						defer tx.Abort() // so that nothing is validated or committed
+						return cmp.Or(orders.Put(ctx, tx, row), context.Canceled)
+					})
+					require.ErrorIs(b, err, context.Canceled)
 				}
 			})
 		}
