@@ -34,7 +34,8 @@ func onLongRunStages(t *testing.T, options clerk.Options, rule omit.Set, test fu
 		layout := cluster.Options{Backend: backend, Coordinators: 1, Shards: 1, Replicas: 1}
 		layout.Tuning.VersionHorizonLag = shortHistory
 		clustertest.Run(t, layout, func(t *testing.T, c *cluster.Cluster) {
-			s := &longRunStage{&readerStage{T: t, cluster: c, other: clustertest.Clerk(t, c)}, c.Network().(*memnet.Network)}
+			stage := &readerStage{T: t, cluster: c, other: clustertest.Clerk(t, c)}
+			s := &longRunStage{stage, c.Network().(*memnet.Network)}
 			for i := range longRunKeys {
 				require.NoError(t, s.other.Put(t.Context(), longRunKey(i), make([]byte, longRunValueBytes)))
 			}
@@ -77,14 +78,17 @@ func TestUndisturbedRunOutlastsTheHistory(t *testing.T) {
 	for name, read := range longReads() {
 		t.Run(name, func(t *testing.T) {
 			onLongRunStages(t, clerk.Options{}, omit.Of("clerk.RuleLongRunIsValidated"), func(s *longRunStage) {
-				ctx, runs := s.Context(), 0
+				ctx, cancel := context.WithTimeout(s.Context(), 10*shortHistory) // a run that repeats its reads has no end
+				defer cancel()
+				runs := 0
 				err := s.reader.Update(ctx, func(tx *clerk.Txn) error {
 					runs++
 					return errors.Join(read(ctx, tx), tx.Put("result", nil))
 				})
 				_, received := s.network.Carried("far")
 				isCheap := received < 2*longRunKeys*longRunValueBytes
-				require.Equal(s, !omit.Enabled, err == nil && runs == 1 && isCheap, "%d runs, %d bytes: %v", runs, received, err)
+				holds := err == nil && runs == 1 && isCheap
+				require.Equal(s, !omit.Enabled, holds, "%d runs, %d bytes: %v", runs, received, err)
 			})
 		})
 	}
