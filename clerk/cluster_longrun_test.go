@@ -105,8 +105,10 @@ func TestUndisturbedTransactionFromBeginOutlastsTheHistory(t *testing.T) {
 	}
 }
 
+// With consistent reads, the second get finds the snapshot expired, and so the shard validates the first.
 func TestLongRunSeesOneState(t *testing.T) {
-	onLongRunStages(t, clerk.Options{}, omit.Of("clerk.RuleValidationKeepsReads"), func(s *longRunStage) {
+	options := clerk.Options{ConsistentReads: true}
+	onLongRunStages(t, options, omit.Of("clerk.RuleValidationKeepsReads"), func(s *longRunStage) {
 		tx := s.reader.Begin()
 		defer tx.Abort()
 		s.number(tx.GetMulti, "a")
