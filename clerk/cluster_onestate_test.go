@@ -89,7 +89,6 @@ func TestRulesOfOneState(t *testing.T) {
 		{"changed read", "clerk.RuleAdvanceKeepsReads", pairIsEqual(1, getsKey, getsKey)},
 		{"begin", "clerk.RuleSpansOverlap", abortedPairIsEqual},
 		{"begin, gets", "clerk.RuleBeginIsFresh", beginSeesEarlierWrite(getsKey, getsKey)},
-		{"begin, scan first", "clerk.RuleBeginIsFresh", beginSeesEarlierWrite(scansKey, getsKey)},
 		{"cache", "clerk.RuleSpansOverlap", cachedPairIsEqual},
 		{"failed read", "clerk.RuleFailedReadIsForgotten", failedReadShowsNothing},
 		{"snapshot", "clerk.RuleSnapshotNarrowsState", cacheAgreesWithSnapshot},
@@ -105,6 +104,12 @@ func TestRulesOfOneState(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestBeginIsFreshAfterAScan(t *testing.T) {
+	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
+		require.True(t, beginSeesEarlierWrite(scansKey, getsKey)(newStateStage(t, c)))
+	})
 }
 
 type readOfKey = func(*readerStage, *clerk.Txn, string) int

@@ -195,13 +195,13 @@ func waitingTurnSeesOneState(s *readerStage) (holds bool) {
 func commitFollowsASnapshotDuringAGet(s *readerStage) bool {
 	key := onShard(s.other, 2, "a")
 	s.number(s.other.GetMulti, key) // connects
-	tx := s.other.Begin()
 	var snapshot *clerk.Snapshot
-	s.whilePaused(func() { s.number(tx.GetMulti, key) }, func() { snapshot = s.snapshot(tx) })
-	require.NoError(s, tx.Put(key, nil))
-	committed, err := tx.Commit(s.Context())
+	committed, err := clerk.Do(s.Context(), s.other, func(tx *clerk.Txn) (*clerk.Txn, error) {
+		s.whilePaused(func() { s.number(tx.GetMulti, key) }, func() { snapshot = s.snapshot(tx) })
+		return tx, tx.Put(key, nil)
+	})
 	require.NoError(s, err)
-	return committed > snapshot.Timestamp()
+	return committed.Timestamp() > snapshot.Timestamp()
 }
 
 // A get advances the snapshot while a scan waits for its first page.
