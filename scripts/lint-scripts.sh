@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 tools=bin/lint
-scripts/npm-tools.sh $tools pyright@1.1.414 typescript@7.1.2 @types/node@26.6.13 eslint@10.17.0 @eslint/js@10.0.1 globals@17.16.0
+scripts/npm-tools.sh $tools pyright@1.1.414 typescript@7.1.2 @types/node@26.6.13 eslint@10.18.0 @eslint/js@10.0.1 globals@17.16.0
 tsc() { $tools/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --noUnusedLocals --noUnusedParameters --noImplicitReturns --skipLibCheck "$@"; }
 
 $tools/node_modules/.bin/pyright --warnings --pythonversion 3.9 examples/http/*.py
