@@ -3,7 +3,7 @@ package cluster
 import (
 	"context"
 
-	"github.com/viewline/viewline/internal/verify/sim/internal/seeds"
+	"github.com/viewline/viewline/internal/verify/seeds"
 	"github.com/viewline/viewline/internal/verify/sim/virtual"
 )
 

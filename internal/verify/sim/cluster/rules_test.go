@@ -12,7 +12,7 @@ import (
 
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/testing/testutil"
-	"github.com/viewline/viewline/internal/verify/sim/internal/seeds"
+	"github.com/viewline/viewline/internal/verify/seeds"
 )
 
 var (

@@ -3,7 +3,7 @@ package group
 import (
 	"context"
 
-	"github.com/viewline/viewline/internal/verify/sim/internal/seeds"
+	"github.com/viewline/viewline/internal/verify/seeds"
 )
 
 // Batch describes a range of seeds to run.

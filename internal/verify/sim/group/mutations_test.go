@@ -11,7 +11,7 @@ import (
 
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/testing/rulefile"
-	"github.com/viewline/viewline/internal/verify/sim/internal/seeds"
+	"github.com/viewline/viewline/internal/verify/seeds"
 )
 
 var searchFlag = flag.String("search", "", "run TestSearchForMutants, with its hints in this directory of the module")
