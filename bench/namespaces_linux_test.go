@@ -19,7 +19,7 @@ import (
 
 // The environment of TestClientsInNamespaces. The last two make the test binary a client.
 const (
-	binaryVariable  = "BENCH_TEST_VIEWLINE"
+	binaryVariable  = "VIEWLINE_TEST_BINARY"
 	clusterVariable = "BENCH_TEST_CLUSTER"
 	offsetVariable  = "BENCH_TEST_OFFSET"
 )
@@ -28,7 +28,7 @@ const (
 func TestClientsInNamespaces(t *testing.T) {
 	binary := os.Getenv(binaryVariable)
 	if binary == "" {
-		t.Skip("run `make bench-clients`")
+		t.Skip("run `make long ONLY=bench-clients`")
 	}
 	if offset := os.Getenv(offsetVariable); offset != "" {
 		runOffsetClient(t, offset)

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -21,6 +19,7 @@ import (
 	"github.com/viewline/viewline/internal/node/provision"
 	"github.com/viewline/viewline/internal/node/server"
 	"github.com/viewline/viewline/internal/testing/memnet"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
@@ -198,14 +197,10 @@ func (c linkCase) run(t *testing.T) {
 
 // Whatever a link can carry in a quarter of the deadline, and in 20 s, succeeds.
 func TestDrawnLinkSpeeds(t *testing.T) {
-	seeds, err := strconv.Atoi(os.Getenv("VIEWLINE_TEST_SEEDS"))
-	if err != nil {
-		seeds = testutil.Size(2, 24)
-	}
 	bytesMax := testutil.Size(1<<20, txn.TxnBytesMax-256<<10) // keys count too
-	for seed := range uint64(seeds) {
-		testutil.RunVirtual(t, fmt.Sprint("seed ", seed), drawLinkCase(seed, bytesMax).run)
-	}
+	search.Run(t, search.Sample(0, testutil.Size[uint64](2, 24)), func(t *testing.T, seed uint64) {
+		synctest.Test(t, drawLinkCase(seed, bytesMax).run)
+	})
 }
 
 func TestAPutOnASlowLinkIsSentAtMostTwice(t *testing.T) {

@@ -88,7 +88,7 @@ func startOn(t *testing.T, backend string, options cluster.Options) *cluster.Clu
 	return startCluster(t, options)
 }
 
-// onBackendsInFull is onBackends for a test whose run with Raft, the more expensive one, is left to `make full`.
+// onBackendsInFull is onBackends for a test whose run with Raft, the more expensive one, is left to the full size.
 func onBackendsInFull(t *testing.T, test func(t *testing.T, backend string)) {
 	t.Helper()
 	if !testutil.Full() {

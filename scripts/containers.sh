@@ -2,18 +2,18 @@
 # usage: containers.sh [ENGINE/BACKEND...] [-TEST-FLAG...]
 #
 # Runs the manual's procedures on real engines: compose, kubernetes and systemd, by default with vr and raft. It needs
-# root on Debian or Ubuntu, and micromamba. bin/containers records the cases that have passed with this source and these
-# flags, so a second run continues the first. The ENGINE backup-job runs only the chart's backup Job on Kubernetes.
+# root on Debian or Ubuntu, and micromamba. The ENGINE backup-job runs only the chart's backup Job on Kubernetes.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 previous=d50b9eba # the release from which the tests upgrade
-packages=(kubernetes-{server,node,client}==1.34.3 kubernetes-helm==4.2.0 etcd==3.4.16 coredns==1.8.4 docker-compose==5.5.1)
+packages=(kubernetes-{server,node,client}'==1.34.3' kubernetes-helm==4.2.0 etcd==3.4.16 coredns==1.8.4
+  docker-compose==5.5.1)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/viewline/containers
 platform=linux/$(go env GOHOSTARCH)
 
 cases=()
 while [[ $# != 0 && $1 != -* ]]; do
-  [[ $1 =~ ^(compose|kubernetes|systemd|backup-job)/(vr|raft)$ ]] || { sed -n '2,6s/^# \?//p' "$0" >&2 && exit 2; }
+  [[ $1 =~ ^(compose|kubernetes|systemd|backup-job)/(vr|raft)$ ]] || { sed -n '2,5s/^# \?//p' "$0" >&2 && exit 2; }
   cases+=("$1")
   shift
 done
@@ -63,18 +63,15 @@ once "$current" build_current
 cd internal/testing/deployment
 failed=()
 for case in "${cases[@]}"; do
-  engine=${case%/*} passed=$current/${case/\//-}-$(echo "$*" | digest).passed SECONDS=0
+  engine=${case%/*} SECONDS=0
   tests=^Test${engine^}
   if [ "$engine" = backup-job ]; then
     engine=kubernetes
     tests=^TestBackupJob
   fi
-  if [ ! -e "$passed" ]; then
-    PATH=$tools/bin:$PATH DEBIAN_ROOT=$cache/debian ./lab.sh "$engine" "$current/test" -test.v -test.timeout 1h \
-      -test.run "$tests" -backend "${case#*/}" -previous "$cache/$previous" -current "$current" "$@" ||
-      { failed+=("$case") && continue; }
-    echo "$case has passed in $SECONDS s" >"$passed"
-  fi
-  cat "$passed"
+  PATH=$tools/bin:$PATH DEBIAN_ROOT=$cache/debian ./lab.sh "$engine" "$current/test" -test.v -test.timeout 1h \
+    -test.run "$tests" -backend "${case#*/}" -previous "$cache/$previous" -current "$current" "$@" ||
+    { failed+=("$case") && continue; }
+  echo "$case has passed in $SECONDS s"
 done
 if [ ${#failed[@]} != 0 ]; then echo "failed: ${failed[*]}" >&2 && exit 1; fi

@@ -14,7 +14,7 @@ fi
 PATH=$tools/bin:$PATH
 actionlint .github/workflows/*.yml
 if command -v shellcheck >/dev/null; then
-  shellcheck .ci/* scripts/{fmt,lint-python,lint-workflows,long-targets,python-tools,seeds}.sh
+  shellcheck .ci/* scripts/{fmt,lint-python,lint-workflows,long,python-tools,search}.sh
 else
   echo "shellcheck is not installed: skipped the scripts"
 fi

@@ -1,18 +1,17 @@
 #!/usr/bin/env bash
-# usage: mixed-versions.sh MINUTES LOG-DIRECTORY
+# usage: mixed-versions.sh [MINUTES [CASES [TEST-FLAG...]]]
 #
-# Runs chaos and the workload of `make search` on nodes of the latest release and of this tree. A case is a workload, a
-# backend and the version of the clerks, such as chaos-vr-release or model-raft-today.
-#   CASES     a regular expression that selects cases
-#   PARALLEL  the number of concurrent cases (default 2)
-#   PAUSE     the unit of the clients' pauses (default 20ms); a longer one lightens the load
-#   KINDS     the kinds of fault of chaos, separated by spaces (default all)
+# Runs chaos and the mixed workload on nodes of the latest release and of this tree, for MINUTES (30) in each case. A
+# case is a workload, a backend and the version of the clerks, such as chaos-vr-release or model-raft-today. CASES is a
+# regular expression that selects some. The variable PARALLEL is the number of concurrent cases (default 2).
+#   -pause 20ms     the unit of the clients' pauses; a longer one lightens the load
+#   -kinds KINDS    the kinds of fault of chaos, separated by spaces (default all)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export GOFLAGS=${GOFLAGS:--trimpath -buildvcs=false} # with -trimpath, the build cache ignores the directory
-minutes=$1 logs=$2 package=cmd/viewline/internal/chaos
-cases=$(printf '%s\n' {chaos,model}-{vr,raft}-{release,today} | grep -E "${CASES:-}") ||
-  { echo "no case matches $CASES" >&2 && exit 64; }
+minutes=${1:-30} logs=$PWD/bin/mixed-versions package=cmd/viewline/internal/chaos
+cases=$(printf '%s\n' {chaos,model}-{vr,raft}-{release,today} | grep -E "${2:-}") ||
+  { echo "no case matches $2" >&2 && exit 64; }
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$work/source" "$logs"
@@ -48,15 +47,16 @@ exec "${0%/*}/$version" "$@"
 END
 chmod +x "$work/viewline"
 
-run_case() { # run_case CASE
+run_case() { # run_case CASE [TEST-FLAG...]
   local log=$logs/$1.log
   export CLERKS=${1##*-}
   "$work/$CLERKS.test" -test.v -test.run "^TestMixedVersions\$/${1%-*}" -test.timeout "$((minutes + 30))m" \
-    -binary "$work/viewline" -mixed-versions -hold "${minutes}m" -pause "${PAUSE:-20ms}" -kinds "${KINDS:-}" \
+    -binary "$work/viewline" -mixed-versions -hold "${minutes}m" -pause 20ms "${@:2}" \
     >"$log" 2>&1 && sed -n "s/.* result:/$1 passed:/p" "$log" | grep . && return
   echo "$1 FAILED; $log ends with:" && tail -n 40 "$log"
   return 1
 }
 export -f run_case
 export work logs minutes
-xargs -n 1 -P "${PARALLEL:-2}" bash -c 'run_case "$0"' <<<"$cases"
+# shellcheck disable=SC2016 # the inner shell expands them
+xargs -I {} -P "${PARALLEL:-2}" bash -c 'run_case "$0" "$@"' {} "${@:3}" <<<"$cases"

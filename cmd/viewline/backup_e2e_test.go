@@ -26,11 +26,12 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/admin/backup"
 	"github.com/viewline/viewline/internal/admin/operator"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
 // A store with more data than memory keeps only seconds of history. It is backed up to a slow bucket while keys change.
-// `make e2e-full TEST=backups` runs it at full size.
+// `make long ONLY=backups` runs it at full size.
 func TestBackupOfASpilledStoreUnderWrites(t *testing.T) {
 	for _, backend := range []string{"vr", "raft"} {
 		t.Run(backend, func(t *testing.T) {
@@ -42,7 +43,7 @@ func TestBackupOfASpilledStoreUnderWrites(t *testing.T) {
 
 func testBackupUnderWrites(t *testing.T, backend string) {
 	keys, rate, perFile := 400, "8", 2*time.Second
-	if os.Getenv("VIEWLINE_TEST_LONG") != "" { // then no snapshot lasts long enough to reread all changed keys
+	if testutil.Long() { // then no snapshot lasts long enough to reread all changed keys
 		keys, rate, perFile = 1000, "1.3", 5*time.Second
 	}
 	source := startStore(t, "127.0.0.1:0", "--dir", t.TempDir(), "--backend", backend, "--memory", "32MiB")

@@ -4,7 +4,6 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"strconv"
 	"testing"
 	"time"
@@ -82,10 +81,10 @@ func (f *fleet) reshard(arguments ...string) (slots []int) {
 }
 
 // TestGrowthUnderLoad grows a cluster from one node, replaces nodes, and adds and removes shards.
-// `make e2e-full` runs it at full size.
+// `make long ONLY=growth` runs it at full size.
 func TestGrowthUnderLoad(t *testing.T) {
 	nodes, replaced, shards := 3, 1, 4
-	if os.Getenv("VIEWLINE_TEST_LONG") != "" {
+	if testutil.Long() {
 		nodes, replaced, shards = 5, 5, 8
 	}
 	for _, backend := range []string{"vr", "raft"} {

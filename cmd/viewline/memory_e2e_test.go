@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -13,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -22,14 +20,15 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/admin/backup/bulk"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
-var (
-	smallBinary     = flag.String("small-binary", "", "the program for TestSmallMachines")
-	smallResults    = flag.String("small-results", "", "the directory that keeps the result of each of its cases")
-	smallMegabytes  = flag.Int("small-megabytes", 2000, "the data that it loads and overwrites")
-	smallValueBytes = flag.Int("small-value-bytes", 10_000, "the size of its values")
-	smallQuiet      = flag.Duration("small-quiet", 310*time.Second, "how long its store is idle before it moves")
+var smallMegabytes = flag.Int("small-megabytes", 2000, "the data that TestSmallMachines loads and overwrites")
+
+const (
+	smallValueBytes = 10_000
+	// smallQuiet is how long a store is idle before it moves.
+	smallQuiet = 310 * time.Second
 )
 
 // smallMachine is one node with default settings. A private mount of /proc/meminfo tells it how much memory it has.
@@ -40,9 +39,9 @@ type smallMachine struct {
 }
 
 func newSmallMachine(t *testing.T, backend string, shards, megabytes int) *smallMachine {
-	m := &smallMachine{diskBench: &diskBench{loadedFleet{fleet: &fleet{TB: t}, valueBytes: *smallValueBytes}}}
+	m := &smallMachine{diskBench: &diskBench{loadedFleet{fleet: &fleet{TB: t}, valueBytes: smallValueBytes}}}
 	m.keys = megabytes * 1e6 / m.valueBytes
-	m.add("--backend", backend, "--shards", strconv.Itoa(shards)).Binary = *smallBinary
+	m.add("--backend", backend, "--shards", strconv.Itoa(shards)).Binary = os.Getenv("VIEWLINE_TEST_BINARY")
 	return m
 }
 
@@ -126,7 +125,7 @@ func moveToSmallMachine(t *testing.T, backend string, shards int) string {
 	m := newSmallMachine(t, backend, shards, 420)
 	m.boot(16 << 10)
 	m.write(1)
-	time.Sleep(*smallQuiet)
+	time.Sleep(smallQuiet)
 	require.Zero(t, m.shard(0).GetCounters()["spilled"])
 	m.kill(0)
 	m.boot(384)
@@ -139,27 +138,13 @@ func moveToSmallMachine(t *testing.T, backend string, shards int) string {
 	return result + "; at the next start, " + m.checkPeak()
 }
 
-// TestSmallMachines keeps the result of each case that has passed, by binary and size, and does not repeat it.
 func TestSmallMachines(t *testing.T) {
-	if *smallBinary == "" {
-		t.Skip("run make small-machines")
-	}
-	binary, err := os.ReadFile(*smallBinary)
-	require.NoError(t, err)
-	settings := sha256.Sum256(fmt.Append(binary, *smallMegabytes, *smallValueBytes, *smallQuiet))
-	directory := filepath.Join(*smallResults, fmt.Sprintf("%x", settings[:6]))
-	require.NoError(t, os.MkdirAll(directory, 0o700))
+	testutil.SkipUnlessLong(t, "small-machines")
 	run := func(name, backend string, shards int, measure func(*testing.T, string, int) string) {
 		name = fmt.Sprintf("%s/%s/shards=%d", name, backend, shards)
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			file := filepath.Join(directory, strings.ReplaceAll(name, "/", "-"))
-			result, err := os.ReadFile(file)
-			if err != nil {
-				result = []byte(measure(t, backend, shards))
-				require.NoError(t, os.WriteFile(file, result, 0o600))
-			}
-			t.Log(string(result))
+			t.Log(measure(t, backend, shards))
 		})
 	}
 	for _, backend := range []string{"vr", "raft"} {

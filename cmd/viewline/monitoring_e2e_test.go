@@ -32,9 +32,7 @@ const prometheusFiles = "../../contrib/prometheus/"
 
 // TestMonitoring checks the dashboard and the latency alerts with a real Prometheus, before and after a failover.
 func TestMonitoring(t *testing.T) {
-	if os.Getenv("VIEWLINE_TEST_LONG") == "" {
-		t.Skip("run `make monitoring`")
-	}
+	testutil.SkipUnlessLong(t, "monitoring")
 	// The label cluster is optional, so one backend runs without it.
 	for backend, labels := range map[string]string{"vr": "{cluster: main}", "raft": "{}"} {
 		t.Run(backend, func(t *testing.T) {

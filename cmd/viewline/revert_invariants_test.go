@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,29 +19,26 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/table"
 	"github.com/viewline/viewline/txn"
 )
 
 // TestExactRevertKeepsInvariants follows the printed commands of a revert and its undos, beside transfers and writers
-// of a table, with interruptions, failovers and a move. VIEWLINE_TEST_SEEDS sets the number of seeds.
+// of a table, with interruptions, failovers and a move.
 func TestExactRevertKeepsInvariants(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
-	seeds, err := strconv.Atoi(os.Getenv("VIEWLINE_TEST_SEEDS"))
-	if err != nil {
-		seeds = testutil.Size(1, 6)
-	}
-	for seed := range uint64(seeds) {
+	search.RunSerially(t, search.Sample(0, testutil.Size[uint64](1, 6)), func(t *testing.T, seed uint64) {
 		for i, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
-			testutil.RunVirtual(t, fmt.Sprint(backend, "/seed_", seed), func(t *testing.T) {
+			testutil.RunVirtual(t, backend, func(t *testing.T) {
 				f := newRevertFixture(t, cluster.Options{Backend: backend, Replicas: 3, Coordinators: 3})
 				r := &exactRun{revertRun: &revertRun{f, rand.New(rand.NewPCG(seed, uint64(i)))}}
 				r.isAtomic = (int(seed)+i)%2 == 0
 				r.check()
 			})
 		}
-	}
+	})
 }
 
 const exactRunRows = 30

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
 	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -166,22 +166,18 @@ func TestRevertAfterAnUnknownOutcome(t *testing.T) {
 }
 
 // TestRevertBesideWriters checks that each key ends with the value of a later writer if it has one, and otherwise with
-// its old value. VIEWLINE_TEST_SEEDS sets the number of seeds.
+// its old value.
 func TestRevertBesideWriters(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
-	seeds, err := strconv.Atoi(os.Getenv("VIEWLINE_TEST_SEEDS"))
-	if err != nil {
-		seeds = testutil.Size(1, 12)
-	}
-	for seed := range uint64(seeds) {
+	search.RunSerially(t, search.Sample(0, testutil.Size[uint64](1, 12)), func(t *testing.T, seed uint64) {
 		for i, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
-			testutil.RunVirtual(t, fmt.Sprint(backend, "/seed_", seed), func(t *testing.T) {
+			testutil.RunVirtual(t, backend, func(t *testing.T) {
 				f := newRevertFixture(t, cluster.Options{Backend: backend, Replicas: 3, Coordinators: 3})
 				run := &revertRun{revertFixture: f, random: rand.New(rand.NewPCG(seed, uint64(i)))}
 				run.check((int(seed)+i)%2 == 0)
 			})
 		}
-	}
+	})
 }
 
 const revertRunKeys = 120

@@ -6,10 +6,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -26,8 +24,6 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-var volumeResults = flag.String("volumes", "", "run TestSmallVolumes, and keep the result of each case in this directory")
-
 // volumeCase is a cluster with one node on each volume. The sizes are in MiB.
 type volumeCase struct {
 	sizes  []int
@@ -37,10 +33,7 @@ type volumeCase struct {
 
 // Each case fills its volumes, is killed and restarted, deletes half of its keys, and writes again.
 func TestSmallVolumes(t *testing.T) {
-	if *volumeResults == "" {
-		t.Skip("run make small-volumes")
-	}
-	require.NoError(t, os.MkdirAll(*volumeResults, 0o700))
+	testutil.SkipUnlessLong(t, "small-volumes")
 	for _, c := range []volumeCase{
 		{[]int{128}, 1, "auto"},
 		{[]int{128}, 4, "auto"},
@@ -56,13 +49,7 @@ func TestSmallVolumes(t *testing.T) {
 			name := fmt.Sprintf("%s volumes %v shards %d memory %s", backend, c.sizes, c.shards, c.memory)
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				file := filepath.Join(*volumeResults, name)
-				result, err := os.ReadFile(file)
-				if err != nil {
-					result = []byte(c.run(t, backend))
-					require.NoError(t, os.WriteFile(file, result, 0o600))
-				}
-				t.Logf("%s", result)
+				t.Log(c.run(t, backend))
 			})
 		}
 	}
@@ -192,9 +179,7 @@ func (v *volumeData) deleteHalf() {
 
 // Three full nodes grow to six, with no command after viewline plan --shards auto. A writer keeps trying throughout.
 func TestFullClusterGrows(t *testing.T) {
-	if *volumeResults == "" {
-		t.Skip("run make small-volumes TEST=full-cluster")
-	}
+	testutil.SkipUnlessLong(t, "full-cluster")
 	for _, backend := range []string{"vr", "raft"} {
 		t.Run(backend, func(t *testing.T) {
 			t.Parallel()

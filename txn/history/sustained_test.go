@@ -3,7 +3,6 @@ package history
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"runtime"
 	"testing"
 
@@ -13,14 +12,6 @@ import (
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/packed"
 )
-
-// skipUnlessLong leaves a test of a minute or more to `make sustained-state`.
-func skipUnlessLong(t *testing.T) {
-	t.Helper()
-	if os.Getenv("VIEWLINE_TEST_LONG") == "" {
-		t.Skip("run `make sustained-state`")
-	}
-}
 
 // steadyLoad commits at a fixed rate in virtual time, and advances the horizons as a primary does by default.
 type steadyLoad struct {
@@ -101,7 +92,7 @@ func TestOutcomesLastTenMinutes(t *testing.T) {
 }
 
 func TestLongOutcomesAt100000CommitsPerSecond(t *testing.T) {
-	skipUnlessLong(t)
+	testutil.SkipUnlessLong(t, "sustained-state")
 	before := heapBytes()
 	l := newSteadyLoad(t, formatManyDecisions, 100_000, 4096, 0)
 	l.requireTenMinutesOfOutcomes(t)
@@ -112,7 +103,7 @@ func TestLongOutcomesAt100000CommitsPerSecond(t *testing.T) {
 
 // TestLongBytesAt10000PutsPerSecond measures a replica's live heap until versions and decisions have stopped growing.
 func TestLongBytesAt10000PutsPerSecond(t *testing.T) {
-	skipUnlessLong(t)
+	testutil.SkipUnlessLong(t, "sustained-state")
 	before := heapBytes()
 	l := newSteadyLoad(t, formatManyDecisions, 10_000, 4096, 100_000)
 	for _, row := range []struct{ seconds, heapMiB int }{{10, 40}, {140, 340}, {450, 380}, {660, 400}} {

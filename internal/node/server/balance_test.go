@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/node/config"
 	"github.com/viewline/viewline/internal/node/provision"
 	"github.com/viewline/viewline/internal/parts/plan/balance"
 	"github.com/viewline/viewline/internal/testing/testutil"
@@ -288,21 +287,14 @@ func TestAutoShardsFollowTheNodesAndYieldToTheOperator(t *testing.T) {
 }
 
 // TestOperationsWithAutoShards is TestMixedWorkload on a cluster whose nodes come and go, and that adds and balances
-// its shards by itself. `make search TEST=auto-shards` runs many seeds.
+// its shards by itself. `make search ONLY=auto-shards` runs many seeds.
 func TestOperationsWithAutoShards(t *testing.T) {
-	if *seedCount == 0 {
-		t.Skip("run make search TEST=auto-shards")
-	}
-	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
-				settings := chooseMixedSettings(backend, seed)
-				settings.autoShards, settings.copiers, settings.stallMax = true, 1, time.Second
-				settings.model.Pause = 400 * time.Millisecond // more nodes and shards take more CPU time
-				t.Run(fmt.Sprint(seed), func(t *testing.T) { runMixed(t, settings) })
-			}
-		})
-	}
+	searchBackends(t, nil, func(t *testing.T, backend string, seed uint64) {
+		settings := chooseMixedSettings(backend, seed)
+		settings.autoShards, settings.copiers, settings.stallMax = true, 1, time.Second
+		settings.model.Pause = 400 * time.Millisecond // more nodes and shards take more CPU time
+		runMixed(t, settings)
+	})
 }
 
 // unbalance gives the automatic shards work: it changes the nodes, or moves slots to shard 1.

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/admin/backup"
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/manage"
@@ -399,16 +398,13 @@ func (s *incrementSite) restoreAll() error {
 }
 
 // Every chain of backups restores a state that the store had, and only a loss of writes interrupts a chain.
-// VIEWLINE_TEST_SEEDS sets the number of seeds.
 func TestIncrementsAcrossLosses(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	seeds, err := strconv.ParseUint(cmp.Or(os.Getenv("VIEWLINE_TEST_SEEDS"), "4"), 10, 64)
-	require.NoError(t, err)
-	counts := map[string]int{}
-	for seed := range seeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { require.NoError(t, playIncrements(t, seed, "", counts)) })
-	}
-	t.Log(counts)
+	search.Run(t, search.Sample(0, 4), func(t *testing.T, seed uint64) {
+		counts := map[string]int{}
+		require.NoError(t, playIncrements(t, seed, "", counts))
+		t.Log(counts)
+	})
 }
 
 func TestIncrementsNeedTheHistoryOfTheirBase(t *testing.T) {

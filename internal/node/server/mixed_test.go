@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -22,6 +21,7 @@ import (
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/node/config"
 	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/tempdir"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/model"
@@ -32,40 +32,34 @@ import (
 // TestMixedWorkload runs the workload of package model on real nodes in virtual time, while commits are delayed, nodes
 // fail, shards spill and slots move. Backups and exports run beside it (mixed_copies_test.go).
 //
-// `make race` has one shortened run on each backend, and `make full` a complete one. `make search` runs many seeds.
+// Except at full size, the runs are shortened. `make search ONLY=mixed` runs many seeds.
 func TestMixedWorkload(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
-	count, isShort := cmp.Or(*seedCount, 1), *seedCount == 0 && !testutil.Full()
-	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			t.Parallel()
-			counts := eventCounts{}
-			run := func(seed uint64) {
-				settings := chooseMixedSettings(backend, seed)
-				if isShort {
-					settings.shorten()
-				}
-				t.Run(fmt.Sprint(seed), func(t *testing.T) { counts.add(runMixed(t, settings)) })
-			}
-			for n := range count {
-				run(*firstSeed + n)
-			}
-			t.Log(counts)
-			if count < coveringSeeds || t.Failed() {
-				return
-			}
+	var mu sync.Mutex
+	byBackend := map[string]eventCounts{config.BackendVR: {}, config.BackendRaft: {}}
+	searchBackends(t, search.Sample(1, 1), func(t *testing.T, backend string, seed uint64) {
+		settings := chooseMixedSettings(backend, seed)
+		if !testutil.Full() {
+			settings.shorten()
+		}
+		counts := runMixed(t, settings)
+		counts["seeds"] = 1
+		mu.Lock()
+		defer mu.Unlock()
+		byBackend[backend].add(counts)
+	})
+	for backend, counts := range byBackend {
+		t.Log(backend, counts)
+		if testutil.Full() && counts["seeds"] >= coveringSeeds {
 			events := append(model.Coverage(), "replicas with history_shortened", "exports of several snapshots")
-			for n := count; n < 3*count && len(counts.missing(events...)) > 0; n++ { // so that bad luck is no failure
-				run(*firstSeed + n)
-			}
-			require.Empty(t, counts.missing(events...), "no seed has these events")
-			require.Less(t, 4*counts["copies that gave up"], counts["copies"], "too many copies gave up")
-		})
+			require.Empty(t, counts.missing(events...), "no seed on %s has these events", backend)
+			require.Less(t, 4*counts["copies that gave up"], counts["copies"], "too many copies gave up on %s", backend)
+		}
 	}
 }
 
-// coveringSeeds is the number of seeds that usually exercise even the rare events.
-const coveringSeeds = 10
+// coveringSeeds is the number of seeds that exercise even the rare events. Ten usually do.
+const coveringSeeds = 30
 
 // eventCounts has the result of model.Workload.Counts, for one or several runs.
 type eventCounts map[string]int
@@ -155,8 +149,7 @@ func runMixed(t *testing.T, settings mixedSettings) eventCounts {
 	backend, m := settings.layout.Backend, &mixedSite{settings: settings}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("%+v\nto repeat: go test ./internal/node/server -run %s -seed %d -seeds 1 -count 10",
-				settings, t.Name(), settings.model.Seed)
+			t.Logf("%+v", settings)
 		}
 	})
 	for range settings.copiers {

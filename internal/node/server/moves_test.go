@@ -127,7 +127,7 @@ func onBothBackends(t *testing.T, layout provision.StoreLayout, scenario func(*f
 	}
 }
 
-// withRaftInFull is like onBothBackends, but leaves Raft to `make full`. Another test must cover the feature on Raft.
+// withRaftInFull is like onBothBackends, but leaves Raft to the full size. Another test must cover the feature on Raft.
 func withRaftInFull(t *testing.T, layout provision.StoreLayout, scenario func(*fleet)) {
 	onBothBackends(t, layout, func(f *fleet) {
 		if f.layout.Backend == config.BackendRaft {

@@ -15,12 +15,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/node/config"
 	"github.com/viewline/viewline/internal/node/provision"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/manage"
 )
@@ -29,11 +31,7 @@ import (
 // faults and a checked load, and the rules of operations_rules_test.go must hold throughout. A seed fixes the commands
 // and the faults, but not the order of goroutines.
 
-var (
-	firstSeed = flag.Uint64("seed", 1, "first seed of the seeded tests, such as TestOperations")
-	seedCount = flag.Uint64("seeds", 0, "number of their seeds; 0 selects the default")
-	logNodes  = flag.Bool("log-nodes", false, "print the logs of their nodes")
-)
+var logNodes = flag.Bool("log-nodes", false, "print the logs of the nodes of the seeded tests")
 
 const (
 	commandsPerSeed = 4
@@ -44,17 +42,25 @@ const (
 )
 
 func TestOperations(t *testing.T) {
-	count := *seedCount
-	if count == 0 {
-		testutil.SkipUnlessFull(t)
-		count = 3
-	}
-	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			for seed := *firstSeed; seed < *firstSeed+count; seed++ {
-				testutil.RunVirtualParallel(t, fmt.Sprint(seed), func(t *testing.T) { operate(t, backend, seed) })
-			}
-		})
+	testutil.SkipUnlessFull(t)
+	searchBackends(t, search.Sample(1, 3), inBubble(operate))
+}
+
+// seededTest runs one seed on one backend.
+type seededTest func(t *testing.T, backend string, seed uint64)
+
+// searchBackends runs each selected seed on both backends.
+func searchBackends(t *testing.T, sample []uint64, test seededTest) {
+	search.Run(t, sample, func(t *testing.T, seed uint64) {
+		for _, backend := range []string{config.BackendVR, config.BackendRaft} {
+			t.Run(backend, func(t *testing.T) { test(t, backend, seed) })
+		}
+	})
+}
+
+func inBubble(test seededTest) seededTest {
+	return func(t *testing.T, backend string, seed uint64) {
+		synctest.Test(t, func(t *testing.T) { test(t, backend, seed) })
 	}
 }
 
@@ -64,12 +70,6 @@ func operate(t *testing.T, backend string, seed uint64) {
 	if random.IntN(5) == 0 {
 		layout.Durability = "memory"
 	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("to repeat: go test ./internal/node/server -run TestOperations/%s -seed %d -seeds 1 -log-nodes",
-				backend, seed)
-		}
-	})
 	s := newSite(newFleet(t, layout))
 	s.records = 40 * time.Second // longer than any outage, so that the load learns every outcome
 	s.note("%+v", layout)

@@ -2,7 +2,6 @@ package server
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/admin/operator"
-	"github.com/viewline/viewline/internal/node/config"
 	"github.com/viewline/viewline/internal/node/provision"
 	"github.com/viewline/viewline/internal/parts/access/certs"
 	"github.com/viewline/viewline/internal/testing/progress"
@@ -27,21 +25,9 @@ import (
 // TestFaultPairs searches for lost progress. Each seed gives two faults to a cluster with the default timeouts, and
 // package progress judges the result. Consecutive seeds cover all pairs of kinds, and draw everything else.
 func TestFaultPairs(t *testing.T) {
-	var seeds []uint64
-	for n := range *seedCount {
-		seeds = append(seeds, *firstSeed+n)
-	}
-	if len(seeds) == 0 {
-		testutil.SkipUnlessFull(t)
-		seeds = []uint64{9, 12} // a hung disk and a broken link; a nearly full disk and a restart
-	}
-	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			for _, seed := range seeds {
-				testutil.RunVirtualParallel(t, fmt.Sprint(seed), func(t *testing.T) { runFaultPair(t, backend, seed) })
-			}
-		})
-	}
+	testutil.SkipUnlessFull(t)
+	sample := []uint64{9, 12} // a hung disk and a broken link; a nearly full disk and a restart
+	searchBackends(t, sample, inBubble(runFaultPair))
 }
 
 type faultKind string
@@ -95,12 +81,6 @@ type faultPair struct {
 
 func runFaultPair(t *testing.T, backend string, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("to repeat: go test ./internal/node/server -run TestFaultPairs/%s -seed %d -seeds 1 -log-nodes",
-				backend, seed)
-		}
-	})
 	shards := 1 + random.IntN(2)
 	hold := progress.Steady
 	first, second := kindsOfSeed(seed, random)

@@ -19,13 +19,13 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/base/env"
-	"github.com/viewline/viewline/internal/node/config"
 	"github.com/viewline/viewline/internal/node/provision"
 	"github.com/viewline/viewline/internal/parts/access/grants"
 	"github.com/viewline/viewline/internal/parts/health"
 	"github.com/viewline/viewline/internal/parts/health/diskwatch"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/parts/wire"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/manage"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -258,18 +258,8 @@ func (s *site) namesCause(cause string, i, other int) bool {
 
 // TestSickNodes puts random faults on random nodes and links. The operator also moves the primaries.
 func TestSickNodes(t *testing.T) {
-	count := *seedCount
-	if count == 0 {
-		testutil.SkipUnlessFull(t)
-		count = 1
-	}
-	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			for seed := *firstSeed; seed < *firstSeed+count; seed++ {
-				testutil.RunVirtualParallel(t, fmt.Sprint(seed), func(t *testing.T) { sicken(t, backend, seed) })
-			}
-		})
-	}
+	testutil.SkipUnlessFull(t)
+	searchBackends(t, search.Sample(1, 1), inBubble(sicken))
 }
 
 func sicken(t *testing.T, backend string, seed uint64) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/roster"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
@@ -70,7 +71,7 @@ func simulateMoves(omitted omit.Set, seed uint64) *world {
 
 func TestSimulatedMoves(t *testing.T) {
 	testutil.SkipUnlessFullOrRace(t)
-	for seed := range max(*seedCount, testutil.Size[uint64](50, 500)) {
-		require.NoError(t, simulateMoves("", seed).violation, "seed %d", seed)
-	}
+	search.Run(t, search.Sample(0, testutil.Size[uint64](50, 500)), func(t *testing.T, seed uint64) {
+		require.NoError(t, simulateMoves("", seed).violation)
+	})
 }

@@ -2,10 +2,10 @@ package plan
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -13,26 +13,21 @@ import (
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/parts/roster"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
-var (
-	firstSeed = flag.Uint64("seed", 1, "first seed of TestSimulation")
-	seedCount = flag.Uint64("seeds", 0, "number of seeds of TestSimulation; 0 selects the default")
-)
-
 func TestSimulation(t *testing.T) {
-	count := *seedCount
-	if count == 0 {
-		count = testutil.Size[uint64](10, 40)
-	}
-	assigned := 0
-	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
+	count := testutil.Size[uint64](10, 40)
+	var assigned atomic.Uint64
+	search.Run(t, search.Sample(1, count), func(t *testing.T, seed uint64) {
 		w := simulate("", seed)
-		require.NoError(t, w.violation, "replay with: go test ./internal/parts/plan -run TestSimulation -seed %d -seeds 1", seed)
-		assigned += w.assigned
+		require.NoError(t, w.violation)
+		assigned.Add(uint64(w.assigned))
+	})
+	if !search.Requested() {
+		require.Greater(t, assigned.Load(), 10*count, "the faults cause repairs")
 	}
-	require.Greater(t, assigned, 10*int(count), "the faults cause repairs")
 }
 
 // simulate injects faults and commands for a while, then heals the cluster, and checks that it converges.

@@ -55,7 +55,7 @@ type procedure struct {
 
 func newOperator(t *testing.T, engine string, pages ...string) *operator {
 	if os.Getenv("VIEWLINE_LAB") == "" {
-		t.Skip("it needs an engine of its own: run make containers")
+		t.Skip("it needs an engine of its own: run make long ONLY=containers")
 	}
 	drawn := cmp.Or(*seed, 1+rand.Uint64N(1e6))
 	t.Logf("%s, SEED=%d", *backend, drawn)

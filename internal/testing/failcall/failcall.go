@@ -19,7 +19,7 @@
 // same clerk to prepare, check and repeat the operation. faults.go lists the faults.
 //
 // Calls are numbered by kind, and a run is a subtest such as "vr/scan_3/snapshot_too_old". Select one with -run, and
-// set VIEWLINE_TEST_ALL_CALLS=1, as `make all-calls` does, if it is not in the sample.
+// set VIEWLINE_TEST_ALL_CALLS=1, as `make long ONLY=all-calls` does, if it is not in the sample.
 package failcall
 
 import (
@@ -46,7 +46,7 @@ type Options struct {
 	// because the faults are injected at the client.
 	Cluster cluster.Options
 	// Runs limits the runs with a fault on each backend; 0 means all. The sample has as many different faults as possible.
-	// Set it with testutil.Size, so that `make full` selects the test.
+	// Set it with testutil.Size, so that `make long ONLY=full` selects the test.
 	Runs int
 	// Always names a fault that is injected at every call, in addition to the sample.
 	Always string

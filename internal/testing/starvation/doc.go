@@ -1,7 +1,7 @@
 // Package starvation searches for calls that never end, or that wait or fail for no reason of their own. It has only
 // tests. Each seed draws a program and a scene, and runs them in virtual time.
 //
-//	make starvation SEED=1 SEEDS=400 BACKEND=vr
+//	make search ONLY=starvation FOR=5m
 //
 // A program has the function of one call of Update, its link, a cluster, the other callers of its keys, and at most one
 // fault. A judge compares its record with the promise of progress in docs/guide/TRANSACTIONS.md. Bystanders call on
@@ -17,7 +17,7 @@
 // A siege has a tree's session, a lease or a queue's claim, whose holder renews it while a crowd takes turns at its key.
 // The holder must keep it; see siege_test.go.
 //
-// The search ends with the number of seeds for each outcome, and for each broken promise. A failing seed prints what it
-// has drawn, and what has happened. A seed does not fix the order of goroutines, so a failure may need several attempts
-// to recur.
+// With -v, the search ends with the number of seeds for each outcome, and for each broken promise. A failing seed
+// prints what it has drawn, and what has happened. A seed does not fix the order of goroutines, so a failure may need
+// several attempts to recur.
 package starvation

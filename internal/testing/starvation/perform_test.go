@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/internal/admin/operator"
 	"github.com/viewline/viewline/internal/node/server"
+	"github.com/viewline/viewline/internal/testing/search"
 )
 
 // performance is a scene in progress.
@@ -57,8 +58,8 @@ func runScene(t *testing.T, seed uint64, backend string, totals *totals) {
 	for broken, found := range first {
 		t.Errorf("FAILED: %s\n%s", broken, found.describe(faulty.from))
 	}
-	if t.Failed() || *seedCount == 1 {
-		t.Logf("%vthe fault lasted %v\n%s", drawn, round(faulty.length()), repeatCommand(seed, backend))
+	if t.Failed() || search.Replaying() {
+		t.Logf("%vthe fault lasted %v", drawn, round(faulty.length()))
 	}
 }
 

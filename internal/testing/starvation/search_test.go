@@ -3,47 +3,34 @@ package starvation
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
-)
-
-var (
-	firstSeed   = flag.Uint64("seed", 1, "the first seed")
-	seedCount   = flag.Uint64("seeds", 4, "the number of seeds on each backend")
-	onlyBackend = flag.String("backend", "", "vr or raft; the default is both")
 )
 
 func TestMain(m *testing.M) { testutil.Main(m) }
 
 func TestSearch(t *testing.T) {
 	backends := []string{cluster.BackendVR, cluster.BackendRaft}
-	if *onlyBackend != "" {
-		backends = []string{*onlyBackend}
-	}
-	for _, backend := range backends {
-		counts := newTotals()
-		t.Run(backend, func(t *testing.T) {
-			for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
-				start := func(name string, part func(*testing.T, uint64, string, *totals)) {
-					t.Run(fmt.Sprint(name, seed), func(t *testing.T) {
-						t.Parallel()
-						synctest.Test(t, func(t *testing.T) { part(t, seed, backend, counts) })
-					})
-				}
-				start("program", runProgram)
-				start("scene", runScene)
-				start("siege", runSiege)
+	counts := []*totals{newTotals(), newTotals()}
+	search.Run(t, search.Sample(1, 4), func(t *testing.T, seed uint64) {
+		for i, backend := range backends {
+			run := func(name string, part func(*testing.T, uint64, string, *totals)) {
+				testutil.RunVirtual(t, backend+"/"+name, func(t *testing.T) { part(t, seed, backend, counts[i]) })
 			}
-		})
-		fmt.Printf("%s: %v", backend, counts)
+			run("program", runProgram)
+			run("scene", runScene)
+			run("siege", runSiege)
+		}
+	})
+	for i, backend := range backends {
+		t.Logf("%s: %v", backend, counts[i])
 	}
 }
 
@@ -76,13 +63,9 @@ func runProgram(t *testing.T, seed uint64, backend string, totals *totals) {
 	for _, failure := range failures {
 		t.Error(failure)
 	}
-	if t.Failed() || *seedCount == 1 {
-		t.Logf("%v%v%s", s.program, &s.record, repeatCommand(seed, backend))
+	if t.Failed() || search.Replaying() {
+		t.Logf("%v%v", s.program, &s.record)
 	}
-}
-
-func repeatCommand(seed uint64, backend string) string {
-	return fmt.Sprintf("repeat with: make starvation SEED=%d SEEDS=1 BACKEND=%s", seed, backend)
 }
 
 // play runs the call with all that surrounds it, and returns when everything has stopped.

@@ -101,7 +101,7 @@ func runSiege(t *testing.T, seed uint64, backend string, totals *totals) {
 
 	totals.addSiege(drawn, isLost)
 	if isLost {
-		t.Errorf("FAILED: %s: %v\n%v%s", outlivesCrowd, err, drawn, repeatCommand(seed, backend))
+		t.Errorf("FAILED: %s: %v\n%v", outlivesCrowd, err, drawn)
 	}
 }
 

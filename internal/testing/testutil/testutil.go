@@ -39,10 +39,10 @@ func Main(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// Full reports whether tests run at full size, as they do under `make full`, which sets VIEWLINE_TEST_FULL.
+// Full reports whether tests run at full size, which VIEWLINE_TEST_FULL selects. `make long ONLY=full` sets it.
 func Full() bool { return os.Getenv("VIEWLINE_TEST_FULL") != "" }
 
-// Size returns a number of seeds or operations: quick for `go test`, and full for `make full`.
+// Size returns a number of seeds or operations: quick for `go test`, and full at full size.
 func Size[N any](quick, full N) N {
 	if Full() {
 		return full
@@ -50,11 +50,22 @@ func Size[N any](quick, full N) N {
 	return quick
 }
 
-// SkipUnlessFull leaves a test that takes seconds of CPU time to `make full`, unless -run selects it.
+// SkipUnlessFull leaves a test that takes seconds of CPU time to the full size, unless -run selects it.
 func SkipUnlessFull(t testing.TB) {
 	t.Helper()
 	if !Full() && flag.Lookup("test.run").Value.String() == "" {
 		t.Skip("set VIEWLINE_TEST_FULL=1, or select this test with -run")
+	}
+}
+
+// Long reports whether `make long` runs the tests. It sets VIEWLINE_TEST_LONG.
+func Long() bool { return os.Getenv("VIEWLINE_TEST_LONG") != "" }
+
+// SkipUnlessLong leaves a test to the entry of `make long` with this name.
+func SkipUnlessLong(t testing.TB, name string) {
+	t.Helper()
+	if !Long() {
+		t.Skipf("run `make long ONLY=%s`", name)
 	}
 }
 

@@ -1,9 +1,10 @@
-// Package seeds runs a range of simulator seeds in parallel and checks that the simulator is deterministic.
+// Package seeds runs a range of seeds in parallel, and checks that a simulator is deterministic.
 package seeds
 
 import (
 	"cmp"
 	"context"
+	"iter"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -27,29 +28,39 @@ type Range[R any] struct {
 func (r Range[R]) Run(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var (
-		adding  sync.Mutex
-		next    atomic.Uint64
-		workers sync.WaitGroup
-	)
-	for range runtime.GOMAXPROCS(0) {
-		workers.Go(func() {
-			run, release := r.NewWorker()
-			defer release()
-			for i := next.Add(1) - 1; i < r.Count && ctx.Err() == nil; i = next.Add(1) - 1 {
-				seed := r.Start + i
-				report, hash := run(seed)
-				again := hash
-				if seed%r.RepeatEvery == 0 {
-					_, again = run(seed)
-				}
-				adding.Lock()
-				if r.Add(&report, again == hash) >= cmp.Or(r.FailuresMax, 5) {
-					stop()
-				}
-				adding.Unlock()
+	var adding sync.Mutex
+	Share(ctx, runtime.GOMAXPROCS(0), r.Start, r.Count, func(share iter.Seq[uint64]) {
+		run, release := r.NewWorker()
+		defer release()
+		for seed := range share {
+			report, hash := run(seed)
+			again := hash
+			if seed%r.RepeatEvery == 0 {
+				_, again = run(seed)
 			}
-		})
+			adding.Lock()
+			if r.Add(&report, again == hash) >= cmp.Or(r.FailuresMax, 5) {
+				stop()
+			}
+			adding.Unlock()
+		}
+	})
+}
+
+// Share calls work in each of several goroutines, and waits for them. They take count seeds in order, until ctx ends.
+// No seed is skipped, so the number of those that were taken tells where to continue.
+func Share(ctx context.Context, workers int, start, count uint64, work func(share iter.Seq[uint64])) {
+	var next atomic.Uint64
+	share := func(yield func(uint64) bool) {
+		for ctx.Err() == nil {
+			if i := next.Add(1) - 1; i >= count || !yield(start+i) {
+				return
+			}
+		}
 	}
-	workers.Wait()
+	var running sync.WaitGroup
+	for range workers {
+		running.Go(func() { work(share) })
+	}
+	running.Wait()
 }

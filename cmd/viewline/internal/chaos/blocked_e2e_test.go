@@ -5,15 +5,10 @@ package chaos
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"flag"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -24,13 +19,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/testing/blocker"
 	"github.com/viewline/viewline/internal/testing/progress"
-)
-
-var (
-	minutesFlag    = flag.Int("minutes", 0, "how long TestBlockedCalls starts cases on each backend; 0: one case")
-	clustersFlag   = flag.Int("clusters", 1, "the number of its cases that run at once on each backend")
-	activitiesFlag = flag.String("activities", "", "a regular expression that selects its activities")
-	casesFlag      = flag.String("cases", "", "a regular expression that selects its cases")
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 const module = "github.com/viewline/viewline/"
@@ -67,7 +56,7 @@ type blockedCase struct {
 	callKind
 }
 
-// String returns a name that is valid for a test and for a file.
+// String returns a name that is valid for a test.
 func (b blockedCase) String() string {
 	name := strings.Join([]string{b.Activity, b.File, b.Site, b.Task}, ",")
 	return fmt.Sprintf("%.250s", strings.NewReplacer("/", ":", "(*", "", ")", "").Replace(name))
@@ -84,17 +73,6 @@ func (c *blockableCluster) record(a activity, called func(blocker.Call)) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), ballastTimeout)
 	defer cancel()
 	assert.NoError(c.t, a.run(c, ctx), a.name)
-}
-
-// inSearchOrder lets the files take turns, so that a short search covers the most files.
-func inSearchOrder(cases []blockedCase) []blockedCase {
-	turns, counts := map[blockedCase]int{}, map[string]int{}
-	for _, b := range cases {
-		counts[b.File]++
-		turns[b] = counts[b.File]
-	}
-	slices.SortStableFunc(cases, func(a, b blockedCase) int { return cmp.Compare(turns[a], turns[b]) })
-	return cases
 }
 
 // block runs an activity until the victim makes a call of a kind, which then stays blocked. It returns the faults so
@@ -137,126 +115,58 @@ func (c *blockableCluster) unblock() {
 	require.NoError(c.t, c.monitor.CheckHistory(ctx))
 }
 
-// search is the state of TestBlockedCalls on one backend.
-type search struct {
-	program            *blocker.Program
-	backend, directory string
-}
-
 // TestBlockedCalls searches for lost progress. It records the kinds of calls that a node makes, blocks one kind in each
-// case, and lets package progress judge the result. It keeps the list of cases, and the time of each that has passed.
+// case, and lets package progress judge the result. To select cases, select the recording of their activity too:
+//
+//	-run 'TestBlockedCalls/raft/^busy($|,.*segment)'
 func TestBlockedCalls(t *testing.T) {
-	directory := resultsOfBinary(t, "run make blocked-calls")
-	program, err := blocker.Load(*binaryFlag)
-	require.NoError(t, err)
+	testutil.SkipUnlessLong(t, "blocked-calls")
+	binary, program := loadProgram(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {
 			t.Parallel()
-			s := &search{program, backend, filepath.Join(directory, backend)}
-			require.NoError(t, os.MkdirAll(s.directory, 0o700))
-			s.runCases(t, s.listCases(t))
+			var passed atomic.Int64
+			t.Cleanup(func() { assert.Positive(t, passed.Load(), "no case has passed") })
+			for _, b := range listCases(t, binary, program, backend) {
+				t.Run(b.String(), func(t *testing.T) {
+					t.Parallel()
+					startBlockable(t, binary, program, backend).runCase(b)
+					passed.Add(1)
+				})
+			}
 		})
 	}
 }
 
-// listCases has each kind with the first activity that shows it. The kinds of an idle node may recur on a busy one.
-func (s *search) listCases(t *testing.T) (cases []blockedCase) {
-	known := map[callKind]string{}
+// listCases records each activity on a new cluster. It has each kind of call with the first activity that shows it. The
+// kinds of an idle node may recur on a busy one.
+func listCases(t *testing.T, binary string, program *blocker.Program, backend string) (cases []blockedCase) {
+	known := map[callKind]string{} // the last activity of each
 	for _, a := range activities() {
-		if !regexp.MustCompile(*activitiesFlag).MatchString(a.name) {
-			continue
-		}
-		for _, kind := range s.listKinds(t, a) {
-			if known[kind] == "" || a.name == busy {
-				known[kind], cases = a.name, append(cases, blockedCase{a.name, kind})
-			}
-		}
-	}
-	selected := regexp.MustCompile(*casesFlag)
-	cases = slices.DeleteFunc(cases, func(b blockedCase) bool { return !selected.MatchString(b.String()) })
-	require.NotEmpty(t, cases, "no case matches")
-	return inSearchOrder(cases)
-}
-
-// listKinds records an activity on a new cluster, unless that was done before.
-func (s *search) listKinds(t *testing.T, a activity) (kinds []callKind) {
-	file := filepath.Join(s.directory, a.name+".json")
-	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &kinds) == nil {
-		return kinds
-	}
-	t.Run(a.name, func(t *testing.T) {
-		startBlockable(t, *binaryFlag, s.program, s.backend, patient).record(a, func(call blocker.Call) {
-			if kind := kindOf(call); !slices.Contains(kinds, kind) {
-				kinds = append(kinds, kind)
-			}
-		})
-		if t.Failed() {
-			return
-		}
-		text, _ := json.MarshalIndent(kinds, "", " ") // it has only strings
-		require.NoError(t, os.WriteFile(file, text, 0o600))
-	})
-	return kinds
-}
-
-func (s *search) runCases(t *testing.T, cases []blockedCase) {
-	var (
-		running               sync.WaitGroup
-		spent, passed, missed atomic.Int64
-	)
-	slots := make(chan struct{}, *clustersFlag)
-	for at, b := range cases {
-		slots <- struct{}{}
-		if at > 0 && time.Duration(spent.Load()) >= time.Duration(*minutesFlag**clustersFlag)*time.Minute {
-			break
-		}
-		running.Go(func() {
-			defer func() { <-slots }()
-			result, ok := s.runCase(t, b)
-			spent.Add(int64(result.Took))
-			if ok && result.Blocked {
-				passed.Add(1)
-			} else if ok {
-				missed.Add(1)
-			}
+		t.Run(a.name, func(t *testing.T) {
+			startBlockable(t, binary, program, backend, patient).record(a, func(call blocker.Call) {
+				kind := kindOf(call)
+				if known[kind] == "" || (a.name == busy && known[kind] != busy) {
+					known[kind] = a.name
+					cases = append(cases, blockedCase{a.name, kind})
+				}
+			})
 		})
 	}
-	running.Wait()
-	t.Logf("%d of %d cases have passed; in %d more, the call did not recur", passed.Load(), len(cases), missed.Load())
-	require.Positive(t, passed.Load())
+	return cases
 }
 
-type caseResult struct {
-	Took time.Duration
-	// Blocked is false if the call did not recur. The next search tries such a case again.
-	Blocked bool
-}
-
-// runCase runs a case, unless it has passed before.
-func (s *search) runCase(t *testing.T, b blockedCase) (result caseResult, ok bool) {
-	file, began := filepath.Join(s.directory, b.String()), time.Now()
-	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &result) == nil {
-		return result, true
+func (c *blockableCluster) runCase(b blockedCase) {
+	faults := c.block(b)
+	if faults == nil {
+		c.t.Skip("the call did not recur")
 	}
-	ok = t.Run(b.String(), func(t *testing.T) {
-		c := startBlockable(t, *binaryFlag, s.program, s.backend)
-		faults := c.block(b)
-		if result.Blocked = faults != nil; !result.Blocked {
-			t.Log("the call did not recur")
-			return
-		}
-		if b.Activity == idle {
-			time.Sleep(timersTime)
-			c.startLoad()
-		}
-		time.Sleep(cmp.Or(*holdFlag, progress.Steady)) // all of it, to tell a stop from a busy machine
-		t.Log(c.monitor.Record())
-		require.NoError(t, c.monitor.Judge(faults))
-		c.unblock()
-	})
-	if result.Took = time.Since(began); ok && result.Blocked {
-		text, _ := json.Marshal(result) // it has only numbers
-		ok = assert.NoError(t, os.WriteFile(file, text, 0o600))
+	if b.Activity == idle {
+		time.Sleep(timersTime)
+		c.startLoad()
 	}
-	return result, ok
+	time.Sleep(cmp.Or(*holdFlag, progress.Steady)) // all of it, to tell a stop from a busy machine
+	c.t.Log(c.monitor.Record())
+	require.NoError(c.t, c.monitor.Judge(faults))
+	c.unblock()
 }

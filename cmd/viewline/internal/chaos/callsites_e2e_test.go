@@ -67,7 +67,7 @@ var (
 // TestBlockedCallsReachEverySite fails if the activities miss a function that calls the system, or a kind of file that
 // a node has. testdata/unreached.txt has the exceptions.
 func TestBlockedCallsReachEverySite(t *testing.T) {
-	resultsOfBinary(t, "run make blocked-calls TEST=call-sites")
+	testutil.SkipUnlessLong(t, "call-sites")
 	binary, program := loadProgram(t)
 	var mu sync.Mutex
 	reached := map[string]bool{} // by function and by kind of file

@@ -5,13 +5,11 @@ package chaos
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,13 +22,13 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/workload"
 )
 
 var (
-	binaryFlag  = flag.String("binary", "", "the program that the nodes run")
-	resultsFlag = flag.String("results", "", "the directory that keeps the result of each case")
-	holdFlag    = flag.Duration("hold", 0, "the duration of each case's fault or load; 0: its default")
+	binaryFlag = flag.String("binary", "", "the program that the nodes run")
+	holdFlag   = flag.Duration("hold", 0, "the duration of each case's fault or load; 0: its default")
 )
 
 const (
@@ -43,28 +41,17 @@ const (
 	settleTime = 3 * time.Second
 )
 
-// measurement runs cases on each backend, and prints a table. It keeps the row of each case, by binary and duration.
+// measurement runs cases on each backend, and prints a table.
 type measurement struct {
 	*testing.T
-	directory string
-	mu        sync.Mutex
-	rows      []string
+	mu   sync.Mutex
+	rows []string
 }
 
-// resultsOfBinary returns the directory for the results of -binary. Without that flag, it skips the test.
-func resultsOfBinary(t *testing.T, advice string) string {
-	if *binaryFlag == "" {
-		t.Skip(advice)
-	}
-	binary, err := os.ReadFile(*binaryFlag)
-	require.NoError(t, err)
-	sum := sha256.Sum256(binary)
-	return filepath.Join(*resultsFlag, fmt.Sprintf("%x", sum[:6]))
-}
-
-func newMeasurement(t *testing.T, header string) *measurement {
-	m := &measurement{T: t, directory: resultsOfBinary(t, "run make sick-parts")}
-	require.NoError(t, os.MkdirAll(m.directory, 0o700))
+// newMeasurement skips the test unless `make long` runs it by this name.
+func newMeasurement(t *testing.T, name, header string) *measurement {
+	testutil.SkipUnlessLong(t, name)
+	m := &measurement{T: t}
 	t.Cleanup(func() {
 		slices.Sort(m.rows)
 		table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
@@ -81,16 +68,10 @@ func (m *measurement) run(
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		m.Run(backend+"/"+name, func(t *testing.T) {
 			t.Parallel()
-			file := filepath.Join(m.directory, fmt.Sprintf("%s-%s-%v", backend, name, hold))
-			row, err := os.ReadFile(file)
-			if err != nil {
-				figures := measure(startMeasured(t, backend, spill), hold)
-				row = fmt.Appendf(nil, "%s\t%s\t%v\t%s\n", backend, name, hold, figures)
-				require.NoError(t, os.WriteFile(file, row, 0o600))
-			}
+			figures := measure(startMeasured(t, backend, spill), hold)
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			m.rows = append(m.rows, string(row))
+			m.rows = append(m.rows, fmt.Sprintf("%s\t%s\t%v\t%s\n", backend, name, hold, figures))
 		})
 	}
 }
@@ -211,7 +192,8 @@ type sickCase struct {
 }
 
 func TestSickParts(t *testing.T) {
-	m := newMeasurement(t, "longest pause\tusual median\tmedian is back\tstatus names it\thealthy after\tfailed")
+	m := newMeasurement(t, "sick-parts",
+		"longest pause\tusual median\tmedian is back\tstatus names it\thealthy after\tfailed")
 	run := func(s sickCase, hold time.Duration) { m.run(s.name, hold, false, s.measure) }
 	for kind, hold := range map[string]time.Duration{"disk-hang": 90 * time.Second, "fsyncs-slow": 30 * time.Second} {
 		for _, s := range []sickCase{
@@ -294,7 +276,7 @@ func elapsed(t *testing.T, since time.Time, err error) string {
 }
 
 func TestFalseAlarms(t *testing.T) {
-	m := newMeasurement(t, "view changes: coordinator\tshard\ttransactions\tfailed")
+	m := newMeasurement(t, "false-alarms", "view changes: coordinator\tshard\ttransactions\tfailed")
 	m.run("full-load", 10*time.Minute, true, measureFullLoad)
 	m.run("fsyncs-slow-on-all", 10*time.Minute, false, func(c *measuredCluster, hold time.Duration) string {
 		stop := c.startLightLoad()

@@ -43,7 +43,7 @@ const modelRound = 2 * time.Minute
 // TestMixedVersions runs chaos and the workload of package model with a -binary that starts nodes of two versions.
 func TestMixedVersions(t *testing.T) {
 	if !*mixedFlag {
-		t.Skip("run make mixed-versions")
+		t.Skip("run `make long ONLY=mixed-versions`")
 	}
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		t.Run("chaos-"+backend, func(t *testing.T) { newVersionsRun(t, backend).runChaos(t) })

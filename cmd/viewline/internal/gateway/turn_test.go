@@ -33,7 +33,7 @@ func onBackends(t *testing.T, replicas int, test func(t *testing.T, f *fixture))
 	onBackend(t, cluster.BackendRaft, replicas, test)
 }
 
-// withRaftInFull runs a test on groups of one replica, and leaves Raft to `make full`.
+// withRaftInFull runs a test on groups of one replica, and leaves Raft to the full size.
 func withRaftInFull(t *testing.T, test func(t *testing.T, f *fixture)) {
 	onBackend(t, cluster.BackendVR, 1, test)
 	if testutil.FullOrRace() {

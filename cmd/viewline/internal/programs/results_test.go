@@ -35,7 +35,7 @@ type records map[uint64]record
 
 const (
 	recordsFile   = "results.txt"
-	recordsHeader = `# Written by "make programs". See docs/internals/OVERLOAD.md#the-search-over-programs.
+	recordsHeader = `# Written by TestSearch with -update. See docs/internals/OVERLOAD.md#the-search-over-programs.
 # seed       latency   capacity  direct  wrapped  half load
 `
 )

@@ -4,7 +4,6 @@ package programs
 
 import (
 	"flag"
-	"fmt"
 	"maps"
 	"runtime"
 	"slices"
@@ -16,13 +15,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/testing/search"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 var (
-	firstSeed    = flag.Uint64("seed", 1, "the first seed of TestSearch")
-	programCount = flag.Int("programs", 0, "the number of programs that TestSearch measures; 0 means the stored ones")
-	resultsFlag  = flag.String("results", "", "the directory in which TestSearch keeps its measurements")
-	baselineFlag = flag.String("baseline", "testdata", "the directory of the stored results, or an earlier -results")
+	baselineFlag = flag.String("baseline", "testdata", "the directory of the stored results")
 	updateFlag   = flag.Bool("update", false, "TestSearch stores its results in -baseline, and does not compare them")
 )
 
@@ -112,80 +110,51 @@ func TestSomePrograms(t *testing.T) {
 	}
 }
 
-// search is a run of TestSearch.
-type search struct {
-	// finished includes the results of an interrupted run, and measured only the seeds that this one has selected.
-	stored, finished, measured records
-}
-
-// TestSearch compares drawn programs with their stored results.
+// TestSearch compares drawn programs with their stored results. Its sample is the stored programs.
 func TestSearch(t *testing.T) {
-	if *resultsFlag == "" {
-		t.Skip("run make programs")
+	if !search.Requested() {
+		testutil.SkipUnlessLong(t, "programs")
 	}
 	// Virtual time takes several times as much CPU time on more threads, and its results vary more.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	s := search{stored: mustRead(t, *baselineFlag), finished: mustRead(t, *resultsFlag), measured: records{}}
-	if *programCount == 0 {
-		for _, seed := range slices.DeleteFunc(s.stored.seeds(), func(seed uint64) bool { return seed < *firstSeed }) {
-			s.run(t, seed)
-		}
-	}
-	for seed := *firstSeed; len(s.measured) < *programCount; seed++ {
-		require.Less(t, seed-*firstSeed, uint64(10**programCount+100), "too few programs have a result")
-		s.run(t, seed)
-	}
-	require.NotEmpty(t, s.measured, "%s has no results from seed %d on; set PROGRAMS", *baselineFlag, *firstSeed)
-	missed := slices.DeleteFunc(s.measured.seeds(), func(seed uint64) bool {
-		return s.measured[seed].meetsTargets(draw(seed))
+	stored, err := readRecords(*baselineFlag)
+	require.NoError(t, err)
+	measured := records{}
+	search.RunSerially(t, stored.seeds(), func(t *testing.T, seed uint64) { compareProgram(t, seed, stored, measured) })
+	missed := slices.DeleteFunc(measured.seeds(), func(seed uint64) bool {
+		return measured[seed].meetsTargets(draw(seed))
 	})
-	t.Logf("%d of %d programs miss a target: %v; the results are in %s",
-		len(missed), len(s.measured), missed, *resultsFlag)
-	sum := totalOf(s.measured, s.stored)
+	t.Logf("%d of %d programs miss a target: %v", len(missed), len(measured), missed)
+	sum := totalOf(measured, stored)
 	t.Log(sum)
 	if !*updateFlag {
 		assert.False(t, sum.isWorse(), "regression: %v", sum)
 	} else if !t.Failed() {
-		maps.Copy(s.stored, s.measured)
-		require.NoError(t, s.stored.write(*baselineFlag))
+		maps.Copy(stored, measured)
+		require.NoError(t, stored.write(*baselineFlag))
 	}
 }
 
-func mustRead(t *testing.T, directory string) records {
-	all, err := readRecords(directory)
-	require.NoError(t, err)
-	return all
-}
-
-// run measures and compares one program, unless its deadline is too short for the targets.
-func (s search) run(t *testing.T, seed uint64) {
-	t.Run(fmt.Sprint(seed), func(t *testing.T) {
-		p := draw(seed)
-		stored, isStored := s.stored[seed]
-		r, isFinished := s.finished[seed]
-		if !isFinished || (isStored && r.calibration != stored.calibration) {
-			r = measure(t, p, stored.calibration)
-		}
-		if !r.qualifies(p) {
-			return
-		}
-		isSuspect := func(r record) bool { return r.isWorseThan(stored) }
-		if *updateFlag { // a lucky result would fail later checks
-			isSuspect = stored.isWorseThan
-		}
-		if isStored {
-			t.Log("stored:", stored)
-			r = confirm(r, isSuspect, func() record { return measure(t, p, stored.calibration) })
-		}
-		s.measured[seed] = r
-		if !t.Failed() {
-			s.finished[seed] = r
-			require.NoError(t, s.finished.write(*resultsFlag))
-		}
-		if isStored && !*updateFlag {
-			assert.False(t, r.isWorseThan(stored), "regression: %v; stored: %v\n%v", r, stored, p)
-		}
-	})
+// compareProgram adds a program's result to measured, unless its deadline is too short for the targets.
+func compareProgram(t *testing.T, seed uint64, baseline, measured records) {
+	p := draw(seed)
+	stored, isStored := baseline[seed]
+	r := measure(t, p, stored.calibration)
+	if !r.qualifies(p) {
+		return
+	}
+	isSuspect := func(r record) bool { return r.isWorseThan(stored) }
+	if *updateFlag { // a lucky result would fail later checks
+		isSuspect = stored.isWorseThan
+	}
+	if isStored {
+		t.Log("stored:", stored)
+		r = confirm(r, isSuspect, func() record { return measure(t, p, stored.calibration) })
+	}
+	measured[seed] = r
+	if isStored && !*updateFlag {
+		assert.False(t, r.isWorseThan(stored), "regression: %v; stored: %v\n%v", r, stored, p)
+	}
 }
 
 // measure runs a program on a new cluster. It calibrates the loads first, if c is zero.

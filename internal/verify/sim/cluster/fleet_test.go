@@ -7,21 +7,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/parts/roster"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/verify/sim/virtual"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestJoins runs seeds in which nodes join and are lost while slots move, a sixth as many as -seeds.
+// TestJoins runs seeds in which nodes join and are lost while slots move.
 func TestJoins(t *testing.T) {
 	params, err := Profile("joins")
 	require.NoError(t, err)
-	totals := Batch{Start: *start, Count: *seedCount / 6, Params: params}.Run(t.Context())
-	require.Empty(t, totals.TwoWays)
-	for _, failure := range totals.Failures {
-		t.Error(describeFailure(failure, "joins"))
-	}
+	totals := runSeeds(t, seedCount/6, params)
 	n := totals.Nodes
 	t.Logf("%d seeds of %d steps: %+v %+v", totals.Seeds, totals.Steps/totals.Seeds, n, totals.Moves)
+	if search.Requested() {
+		return
+	}
 	require.GreaterOrEqual(t, n.Repairs, totals.Seeds)
 	require.Positive(t, min(n.Joins, totals.Moves.Done))
 	if totals.Seeds >= 50 {

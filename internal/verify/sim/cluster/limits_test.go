@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testing/search"
 )
 
 // TestLimitsAndExpiry runs two fault profiles more often than DrawParams does.
@@ -11,9 +13,9 @@ func TestLimitsAndExpiry(t *testing.T) {
 	for name, profile := range map[string]func(*Params){"limits": overflows, "expiry": expiryInFailover} {
 		t.Run(name, func(t *testing.T) {
 			r := mutant{profile: profile}
-			totals := Batch{Start: *start, Count: max(*seedCount/20, 3), Params: r.params}.Run(t.Context())
-			for _, failure := range totals.Failures {
-				t.Errorf("seed %d: %.300q", failure.Seed, failure.Problems)
+			totals := runSeeds(t, max(seedCount/20, 3), r.params)
+			if search.Requested() {
+				return
 			}
 			require.Positive(t, totals.Coverage[EventChange])
 			require.Positive(t, totals.Coverage[EventRefusal])

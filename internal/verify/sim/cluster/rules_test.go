@@ -3,7 +3,6 @@ package cluster
 import (
 	"flag"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,13 +11,9 @@ import (
 
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/testing/testutil"
-	"github.com/viewline/viewline/internal/verify/seeds"
 )
 
-var (
-	without = flag.String("without", "", "the mutant that TestReplay runs, named as in TestSearchForMutants")
-	search  = flag.String("search", "", "run TestSearchForMutants, with its hints in this directory of the module")
-)
+var without = flag.String("without", "", "the mutant that TestReplay runs, named as in TestSearchForMutants")
 
 // mutant is a disabled rule, and the fault profile that detects it.
 type mutant struct {
@@ -186,21 +181,10 @@ const mutantSeedsMax = 50_000
 
 // TestSearchForMutants tests the simulator: its faults and checks must be strong enough to detect each mutant.
 func TestSearchForMutants(t *testing.T) {
-	if *search == "" {
-		t.Skip("run `make mutant-search`")
-	}
+	testutil.SkipUnlessLong(t, "mutant-search")
 	require.True(t, omit.Enabled, "the search needs the overlay of the mutants")
-	hints := filepath.Join(*search, "cluster")
-	if !filepath.IsAbs(hints) {
-		hints = filepath.Join("../../../..", hints)
-	}
 	for _, m := range mutants() {
-		t.Run(m.name, func(t *testing.T) {
-			_, err := seeds.Find(filepath.Join(hints, m.name), mutantSeedsMax, func(first, count uint64) uint64 {
-				return m.detect(t, first, count)
-			})
-			require.NoError(t, err)
-		})
+		t.Run(m.name, func(t *testing.T) { require.NotZero(t, m.detect(t, 1, mutantSeedsMax), "the mutant survives") })
 	}
 }
 
@@ -227,11 +211,7 @@ func TestFaultProfiles(t *testing.T) {
 	for _, profile := range append(rareProfiles(), failovers, laggingReplicas, inDoubt, longPartitions, forgottenOutcomes, rawClients, manyScans, atomicOps, staleReads, recentStaleReads, chains, atomicChains, brokenChains, boundedAdds) {
 		t.Run(nameOf(profile), func(t *testing.T) {
 			r := mutant{profile: profile}
-			totals := Batch{Start: *start, Count: max(5, *seedCount/50), Params: r.params}.Run(t.Context())
-			require.Empty(t, totals.TwoWays)
-			for _, failure := range totals.Failures {
-				t.Error(describeFailure(failure, nameOf(profile)))
-			}
+			totals := runSeeds(t, max(5, seedCount/50), r.params)
 			if testing.Verbose() {
 				fmt.Println(nameOf(profile), totals.Seeds, totals.Steps/totals.Seeds, totals.Chains)
 			}

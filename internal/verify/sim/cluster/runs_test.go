@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testing/search"
 )
 
 func TestSuccessiveReads(t *testing.T) {
@@ -42,12 +44,12 @@ func TestSpeculativeRunsSeeStatesThatNeverExisted(t *testing.T) {
 func TestARunMaySeeALostAttempt(t *testing.T) {
 	for _, profile := range []func(*Params){failovers, shortLogQueue} {
 		sawLost := uint64(0)
-		for i := uint64(0); i < *seedCount/10 || sawLost == 0; i++ {
-			require.Less(t, i, 100+*seedCount, "no run has seen a lost attempt")
-			p := speculate(*start+i, profile)
+		for i := uint64(0); i < seedCount/10 || sawLost == 0; i++ {
+			require.Less(t, i, 100+seedCount, "no run has seen a lost attempt")
+			p := speculate(search.First()+i, profile)
 			p.ReadsMax, p.Scans, p.Changes, p.Views = 1, 0, 0, 0
-			report := Run(*start+i, p, nil)
-			require.Empty(t, report.Problems, "seed %d of %s", *start+i, nameOf(profile))
+			report := Run(search.First()+i, p, nil)
+			require.Empty(t, report.Problems, "seed %d of %s", search.First()+i, nameOf(profile))
 			sawLost += report.judged.sawLost
 		}
 		t.Log(sawLost)

@@ -1,7 +1,7 @@
 package cluster
 
 import (
-	"flag"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -10,15 +10,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
-// The flags select other seeds than the default ones.
-var (
-	seedCount = flag.Uint64("seeds", testutil.Size[uint64](30, 300), "number of seeds that TestSeeds runs")
-	start     = flag.Uint64("start", 1, "first seed")
-	seed      = flag.Uint64("seed", 1, "the seed that TestReplay runs; -v prints its trace")
-)
+// seedCount is the size of the sample of TestSeeds. The tests of other profiles run a share of it.
+var seedCount = testutil.Size[uint64](30, 300)
 
 func TestMain(m *testing.M) { testutil.Main(m) }
 
@@ -26,6 +23,22 @@ func TestMain(m *testing.M) { testutil.Main(m) }
 func describeFailure(report Report, profile string) string {
 	return fmt.Sprintf("seed %d: %q\nreplay: go run ./cmd/viewline sim cluster %[3]s --trace\nview: go run ./cmd/viewline console %[3]s",
 		report.Seed, report.Problems, ReplayFlags(report.Seed, profile))
+}
+
+// runSeeds runs the selected seeds, requires that they pass, and returns their totals.
+func runSeeds(t *testing.T, sampleSize uint64, params func(seed uint64) Params) (totals *Totals) {
+	search.Range(t, sampleSize, func(ctx context.Context, first, count uint64) uint64 {
+		if search.Replaying() && testing.Verbose() {
+			Run(first, params(first), os.Stderr)
+		}
+		totals = Batch{Start: first, Count: count, Params: params}.Run(ctx)
+		for _, failure := range totals.Failures {
+			t.Errorf("seed %d: %q\n%s", failure.Seed, failure.Problems, search.Command(t, failure.Seed))
+		}
+		require.Empty(t, totals.TwoWays, "these seeds are not deterministic")
+		return totals.Seeds
+	})
+	return totals
 }
 
 // TestEveryProfileCanBeReplayed: the name that a failure prints selects the same parameters.
@@ -40,34 +53,31 @@ func TestEveryProfileCanBeReplayed(t *testing.T) {
 
 // TestReplay runs one seed twice and requires identical results.
 func TestReplay(t *testing.T) {
-	params := DrawParams(*seed)
+	seed := search.First()
+	params := DrawParams(seed)
 	if *without != "" {
 		r := findMutant(*without)
 		require.NotEmpty(t, r.name, "there is no rule %s", *without)
-		params = r.params(*seed)
+		params = r.params(seed)
 	}
 	trace := io.Discard
 	if testing.Verbose() {
 		trace = os.Stderr
 	}
-	report := Run(*seed, params, trace)
+	report := Run(seed, params, trace)
 	require.Empty(t, report.Problems)
-	require.Equal(t, report, Run(*seed, params, nil))
+	require.Equal(t, report, Run(seed, params, nil))
 }
 
 func TestSeeds(t *testing.T) {
-	totals := Batch{Start: *start, Count: *seedCount}.Run(t.Context())
-	require.Empty(t, totals.TwoWays, "these seeds are not deterministic")
-	for _, failure := range totals.Failures {
-		t.Error(describeFailure(failure, ""))
-	}
+	totals := runSeeds(t, seedCount, DrawParams)
 	// Some events happen in few seeds.
 	incomplete := func() bool {
 		return slices.Contains(totals.Coverage[:], 0) || min(totals.Chains.Cascaded, totals.Chains.TimedOut, totals.Chains.Inherited, totals.DamagedFiles) == 0
 	}
-	for next := *start + *seedCount; totals.Seeds >= 200 && incomplete(); next += *seedCount {
-		require.Less(t, next, *start+4000, "an event never occurred: %v %+v", totals.Coverage, totals.Chains)
-		more := Batch{Start: next, Count: *seedCount}.Run(t.Context())
+	for next := 1 + seedCount; !search.Requested() && totals.Seeds >= 200 && incomplete(); next += seedCount {
+		require.Less(t, next, uint64(4000), "an event never occurred: %v %+v", totals.Coverage, totals.Chains)
+		more := Batch{Start: next, Count: seedCount}.Run(t.Context())
 		for _, failure := range more.Failures {
 			t.Fatal(describeFailure(failure, ""))
 		}

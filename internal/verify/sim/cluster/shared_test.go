@@ -7,21 +7,22 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/verify/check"
 	"github.com/viewline/viewline/internal/verify/sim/virtual"
 	"github.com/viewline/viewline/internal/verify/stamplog"
 	"github.com/viewline/viewline/txn"
 )
 
-// runProfile runs a tenth of -seeds with a profile, and then more until no count of the sums is 0.
+// runProfile runs a tenth of seedCount seeds with a profile, and then more until no count of the sums is 0.
 func runProfile(t *testing.T, name string, counts func(*Report) []uint64) {
 	params, err := Profile(name)
 	require.NoError(t, err)
 	sums := make([]uint64, len(counts(&Report{})))
 	least := uint64(0)
-	for i := uint64(0); i < *seedCount/10 || least == 0; i++ {
-		require.Less(t, i, 20+*seedCount, "an event never occurred: %v", sums)
-		report := Run(*start+i, params(*start+i), nil)
+	for i := uint64(0); i < seedCount/10 || least == 0; i++ {
+		require.Less(t, i, 20+seedCount, "an event never occurred: %v", sums)
+		report := Run(search.First()+i, params(search.First()+i), nil)
 		require.Empty(t, report.Problems, describeFailure(report, name))
 		least = ^uint64(0)
 		for k, count := range counts(&report) {

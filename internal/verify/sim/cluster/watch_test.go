@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testing/search"
 )
 
 func TestMostSeedsHaveWatchers(t *testing.T) {
@@ -19,9 +21,9 @@ func TestWatchesInDoubt(t *testing.T) {
 	params, err := Profile("watchesInDoubt")
 	require.NoError(t, err)
 	var total watchCounts
-	for i := uint64(0); i < *seedCount/10 || min(total.fromNow, total.fromMark, total.fromPast) == 0; i++ {
-		require.Less(t, i, 20+*seedCount, "one kind of watch has received nothing: %+v", total)
-		report := Run(*start+i, params(*start+i), nil)
+	for i := uint64(0); i < seedCount/10 || min(total.fromNow, total.fromMark, total.fromPast) == 0; i++ {
+		require.Less(t, i, 20+seedCount, "one kind of watch has received nothing: %+v", total)
+		report := Run(search.First()+i, params(search.First()+i), nil)
 		require.Empty(t, report.Problems, describeFailure(report, "watchesInDoubt"))
 		total.fromNow += report.watches.fromNow
 		total.fromMark += report.watches.fromMark

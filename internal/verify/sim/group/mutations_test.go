@@ -1,7 +1,6 @@
 package group
 
 import (
-	"flag"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,10 +10,9 @@ import (
 
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/testing/rulefile"
-	"github.com/viewline/viewline/internal/verify/seeds"
+	"github.com/viewline/viewline/internal/testing/search"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
-
-var searchFlag = flag.String("search", "", "run TestSearchForMutants, with its hints in this directory of the module")
 
 // mutant is a core without one of its rules.
 type mutant struct {
@@ -202,19 +200,17 @@ func searchCases(t *testing.T) (cases []searchCase) {
 	}...)
 }
 
-// detect returns a seed of a range that detects the defect, or 0.
-func (c *searchCase) detect(t *testing.T, start, count uint64) uint64 {
-	totals := Batch{Options: c.options, Start: start, Count: count, FailuresMax: 1}.Run(t.Context())
+// detect requires that a seed detects the defect.
+func (c *searchCase) detect(t *testing.T) {
+	traceReplay(c.options)
+	totals := Batch{Options: c.options, Start: search.First(), Count: mutantSeedsMax, FailuresMax: 1}.Run(t.Context())
 	require.Empty(t, totals.TwoWays, "these seeds are not deterministic")
-	if len(totals.Failures) == 0 {
-		return 0
-	}
+	require.NotEmpty(t, totals.Failures, "the mutant survives; outcomes only: %t", c.options.OutcomesOnly)
 	failure := totals.Failures[0]
 	t.Logf("seed %d, outcomes only %t: %s", failure.Seed, c.options.OutcomesOnly, failure.Violation.Claim)
 	if c.claim != "" {
 		require.Equal(t, c.claim, failure.Violation.Claim)
 	}
-	return failure.Seed
 }
 
 // mutantSeedsMax is far above the few thousand seeds that the rarest mutants need.
@@ -222,23 +218,14 @@ const mutantSeedsMax = 100_000
 
 // TestSearchForMutants tests the simulator: its faults and checks must be strong enough to detect each mutant.
 func TestSearchForMutants(t *testing.T) {
-	if *searchFlag == "" {
-		t.Skip("run `make mutant-search`")
-	}
+	testutil.SkipUnlessLong(t, "mutant-search")
 	require.True(t, omit.Enabled, "the search needs the overlay of the mutants")
-	hints := filepath.Join(*searchFlag, "group")
-	if !filepath.IsAbs(hints) {
-		hints = filepath.Join("../../../..", hints)
-	}
 	for _, c := range searchCases(t) {
 		t.Run(c.name, func(t *testing.T) {
-			detect := func(start, count uint64) uint64 { return c.detect(t, start, count) }
-			_, err := seeds.Find(filepath.Join(hints, c.name), mutantSeedsMax, detect)
-			require.NoError(t, err, "with all checks")
+			c.detect(t)
 			if !c.needsAllChecks {
-				c.options.OutcomesOnly = true
-				_, err = seeds.Find(filepath.Join(hints, c.name+".outcomes"), mutantSeedsMax, detect)
-				require.NoError(t, err, "with the checks that a user could make")
+				c.options.OutcomesOnly = true // the checks that a user could make
+				c.detect(t)
 			}
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/model"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -18,18 +19,17 @@ import (
 // The quick suite has each placement, and each kind of clerk that the model selects by the seed.
 func TestOnlyCallerHasNoConflicts(t *testing.T) {
 	placements := []string{"hash", "hashtag", "range"}
-	for i := range uint64(*seeds * testutil.Size(4, 8)) {
-		seed := *firstSeed + i
+	search.Run(t, search.Sample(1, testutil.Size[uint64](4, 8)), func(t *testing.T, seed uint64) {
 		placement := placements[seed%3]
 		replicas := []uint32{3, 1}[seed%2]
-		t.Run(fmt.Sprintf("%d,%s,replicas=%d", seed, placement, replicas), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%s,replicas=%d", placement, replicas), func(t *testing.T) {
 			forEachBackend(t, seed, 3, func(t *testing.T, w *world) {
 				w.setReplicas(replicas)
 				w.placeForOnlyCaller(placement)
 				runOnlyCaller(t, w, seed)
 			})
 		})
-	}
+	})
 }
 
 func (w *world) placeForOnlyCaller(placement string) {

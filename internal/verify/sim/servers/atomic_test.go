@@ -131,7 +131,7 @@ func runAtomicHistory(t *testing.T, w *world, seed uint64) {
 			require.NoError(t, c.Close())
 		})
 	}
-	injectFaults(running, t, w, h.history, *faultDuration)
+	injectFaults(running, t, w, h.history, faultsLast)
 	stop()
 	callers.Wait()
 	time.Sleep(testutil.Size(3*time.Second, 15*time.Second))

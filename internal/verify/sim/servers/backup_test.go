@@ -13,6 +13,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/admin/backup"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
@@ -21,7 +22,7 @@ import (
 // TestBackupsUnderFaults: backups that outlast their snapshots, beside atomic operations, restore to the state at their timestamps.
 func TestBackupsUnderFaults(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	forEachBackend(t, *firstSeed, 2, func(t *testing.T, w *world) {
+	forEachBackend(t, search.First(), 2, func(t *testing.T, w *world) {
 		w.tune = func(o *shardserver.Options) {
 			o.ThresholdLag, o.VersionHorizonLag, o.PageBytesMax = 5*time.Second, 20*time.Second, 16<<10
 		}

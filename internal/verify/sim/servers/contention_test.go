@@ -44,7 +44,7 @@ type contentionLoad struct {
 	distance        time.Duration // the round trip of the last clerk
 	duration        time.Duration
 	concurrency     clerk.Concurrency
-	short           bool // the load also runs outside `make full`
+	short           bool // the load also runs at the quick size
 }
 
 func TestContentionThroughput(t *testing.T) {

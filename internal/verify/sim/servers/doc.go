@@ -2,8 +2,8 @@
 // coordinator, shard servers, backends, gRPC sessions and clerks are real; the network, disks and clocks are simulated.
 // Start with world_test.go, which builds the cluster, and scenario_test.go.
 //
-// TestHistories injects random faults from a seed, and checks the history that the clerks observed. It runs on both
-// backends, unless -run selects one:
+// TestHistories injects random faults from a seed, and checks the history that the clerks observed. To run many
+// seeds:
 //
-//	go test ./internal/verify/sim/servers -run 'TestHistories$/./raft' -seed 1 -seeds 20 -lasts 40s
+//	make search ONLY=histories
 package servers

@@ -3,7 +3,6 @@ package servers_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"hash/fnv"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/internal/verify/check"
 	"github.com/viewline/viewline/internal/verify/recorder"
@@ -24,11 +24,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-var (
-	firstSeed     = flag.Uint64("seed", 1, "the first seed")
-	seeds         = flag.Int("seeds", 1, "how many")
-	faultDuration = flag.Duration("lasts", testutil.Size(2*time.Second, 10*time.Second), "virtual time of each")
-)
+// faultsLast is the virtual time for which a seed injects faults.
+var faultsLast = testutil.Size(2*time.Second, 10*time.Second)
 
 // history records the transactions and the GetLatest calls of all clerks.
 type history struct {
@@ -169,7 +166,7 @@ func runHistory(t *testing.T, w *world, seed uint64) {
 			}
 		})
 	}
-	injectFaults(running, t, w, h, *faultDuration)
+	injectFaults(running, t, w, h, faultsLast)
 	stop()
 	callers.Wait()
 	time.Sleep(testutil.Size(3*time.Second, 15*time.Second))
@@ -433,12 +430,9 @@ func statusOf(s *shardserver.Server) map[string]uint64 {
 
 // forEachSeed runs a test on two shards, for each seed that the flags select and for each backend.
 func forEachSeed(t *testing.T, test func(t *testing.T, w *world, seed uint64)) {
-	for i := range *seeds {
-		seed := *firstSeed + uint64(i)
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			forEachBackend(t, seed, 2, func(t *testing.T, w *world) { test(t, w, seed) })
-		})
-	}
+	search.Run(t, search.Sample(1, 1), func(t *testing.T, seed uint64) {
+		forEachBackend(t, seed, 2, func(t *testing.T, w *world) { test(t, w, seed) })
+	})
 }
 
 func TestHistories(t *testing.T) {

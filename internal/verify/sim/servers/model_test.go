@@ -95,7 +95,7 @@ func runModel(t *testing.T, w *world, seed uint64) {
 	workload := model.New(model.Options{Seed: seed, Dial: dial, Pause: 30 * time.Millisecond})
 	defer workload.Stop()
 	require.NoError(t, workload.Start(t.Context()))
-	injectFaults(t.Context(), t, w, h, *faultDuration)
+	injectFaults(t.Context(), t, w, h, faultsLast)
 	workload.Stop()
 	for range testutil.Size(12, 30) {
 		time.Sleep(time.Second)

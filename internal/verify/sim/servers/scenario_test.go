@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/replication"
 )
@@ -22,7 +23,7 @@ func forEachBackend(t *testing.T, seed uint64, shards int, test func(*testing.T,
 	onBackend(t, "raft", seed, shards, test)
 }
 
-// withRaftInFull is like forEachBackend, but leaves Raft to `make full`.
+// withRaftInFull is like forEachBackend, but leaves Raft to the full size.
 func withRaftInFull(t *testing.T, shards int, test func(*testing.T, *world)) {
 	onBackend(t, "vr", 1, shards, test)
 	onBackend(t, "raft", 1, shards, func(t *testing.T, w *world) {
@@ -41,7 +42,7 @@ func onBackend(t *testing.T, backend string, seed uint64, shards int, test func(
 
 // scenario runs a test on a new cluster of each backend, with default options.
 func scenario(t *testing.T, shards int, test func(*testing.T, *world)) {
-	forEachBackend(t, *firstSeed, shards, func(t *testing.T, w *world) {
+	forEachBackend(t, search.First(), shards, func(t *testing.T, w *world) {
 		w.byte = time.Nanosecond
 		w.start()
 		t.Cleanup(w.close)

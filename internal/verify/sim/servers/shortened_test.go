@@ -10,13 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testing/search"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/shardserver"
 )
 
 // shortenedScenario runs a test on two shards. Overwrites keep the history of shard 1 at its minimum.
 func shortenedScenario(t *testing.T, test func(*testing.T, *world, *clerk.Clerk)) {
-	forEachBackend(t, *firstSeed, 2, func(t *testing.T, w *world) {
+	forEachBackend(t, search.First(), 2, func(t *testing.T, w *world) {
 		w.byte = time.Nanosecond
 		w.tune = func(o *shardserver.Options) { o.MemoryMax = 16 << 10 }
 		w.start()
