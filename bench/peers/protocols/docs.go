@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/bench/peers/internal/backends"
 	"github.com/viewline/viewline/internal/measure/ratio"
 	"github.com/viewline/viewline/internal/measure/runner"
 )

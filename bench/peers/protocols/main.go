@@ -14,8 +14,8 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/viewline/viewline/bench/peers/internal/backends"
 	"github.com/viewline/viewline/bench/peers/internal/etcdraft"
-	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 

@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/bench/peers/internal/backends"
 	"github.com/viewline/viewline/internal/measure/hostload"
 	"github.com/viewline/viewline/internal/measure/runner"
 )

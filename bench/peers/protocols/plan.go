@@ -3,7 +3,7 @@ package main
 import (
 	"time"
 
-	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/bench/peers/internal/backends"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 

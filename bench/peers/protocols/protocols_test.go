@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/bench/peers/internal/backends"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/bench/peers/internal/backends"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/base/buildinfo"
-	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/internal/measure/hostload"
 	"github.com/viewline/viewline/internal/measure/runner"
 )

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/raft/v3/raftpb"
 
-	"github.com/viewline/viewline/internal/measure/backends"
+	"github.com/viewline/viewline/bench/peers/internal/backends"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 

@@ -18,8 +18,8 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/bench/peers/internal/backends"
 	"github.com/viewline/viewline/internal/base/env"
-	"github.com/viewline/viewline/internal/measure/backends"
 	"github.com/viewline/viewline/replication"
 )
 

@@ -95,7 +95,7 @@ func (b *build) verify(ctx context.Context, root, directory string, trial bool) 
 
 // requireCode fails if the code of the programs differs from a commit. Documents, tests and this command may differ.
 func requireCode(ctx context.Context, root, commit string) error {
-	paths := []string{"--", "*.go", "*go.mod", "*go.sum", ":!*_test.go", ":!bench/internal/publish"}
+	paths := []string{"--", "*.go", "*go.mod", "*go.sum", ":!*_test.go", ":!bench/peers/publish"}
 	changed, err := output(ctx, root, "git", append([]string{"diff", "--name-only", commit}, paths...)...)
 	if err != nil {
 		return err
