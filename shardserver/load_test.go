@@ -44,7 +44,7 @@ func cpuTimeOf(b *testing.B, work func()) time.Duration {
 }
 
 // BenchmarkLoad commits b.N puts of new keys in random order, with values of 128 bytes, on a group of one VR replica
-// with synchronous storage in TMPDIR. Its costs per key should not depend on b.N; see `make bench-load`.
+// with synchronous storage in TMPDIR. Its costs per key should not depend on b.N, which -benchtime 10000000x sets.
 func BenchmarkLoad(b *testing.B) {
 	for _, puts := range []int{1, 100} {
 		b.Run(fmt.Sprint("puts-per-txn=", puts), func(b *testing.B) { benchmarkLoad(b, puts) })

@@ -14,7 +14,7 @@ import (
 
 var clusterAge = flag.Duration("age", 8*time.Minute, "duration of the load that ages a cluster in BenchmarkAged")
 
-// BenchmarkAged is `make bench-nodes BENCH=Aged`. Each benchmark runs once.
+// BenchmarkAged compares a cluster that has run under load with a new one. Run it with -benchtime 1x -timeout 0.
 func BenchmarkAged(b *testing.B) {
 	for _, history := range []string{"2m", "15s"} {
 		for _, backend := range []string{"vr", "raft"} {

@@ -3,36 +3,33 @@
 package main
 
 import (
-	"context"
 	"crypto/rand"
 	"fmt"
 	"os"
 	"strings"
-	"sync/atomic"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/measure/benchload"
-	"github.com/viewline/viewline/internal/verify/workload"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// loadedFleet is a cluster with the keys and the load of a benchmark.
+// loadedFleet is a cluster with many keys.
 type loadedFleet struct {
 	*fleet
 	clerk            *clerk.Clerk
 	keys, valueBytes int
-	zeros            bool // values are zeros instead of random bytes
 }
 
 func benchKey(n int) string { return fmt.Sprintf("key/%08d", n) }
 
 func (l *loadedFleet) value() []byte {
 	value := make([]byte, l.valueBytes)
-	if !l.zeros {
-		rand.Read(value)
-	}
+	rand.Read(value)
 	return value
 }
 
@@ -52,23 +49,21 @@ func (l *loadedFleet) fill(concurrency, batch int) {
 	require.NoError(l, loaders.Wait())
 }
 
-// update reads and writes keys. A missing key is an error.
-func (l *loadedFleet) update(ctx context.Context, keys ...string) error {
-	return benchload.Update(ctx, l.clerk, keys, keys, l.value)
-}
+func (l *loadedFleet) kill(node int) { require.NoError(l, l.node(node).Kill()) }
 
-// startCallers starts callers that update the two keys that choose returns. It returns the counter of their commits.
-func (l *loadedFleet) startCallers(
-	driver *workload.Driver, options workload.Options, choose func(*workload.Client) (first, second int),
-) *atomic.Int64 {
-	var commits atomic.Int64
-	options.Clerks = []*clerk.Clerk{l.clerk}
-	driver.Start(func(ctx context.Context, c *workload.Client) error {
-		defer commits.Add(1)
-		first, second := choose(c)
-		return l.update(ctx, benchKey(first), benchKey(second))
-	}, options)
-	return &commits
+// shard returns the status of a node's replica of the first shard.
+func (l *loadedFleet) shard(node int) *pb.ReplicaStatus {
+	connection, err := grpc.NewClient(l.node(node).Address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(l, err)
+	defer connection.Close()
+	status, err := pb.NewAdminServiceClient(connection).NodeStatus(l.Context(), &pb.NodeStatusRequest{})
+	require.NoError(l, err)
+	for _, replica := range status.GetReplicas() {
+		if replica.GetGroup() == 1 {
+			return replica
+		}
+	}
+	return nil
 }
 
 // procField returns a number from a file in a node's directory in /proc.

@@ -34,12 +34,12 @@ const (
 // smallMachine is one node with default settings. A private mount of /proc/meminfo tells it how much memory it has.
 // Nothing enforces that, so that the test can report by how much it is exceeded.
 type smallMachine struct {
-	*diskBench
+	*loadedFleet
 	mebibytes int
 }
 
 func newSmallMachine(t *testing.T, backend string, shards, megabytes int) *smallMachine {
-	m := &smallMachine{diskBench: &diskBench{loadedFleet{fleet: &fleet{TB: t}, valueBytes: smallValueBytes}}}
+	m := &smallMachine{loadedFleet: &loadedFleet{fleet: &fleet{TB: t}, valueBytes: smallValueBytes}}
 	m.keys = megabytes * 1e6 / m.valueBytes
 	m.add("--backend", backend, "--shards", strconv.Itoa(shards)).Binary = os.Getenv("VIEWLINE_TEST_BINARY")
 	return m

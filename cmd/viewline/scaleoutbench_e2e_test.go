@@ -50,8 +50,8 @@ type quotaUsage struct {
 	throttledPeriods    []float64 // by node
 }
 
-// BenchmarkScaleOut is `make bench-nodes BENCH=ScaleOut`. Each benchmark runs once. Its name has the backend, and the
-// number of shards that a transaction touches.
+// BenchmarkScaleOut compares six nodes with three. Run it with -benchtime 1x -timeout 0. Its name has the backend, and
+// the number of shards that a transaction touches.
 //
 // Each node gets a part of a core in its own cgroup. With cgroup v1, run it as root. With v2, which is untested, run it
 // under `systemd-run --user --scope -p Delegate=yes`. A trial chooses the fastest number of shards for three nodes and
