@@ -1,5 +1,5 @@
 // Package backends measures replication libraries under equal conditions: the same state machine, transport, timeouts,
-// batch limits and durability. It is the harness of the comparison of protocols in bench/peers. Start reading at Rig.
+// batch limits and durability. It is the harness of command protocols. Start reading at Rig.
 //
 // Each replica is a child process that calls Rig.Serve. It reads requests from its standard input and exits when that
 // is closed, so it never outlives its parent. The load runs in the primary's process, as in a program that embeds the

@@ -72,8 +72,8 @@ const (
 	Fetched = "MiB fetched"
 )
 
-// NewRig returns a Rig for bench/peers, with an added backend whose library the main module must not depend on. command
-// starts a program that calls Rig.Serve, and open creates a replica of that backend.
+// NewRig returns a Rig with an added backend. command starts a program that calls Rig.Serve, and open creates a replica
+// of that backend.
 func NewRig(command []string, terms Terms, name string, open func(Replica) (Subject, error)) Rig {
 	added := backend{
 		name: name, wire: "peer",
