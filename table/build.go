@@ -29,6 +29,10 @@ const (
 // decode, or a *txn.LimitError if its entry is too long. Change or delete that row before you resume; changing a unique
 // value needs Definition.PendingIndexes. ErrIndexNotReady means that the index was dropped meanwhile.
 func (t *Table[R]) BuildIndex(ctx context.Context, name string) error {
+	return t.core.buildIndex(ctx, name)
+}
+
+func (t *rowStore) buildIndex(ctx context.Context, name string) error {
 	b, err := t.beginBuild(ctx, name)
 	for ready := false; err == nil && !ready; {
 		ready, err = clerk.Do(ctx, t.clerk, func(tx *clerk.Txn) (bool, error) { return t.continueBuild(ctx, tx, b) })
@@ -205,6 +209,10 @@ func (t *rowStore) backfill(ctx context.Context, tx *clerk.Txn, x *boundIndex, r
 //
 // The entries are deleted in many small transactions. After an error, call DropIndex again to delete the rest.
 func (t *Table[R]) DropIndex(ctx context.Context, name string) error {
+	return t.core.dropIndex(ctx, name)
+}
+
+func (t *rowStore) dropIndex(ctx context.Context, name string) error {
 	s, err := t.unregister(ctx, name)
 	if err != nil {
 		return err

@@ -81,20 +81,26 @@ func (t *rowStore) unmarshal(rowKey string, data []byte) (reflect.Value, error) 
 }
 
 // typed converts a row's struct to R. The zero Value, which stands for no row, becomes the zero R.
-func (t *Table[R]) typed(row reflect.Value) (result R) {
-	if !row.IsValid() {
-		return result
-	}
-	if reflect.TypeFor[R]().Kind() == reflect.Pointer {
-		row = row.Addr()
-	}
-	reflect.ValueOf(&result).Elem().Set(row)
+func typed[R any](row reflect.Value) (result R) {
+	assign(&result, row)
 	return result
 }
 
-// untyped returns the struct and the key of a row that the caller has passed.
-func (t *Table[R]) untyped(row R) (value reflect.Value, key string, err error) {
-	if value = reflect.Indirect(reflect.ValueOf(&row).Elem()); !value.IsValid() {
+// assign stores a row's struct in a variable of the row type.
+func assign(variable any, row reflect.Value) {
+	if !row.IsValid() {
+		return
+	}
+	target := reflect.ValueOf(variable).Elem()
+	if target.Kind() == reflect.Pointer {
+		row = row.Addr()
+	}
+	target.Set(row)
+}
+
+// structAndKey returns the struct and the key of a row that the caller has passed.
+func (t *rowStore) structAndKey(row reflect.Value) (value reflect.Value, key string, err error) {
+	if value = reflect.Indirect(row); !value.IsValid() {
 		return value, "", fmt.Errorf("%w: a nil row for %q", ErrInvalid, t.name)
 	}
 	if key, err = t.key.packRow(t.rowPrefix, value); err != nil {

@@ -129,7 +129,7 @@ func TestUndecodableRowsCanBeReplacedOrDeleted(t *testing.T) {
 		require.NoError(f, remove(f, users, 1))
 		require.NoError(f, putMulti(f, users, user{ID: 2, Email: new("3")}, user{ID: 3, Email: new("1")}))
 		require.NoError(f, f.verify())
-		require.NoError(f, f.clerk.Put(f.ctx, users.rowPrefix+f.pack(4), []byte("not JSON")))
+		require.NoError(f, f.clerk.Put(f.ctx, users.core.rowPrefix+f.pack(4), []byte("not JSON")))
 		require.NoError(f, remove(f, users, 4))
 		require.NoError(f, f.verify())
 		require.Equal(f, []int{0, 2, 3, 5}, f.ids(users, Query{}))

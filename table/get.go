@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
@@ -16,31 +17,38 @@ type getFunc func(ctx context.Context, keys ...string) ([]clerk.Value, error)
 
 // Get returns the row with a primary key, given as one value for each field, or clerk.ErrNotFound.
 func (t *Table[R]) Get(ctx context.Context, r clerk.Reader, key ...any) (R, error) {
-	return t.get(ctx, r, r.GetMulti, key)
+	row, err := t.core.get(ctx, r, r.GetMulti, key)
+	return typed[R](row), err
 }
 
 // Lookup is Get in a new snapshot. Like clerk.Clerk.Get, it can save the round trip for the snapshot's timestamp.
 func (t *Table[R]) Lookup(ctx context.Context, key ...any) (R, error) {
-	return t.get(ctx, nil, t.clerk.GetMulti, key)
+	row, err := t.core.get(ctx, nil, t.core.clerk.GetMulti, key)
+	return typed[R](row), err
 }
 
 // GetForUpdate is Get for a row that the transaction intends to write. See clerk.Txn.GetForUpdate.
 func (t *Table[R]) GetForUpdate(ctx context.Context, tx *clerk.Txn, key ...any) (R, error) {
-	return t.get(ctx, tx, tx.GetMultiForUpdate, key)
+	row, err := t.core.get(ctx, tx, tx.GetMultiForUpdate, key)
+	return typed[R](row), err
 }
 
 // GetMulti reads several rows in one round trip. Each key is a row of which only the primary key matters. The results
 // are in the same order. If a row is absent, found is false for it, and it has only its primary key.
-func (t *Table[R]) GetMulti(ctx context.Context, r clerk.Reader, keys ...R) (rows []R, found []bool, _ error) {
-	return t.getMulti(ctx, r, r.GetMulti, keys)
+func (t *Table[R]) GetMulti(ctx context.Context, r clerk.Reader, keys ...R) (rows []R, found []bool, err error) {
+	found, err = t.core.getMulti(ctx, r, r.GetMulti, keys, &rows)
+	return rows, found, err
 }
 
 // GetMultiForUpdate is GetMulti for rows that the transaction intends to write.
-func (t *Table[R]) GetMultiForUpdate(ctx context.Context, tx *clerk.Txn, keys ...R) (rows []R, found []bool, _ error) {
-	return t.getMulti(ctx, tx, tx.GetMultiForUpdate, keys)
+func (t *Table[R]) GetMultiForUpdate(
+	ctx context.Context, tx *clerk.Txn, keys ...R,
+) (rows []R, found []bool, err error) {
+	found, err = t.core.getMulti(ctx, tx, tx.GetMultiForUpdate, keys, &rows)
+	return rows, found, err
 }
 
-func (t *Table[R]) get(ctx context.Context, r clerk.Reader, get getFunc, key []any) (none R, _ error) {
+func (t *rowStore) get(ctx context.Context, r clerk.Reader, get getFunc, key []any) (none reflect.Value, _ error) {
 	rowKey, err := t.key.packAll(t.rowPrefix, key)
 	if err != nil {
 		return none, err
@@ -52,30 +60,34 @@ func (t *Table[R]) get(ctx context.Context, r clerk.Reader, get getFunc, key []a
 	if !values[0].Present {
 		return none, fmt.Errorf("%w: %s", clerk.ErrNotFound, t.describe(rowKey))
 	}
-	row, err := t.decode(rowKey, values[0].Bytes)
-	return t.typed(row), err
+	return t.decode(rowKey, values[0].Bytes)
 }
 
-func (t *Table[R]) getMulti(ctx context.Context, r clerk.Reader, get getFunc, keys []R) (_ []R, _ []bool, err error) {
-	rowKeys := make([]string, len(keys))
-	for i, key := range keys {
-		if _, rowKeys[i], err = t.untyped(key); err != nil {
-			return nil, nil, err
+// getMulti reads the rows with the primary keys of a slice of rows. result points to a variable of that slice's type.
+func (t *rowStore) getMulti(ctx context.Context, r clerk.Reader, get getFunc, keys, result any) (_ []bool, err error) {
+	keyRows := reflect.ValueOf(keys)
+	rowKeys := make([]string, keyRows.Len())
+	for i := range rowKeys {
+		if _, rowKeys[i], err = t.structAndKey(keyRows.Index(i)); err != nil {
+			return nil, err
 		}
 	}
 	values, err := t.readRows(ctx, r, get, rowKeys)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	rows, found := make([]R, len(keys)), make([]bool, len(keys))
+	rows := reflect.MakeSlice(keyRows.Type(), len(values), len(values))
+	found := make([]bool, len(values))
 	for i, value := range values {
 		row, err := t.decodeOrKey(rowKeys[i], value.Bytes)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		rows[i], found[i] = t.typed(row), value.Present
+		assign(rows.Index(i).Addr().Interface(), row)
+		found[i] = value.Present
 	}
-	return rows, found, nil
+	reflect.ValueOf(result).Elem().Set(rows)
+	return found, nil
 }
 
 // readRows returns the values of rows. A transaction also reads the copies of the schema that a write of these rows
@@ -100,7 +112,14 @@ func (t *rowStore) readRows(ctx context.Context, r clerk.Reader, get getFunc, ro
 }
 
 // GetBy returns the row with these values in a unique index, or clerk.ErrNotFound.
-func (t *Table[R]) GetBy(ctx context.Context, r clerk.Reader, index string, values ...any) (none R, _ error) {
+func (t *Table[R]) GetBy(ctx context.Context, r clerk.Reader, index string, values ...any) (R, error) {
+	row, err := t.core.getBy(ctx, r, index, values)
+	return typed[R](row), err
+}
+
+func (t *rowStore) getBy(
+	ctx context.Context, r clerk.Reader, index string, values []any,
+) (none reflect.Value, _ error) {
 	if err := t.checkDeclared(index); err != nil {
 		return none, err
 	}
@@ -132,18 +151,20 @@ func (t *Table[R]) GetBy(ctx context.Context, r clerk.Reader, index string, valu
 	return t.getByEntry(ctx, r, x, values)
 }
 
-func (t *Table[R]) getByEntry(ctx context.Context, r clerk.Reader, x *boundIndex, values []any) (none R, err error) {
+func (t *rowStore) getByEntry(
+	ctx context.Context, r clerk.Reader, x *boundIndex, values []any,
+) (none reflect.Value, err error) {
 	var entry clerk.Object
 	if entry.OID, err = x.entryFields.packAll(x.prefix, values); err != nil {
 		return none, err
 	}
 	var rows []scanned
 	if entry.Value, err = r.Get(ctx, entry.OID); err == nil {
-		rows, err = t.lookUp(ctx, r, x, []clerk.Object{entry}, nil)
+		rows, err = handle{rowStore: t}.lookUp(ctx, r, x, []clerk.Object{entry}) // skips no row
 	}
 	switch {
 	case len(rows) > 0:
-		return t.typed(rows[0].row), nil
+		return rows[0].row, nil
 	case err == nil, errors.Is(err, clerk.ErrNotFound):
 		return none, fmt.Errorf("%w: no row of %q has %.200s in index %q",
 			clerk.ErrNotFound, t.name, keytext.Format(entry.OID[len(x.prefix):]), x.Name)

@@ -85,7 +85,7 @@ func open[R any](f *fixture, definition Definition) *Table[R] {
 	f.Helper()
 	t, err := Open[R](f.ctx, f.clerk, definition)
 	require.NoError(f, err)
-	f.omitted.Apply(t)
+	f.omitted.Apply(t.core)
 	return t
 }
 
@@ -138,13 +138,13 @@ func someUsers(count int) (rows []user) {
 }
 
 func (f *fixture) beginBuild(t *Table[user], name string) build {
-	b, err := t.beginBuild(f.ctx, name)
+	b, err := t.core.beginBuild(f.ctx, name)
 	require.NoError(f, err)
 	return b
 }
 
 func (f *fixture) continueBuild(t *Table[user], b build) (ready bool, err error) {
-	return clerk.Do(f.ctx, f.clerk, func(tx *clerk.Txn) (bool, error) { return t.continueBuild(f.ctx, tx, b) })
+	return clerk.Do(f.ctx, f.clerk, func(tx *clerk.Txn) (bool, error) { return t.core.continueBuild(f.ctx, tx, b) })
 }
 
 func (f *fixture) pack(elements ...any) string {

@@ -106,7 +106,7 @@ func TestTransfersCostWhatPlainKeysDo(t *testing.T) {
 		for _, forUpdate := range []bool{false, true} {
 			for _, callers := range []int{1, 8} {
 				plain := f.timeTransfers(callers, func(tx *clerk.Txn, from, to int) error {
-					keys, get := []string{users.rowPrefix + f.pack(from), users.rowPrefix + f.pack(to)}, tx.GetMulti
+					keys, get := []string{users.core.rowPrefix + f.pack(from), users.core.rowPrefix + f.pack(to)}, tx.GetMulti
 					if forUpdate {
 						get = tx.GetMultiForUpdate
 					}
@@ -189,9 +189,9 @@ func TestALookupNeedsOnlyItsEntryAndRow(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		withoutSchema := 0
 		for id := range 2 * rows {
-			entry := users.subspace("index", 1, fmt.Sprint(id))
-			needed := []uint32{f.clerk.ShardOf(entry), f.clerk.ShardOf(users.subspace("row", id))}
-			hasSchema := f.clerk.ShardOf(users.schemaKeyNear(entry)) == needed[0]
+			entry := users.core.subspace("index", 1, fmt.Sprint(id))
+			needed := []uint32{f.clerk.ShardOf(entry), f.clerk.ShardOf(users.core.subspace("row", id))}
+			hasSchema := f.clerk.ShardOf(users.core.schemaKeyNear(entry)) == needed[0]
 			if !hasSchema && id >= rows {
 				continue // only the schema can confirm that there is no such row
 			}
@@ -258,7 +258,7 @@ func TestAStaleRowIsNoDamage(t *testing.T) {
 			return err
 		}))
 
-		require.NoError(f, f.clerk.Put(f.ctx, users.subspace("row", 0), []byte("{}")))
+		require.NoError(f, f.clerk.Put(f.ctx, users.core.subspace("row", 0), []byte("{}")))
 		_, err := users.GetBy(f.ctx, f.clerk.Begin(), "email", "new")
 		require.ErrorContains(f, err, "drop the index and build it again")
 	})

@@ -219,7 +219,7 @@ func TestEveryReadKeepsNumbersExact(t *testing.T) {
 		open[attributed](f, f.definition())
 		rows := open[attributed](f, f.definition(Index{Name: "age", Fields: []string{"Age"}, Unique: true}))
 		changes := rows.Watch(f.ctx, 0, clerk.WatchOptions{})
-		require.NoError(f, f.clerk.Put(f.ctx, rows.rowPrefix+f.pack(1), []byte(stored)))
+		require.NoError(f, f.clerk.Put(f.ctx, rows.core.rowPrefix+f.pack(1), []byte(stored)))
 		require.NoError(f, rows.BuildIndex(f.ctx, "age"))
 
 		got := map[string]attributed{}
@@ -247,7 +247,7 @@ func TestUnknownFieldsAreKeptInRowsWithHugeNumbers(t *testing.T) {
 	run(t, func(f *fixture) {
 		rows := openVersion[attributed](f, 1)
 		const stored = `{"ID":1,"Attributes":{"huge":1e400}}`
-		key := rows.rowPrefix + f.pack(1)
+		key := rows.core.rowPrefix + f.pack(1)
 		require.NoError(f, f.clerk.Put(f.ctx, key, bytes.Replace([]byte(stored), []byte("}}"), []byte(`},"New":1}`), 1)))
 		require.NoError(f, put(f, rows, attributed{ID: 1}))
 		require.Contains(f, f.stored(f.clerk.Begin(), "row")[f.pack(1)], `"New":1`)

@@ -116,7 +116,7 @@ func TestQueryReportsARowThatDiffersFromItsEntry(t *testing.T) {
 	run(t, func(f *fixture) {
 		users := f.open(byAge)
 		require.NoError(f, put(f, users, user{ID: 1}))
-		require.NoError(f, f.clerk.Put(f.ctx, users.subspace("row", 1), []byte(`{"ID":1,"Age":5}`)))
+		require.NoError(f, f.clerk.Put(f.ctx, users.core.subspace("row", 1), []byte(`{"ID":1,"Age":5}`)))
 		_, err := list(f, users, Query{Index: "age"})
 		require.ErrorIs(f, err, ErrMismatch)
 		require.NoError(f, users.DropIndex(f.ctx, "age"))

@@ -35,8 +35,26 @@ const rewriteTimeMax = 50 * time.Millisecond
 func (t *Table[R]) Rewrite(
 	ctx context.Context, query Query, change func(row R) (R, error),
 ) (count int, rest Query, err error) {
+	count, last, err := t.core.rewrite(ctx, query, func(row reflect.Value) (reflect.Value, error) {
+		if change == nil {
+			return row, nil
+		}
+		changed, err := change(typed[R](row))
+		return reflect.ValueOf(&changed).Elem(), err
+	})
+	if last.IsValid() {
+		query.After = typed[R](last)
+	}
+	return count, query, err
+}
+
+// changeFunc is the function of a Rewrite.
+type changeFunc func(row reflect.Value) (reflect.Value, error)
+
+// rewrite returns the number of rows that are done, and the primary key of the last row that it has passed.
+func (t handle) rewrite(ctx context.Context, query Query, change changeFunc) (count int, last reflect.Value, _ error) {
 	if query.Index != "" || query.Reverse {
-		return 0, query, fmt.Errorf("%w: Rewrite follows the primary key, so its query cannot have Index or Reverse",
+		return 0, last, fmt.Errorf("%w: Rewrite follows the primary key, so its query cannot have Index or Reverse",
 			ErrInvalid)
 	}
 	within, err := t.existingRows(ctx, &query)
@@ -50,14 +68,14 @@ func (t *Table[R]) Rewrite(
 			return t.rewriteFirst(ctx, tx, within, limit, change)
 		})
 		if batch.last.IsValid() {
-			query.After = t.typed(batch.last)
+			last = batch.last
 		}
 		count, within.From = count+batch.count, batch.next
 		for _, report := range batch.reports {
 			report()
 		}
 	}
-	return count, query, err
+	return count, last, err
 }
 
 // rewriteRowsMax returns the number of rows that fit in a transaction even if all their entries change, and all keys
@@ -90,8 +108,8 @@ type rewriteBatch struct {
 }
 
 // rewriteFirst rewrites up to limit rows at the start of a range.
-func (t *Table[R]) rewriteFirst(
-	ctx context.Context, tx *clerk.Txn, within clerk.Range, limit int, change func(R) (R, error),
+func (t handle) rewriteFirst(
+	ctx context.Context, tx *clerk.Txn, within clerk.Range, limit int, change changeFunc,
 ) (batch rewriteBatch, err error) {
 	within, err = t.firstRows(ctx, within, limit)
 	if err != nil {
@@ -122,9 +140,7 @@ func (t *Table[R]) rewriteFirst(
 }
 
 // rewriteRow adds a stored row to a batch, and returns its replacement, which has no row if it is skipped.
-func (t *Table[R]) rewriteRow(
-	batch *rewriteBatch, stored clerk.Object, change func(R) (R, error),
-) (w rowWrite, err error) {
+func (t handle) rewriteRow(batch *rewriteBatch, stored clerk.Object, change changeFunc) (w rowWrite, err error) {
 	key, keyErr := t.decodeOrKey(stored.OID, nil)
 	decoded, err := t.decode(stored.OID, stored.Value)
 	if keyErr != nil || err != nil && t.skipped == nil {
@@ -132,13 +148,10 @@ func (t *Table[R]) rewriteRow(
 	}
 	batch.last, batch.next = key, txn.Successor(stored.OID)
 	if reason := err; reason != nil {
-		batch.reports = append(batch.reports, func() { t.skip(t.skipped, stored.OID, reason) })
+		batch.reports = append(batch.reports, func() { t.skip(stored.OID, reason) })
 		return w, nil //nolint:nilerr // the row is skipped
 	}
-	row := t.typed(decoded)
-	if change != nil {
-		row, err = change(row)
-	}
+	row, err := change(decoded)
 	if err == nil {
 		w, err = t.encode(putRow, row)
 	}

@@ -149,7 +149,7 @@ func TestRewriteWritesOnlyChangesAndKeepsExpiries(t *testing.T) {
 			return tx.PutFor(f.pack("table", f.name, "row", 1), []byte(`{"ID":1,"Removed":true}`), time.Hour)
 		}))
 		objects := func() (all []clerk.Object) {
-			for object, err := range f.clerk.Begin().Scan(f.ctx, tuplesUnder(users.rowPrefix), clerk.ScanOptions{}) {
+			for object, err := range f.clerk.Begin().Scan(f.ctx, tuplesUnder(users.core.rowPrefix), clerk.ScanOptions{}) {
 				require.NoError(f, err)
 				all = append(all, object)
 			}

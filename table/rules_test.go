@@ -135,7 +135,7 @@ func queryDuringBuild(f *fixture) bool {
 func rowChangedDuringBackfill(f *fixture) bool {
 	users := f.unindexed(byAge, user{Age: 1})
 	b, tx := f.beginBuild(users, "age"), f.clerk.Begin()
-	_, err := users.continueBuild(f.ctx, tx, b)
+	_, err := users.core.continueBuild(f.ctx, tx, b)
 	require.NoError(f, err)
 	require.NoError(f, put(f, users, user{Age: 2}))
 	require.NoError(f, f.verify()) // its reads force the backfill to commit after the write
@@ -162,18 +162,18 @@ func builderOutlivesIndex(f *fixture) bool {
 
 // planAheadFrom returns the transaction of the batch at a cursor, before its commit.
 func (f *fixture) planAheadFrom(users *Table[user], b build, cursor []byte) *clerk.Txn {
-	_, encodedSchema, isBuilding := users.readProgress(f.ctx, b)
+	_, encodedSchema, isBuilding := users.core.readProgress(f.ctx, b)
 	require.True(f, isBuilding)
 	read := make(chan aheadBatch, 1)
-	users.readAhead(f.ctx, cursor, b.end, read)
+	users.core.readAhead(f.ctx, cursor, b.end, read)
 	batch := <-read
-	require.NoError(f, users.planAhead(f.ctx, b, batch, encodedSchema))
+	require.NoError(f, users.core.planAhead(f.ctx, b, batch, encodedSchema))
 	return batch.tx
 }
 
 func batchAheadOfTheCursor(f *fixture) bool {
 	users := f.unindexed(byAge, someUsers(2)...)
-	tx := f.planAheadFrom(users, f.beginBuild(users, "age"), []byte(users.rowPrefix+f.pack(1)))
+	tx := f.planAheadFrom(users, f.beginBuild(users, "age"), []byte(users.core.rowPrefix+f.pack(1)))
 	_, _ = tx.Commit(f.ctx)
 	require.NoError(f, users.BuildIndex(f.ctx, "age"))
 	return f.verify() == nil
@@ -190,7 +190,7 @@ func indexDroppedBeforeBatch(f *fixture) bool {
 func indexAddedDuringDrop(f *fixture) bool {
 	users := f.open(byAge)
 	require.NoError(f, put(f, users, user{Age: 1}))
-	_, err := users.unregister(f.ctx, "age")
+	_, err := users.core.unregister(f.ctx, "age")
 	require.NoError(f, err)
 	require.NoError(f, put(f, users, user{Age: 2}))
 	require.NoError(f, users.BuildIndex(f.ctx, "age"))
@@ -239,7 +239,7 @@ func oldTableRetagged(f *fixture) bool {
 	retagged, err := newRowStore(f.clerk, reflect.TypeFor[changed](), f.definition(byAge))
 	require.NoError(f, err)
 	f.omitted.Apply(retagged)
-	s, err := t.readSchema(f.ctx, f.clerk.Begin())
+	s, err := t.core.readSchema(f.ctx, f.clerk.Begin())
 	require.NoError(f, err)
 	err = retagged.recordJSONNames(f.ctx, s)
 	return f.verify() == nil && errors.Is(err, ErrMismatch)
@@ -292,20 +292,20 @@ func fieldRenamed(f *fixture) bool {
 
 func widerNumberRewritten(f *fixture) bool {
 	rows := open[rich](f, f.definition())
-	require.NoError(f, f.clerk.Put(f.ctx, rows.rowPrefix+f.pack(1), []byte(`{"ID":1,"Float":1234567.89}`)))
+	require.NoError(f, f.clerk.Put(f.ctx, rows.core.rowPrefix+f.pack(1), []byte(`{"ID":1,"Float":1234567.89}`)))
 	require.NoError(f, put(f, rows, rich{ID: 1, Float: 1234567.89, Size: 1}))
 	return f.stored(f.clerk.Begin(), "row")[f.pack(1)] == `{"ID":1,"Float":1234567.89,"size":1}`
 }
 
 func elementWithWiderNumberChanged(f *fixture) bool {
 	rows := open[rich](f, f.definition())
-	require.NoError(f, f.clerk.Put(f.ctx, rows.rowPrefix+f.pack(1), []byte(`{"ID":1,"Slice":[{"F":1234567.89}]}`)))
+	require.NoError(f, f.clerk.Put(f.ctx, rows.core.rowPrefix+f.pack(1), []byte(`{"ID":1,"Slice":[{"F":1234567.89}]}`)))
 	return errors.Is(put(f, rows, rich{ID: 1, Slice: []part{{A: 1, F: 1234567.89}}}), ErrMismatch)
 }
 
 func pointerWithUnknownFieldCleared(f *fixture) bool {
 	rows := open[rich](f, f.definition())
-	require.NoError(f, f.clerk.Put(f.ctx, rows.rowPrefix+f.pack(1), []byte(`{"ID":1,"Pointer":{"X":1}}`)))
+	require.NoError(f, f.clerk.Put(f.ctx, rows.core.rowPrefix+f.pack(1), []byte(`{"ID":1,"Pointer":{"X":1}}`)))
 	return errors.Is(put(f, rows, rich{ID: 1}), ErrMismatch)
 }
 

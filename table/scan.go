@@ -26,9 +26,10 @@ const lookupRowsMax = 128
 // rows.
 func (t *Table[R]) SkipUndecodable(report func(key R, err error)) *Table[R] {
 	skipping := *t
-	skipping.skipped = report
-	if report == nil {
-		skipping.skipped = func(R, error) {}
+	skipping.core.skipped = func(key reflect.Value, err error) {
+		if report != nil {
+			report(typed[R](key), err)
+		}
 	}
 	return &skipping
 }
@@ -36,11 +37,12 @@ func (t *Table[R]) SkipUndecodable(report func(key R, err error)) *Table[R] {
 // List returns the rows of a Scan as a slice.
 func (t *Table[R]) List(ctx context.Context, r clerk.Reader, query Query) ([]R, error) {
 	var rows []R
-	for row, err := range t.Scan(ctx, r, query) {
-		if err != nil {
-			return nil, err
-		}
-		rows = append(rows, row)
+	err := t.core.scan(ctx, r, &query, func(row reflect.Value) bool {
+		rows = append(rows, typed[R](row))
+		return true
+	})
+	if err != nil {
+		return nil, err
 	}
 	return rows, nil
 }
@@ -53,14 +55,15 @@ func (t *Table[R]) List(ctx context.Context, r clerk.Reader, query Query) ([]R, 
 // deleted, or moved within the scanned index before it reaches them.
 func (t *Table[R]) Scan(ctx context.Context, r clerk.Reader, query Query) iter.Seq2[R, error] {
 	return func(yield func(R, error) bool) {
-		if err := t.scan(ctx, r, &query, func(row R) bool { return yield(row, nil) }); err != nil {
+		err := t.core.scan(ctx, r, &query, func(row reflect.Value) bool { return yield(typed[R](row), nil) })
+		if err != nil {
 			var none R
 			yield(none, err)
 		}
 	}
 }
 
-func (t *Table[R]) scan(ctx context.Context, r clerk.Reader, query *Query, yield func(R) bool) (err error) {
+func (t handle) scan(ctx context.Context, r clerk.Reader, query *Query, yield func(reflect.Value) bool) (err error) {
 	x, scanRange := &boundIndex{prefix: t.rowPrefix, entryFields: t.key}, t.scanRows
 	if query.Index != "" {
 		if err := t.checkDeclared(query.Index); err != nil {
@@ -81,11 +84,11 @@ func (t *Table[R]) scan(ctx context.Context, r clerk.Reader, query *Query, yield
 	var failure error
 	deliver := func(found scanned) bool {
 		row, err := t.refresh(r, x, found)
-		if err != nil && !t.skip(t.skipped, found.key, err) {
+		if err != nil && !t.skip(found.key, err) {
 			failure = err
 			return false
 		}
-		return !row.IsValid() || yield(t.typed(row))
+		return !row.IsValid() || yield(row)
 	}
 	if t.skipped == nil || query.Limit == 0 {
 		_, err := scanRange(ctx, r, s, deliver)
@@ -152,7 +155,7 @@ func (s rangeScan) objects(ctx context.Context, r clerk.Reader) iter.Seq2[clerk.
 }
 
 // scanRows yields rows, and returns the last key that it has scanned, or "".
-func (t *Table[R]) scanRows(
+func (t handle) scanRows(
 	ctx context.Context, r clerk.Reader, s rangeScan, yield func(scanned) bool,
 ) (last string, _ error) {
 	for object, err := range s.objects(ctx, r) {
@@ -161,7 +164,7 @@ func (t *Table[R]) scanRows(
 		}
 		last = object.OID
 		row, err := t.decode(object.OID, object.Value)
-		if err != nil && t.skip(t.skipped, object.OID, err) {
+		if err != nil && t.skip(object.OID, err) {
 			continue
 		}
 		if err != nil || !yield(scanned{key: object.OID, entry: object.OID, data: object.Value, row: row}) {
@@ -172,7 +175,7 @@ func (t *Table[R]) scanRows(
 }
 
 // scanIndex is scanRows for the entries of an index.
-func (t *Table[R]) scanIndex(
+func (t handle) scanIndex(
 	ctx context.Context, r clerk.Reader, x *boundIndex, s rangeScan, yield func(scanned) bool,
 ) (last string, _ error) {
 	for entries, err := range inBatches(s.objects(ctx, r)) {
@@ -180,7 +183,7 @@ func (t *Table[R]) scanIndex(
 			return "", err
 		}
 		last = entries[len(entries)-1].OID
-		rows, err := t.lookUp(ctx, r, x, entries, t.skipped)
+		rows, err := t.lookUp(ctx, r, x, entries)
 		if err != nil {
 			return "", err
 		}
@@ -193,13 +196,14 @@ func (t *Table[R]) scanIndex(
 	return last, nil
 }
 
-// skip passes a row that does not decode to report. It returns false if report is nil, or R cannot hold the row's key.
-func (t *Table[R]) skip(report func(R, error), rowKey string, reason error) bool {
+// skip reports a row that does not decode. It returns false if the handle skips no rows, or the row type cannot hold
+// the row's key.
+func (t handle) skip(rowKey string, reason error) bool {
 	key, err := t.decodeOrKey(rowKey, nil)
-	if report == nil || err != nil {
+	if t.skipped == nil || err != nil {
 		return false
 	}
-	report(t.typed(key), reason)
+	t.skipped(key, reason)
 	return true
 }
 
@@ -226,10 +230,8 @@ func inBatches(scan iter.Seq2[clerk.Object, error]) iter.Seq2[[]clerk.Object, er
 }
 
 // lookUp returns the rows of index entries. It omits those whose entry the transaction has removed since its scan
-// began, and those that it passes to skipped.
-func (t *Table[R]) lookUp(
-	ctx context.Context, r clerk.Reader, x *boundIndex, entries []clerk.Object, skipped func(R, error),
-) ([]scanned, error) {
+// began, and those that it skips.
+func (t handle) lookUp(ctx context.Context, r clerk.Reader, x *boundIndex, entries []clerk.Object) ([]scanned, error) {
 	rowKeys := make([]string, len(entries))
 	for i, entry := range entries {
 		rowKeys[i] = t.rowKeyOf(entry.Value)
@@ -242,7 +244,7 @@ func (t *Table[R]) lookUp(
 	for i, value := range values {
 		row, matches, err := t.decodeForEntry(x, entries[i], value)
 		switch {
-		case err != nil && t.skip(skipped, rowKeys[i], err):
+		case err != nil && t.skip(rowKeys[i], err):
 		case err != nil:
 			return nil, err
 		case matches:

@@ -67,11 +67,18 @@ type Index struct {
 // Table stores rows of type R, which is a struct or a pointer to one. It is safe for concurrent use. The rows that it
 // returns are copies, which the caller may modify.
 type Table[R any] struct {
-	*rowStore
-	skipped func(key R, err error) // see SkipUndecodable
+	// A program compiles the methods of Table again for each row type, so they only convert rows and call core. It is
+	// not embedded, because promoted methods would be compiled again too.
+	core handle
 }
 
-// rowStore is the part of a Table that is not generic, and so is not compiled again for each row type.
+// handle is a Table without its row type. It takes and returns rows as reflect.Values.
+type handle struct {
+	*rowStore
+	skipped func(key reflect.Value, err error) // see SkipUndecodable
+}
+
+// rowStore is what all handles of one Open share.
 type rowStore struct {
 	clerk    *clerk.Clerk
 	name     string
@@ -105,7 +112,7 @@ func Open[R any](ctx context.Context, c *clerk.Clerk, definition Definition) (*T
 	if err != nil {
 		return nil, err
 	}
-	return &Table[R]{rowStore: store}, nil
+	return &Table[R]{core: handle{rowStore: store}}, nil
 }
 
 func openRowStore(ctx context.Context, c *clerk.Clerk, rowType reflect.Type, definition Definition) (*rowStore, error) {

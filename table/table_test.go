@@ -45,7 +45,7 @@ func TestTableFormat(t *testing.T) {
 			`"indexes":[`: `"indexes":[null,`,
 		} {
 			schema := strings.Replace(want[f.pack("schema", 0)], old, changed, 1)
-			require.NoError(f, f.clerk.Put(f.ctx, users.schemaKeys[0], []byte(schema)))
+			require.NoError(f, f.clerk.Put(f.ctx, users.core.schemaKeys[0], []byte(schema)))
 			_, err := Open[user](f.ctx, f.clerk, Definition{Name: "users", Key: []string{"ID"}})
 			require.ErrorIs(f, err, ErrMismatch, changed)
 		}

@@ -117,7 +117,7 @@ func (f *fixture) deploy(d deployment) {
 func (d deployment) call(ctx context.Context, users *Table[user], id int, fails bool) (runs int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second+4*(d.before+d.after))
 	defer cancel()
-	err = users.clerk.Update(ctx, func(tx *clerk.Txn) (err error) {
+	err = users.core.clerk.Update(ctx, func(tx *clerk.Txn) (err error) {
 		runs++
 		switch d.read {
 		case "row":
@@ -224,17 +224,17 @@ func TestARaiseBesideRelease110(t *testing.T) {
 		var callers sync.WaitGroup
 		for range 4 {
 			callers.Go(func() {
-				err := released.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
-					if _, err := tx.GetForUpdate(f.ctx, released.schemaKeys[0]); err != nil {
+				err := released.core.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
+					if _, err := tx.GetForUpdate(f.ctx, released.core.schemaKeys[0]); err != nil {
 						return err
 					}
-					s, err := released.readSchemaToChange(f.ctx, tx)
+					s, err := released.core.readSchemaToChange(f.ctx, tx)
 					if err != nil {
 						return err
 					}
 					time.Sleep(150 * time.Millisecond)
 					s.requireVersion(2)
-					return released.writeSchema(tx, s)
+					return released.core.writeSchema(tx, s)
 				})
 				assert.ErrorIs(f, err, ErrMismatch)
 			})
@@ -252,7 +252,7 @@ func TestACancelledRaise(t *testing.T) {
 		for version := 2; version < 30; version++ {
 			users := f.release(f.clerk, version, false)
 			tx := f.clerk.Begin()
-			users.raised.Store(version%2 == 0) // skips the trial
+			users.core.raised.Store(version%2 == 0) // skips the trial
 			ctx, cancel := context.WithCancel(f.ctx)
 			time.AfterFunc(time.Duration(version)*time.Millisecond/2+time.Microsecond, cancel)
 			err := users.Put(ctx, tx, user{ID: 1})

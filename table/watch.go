@@ -3,6 +3,7 @@ package table
 import (
 	"context"
 	"iter"
+	"reflect"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/txn"
@@ -31,13 +32,28 @@ type Event[R any] struct {
 func (t *Table[R]) Watch(
 	ctx context.Context, after txn.Timestamp, options clerk.WatchOptions, prefix ...any,
 ) iter.Seq2[Event[R], error] {
+	events := t.core.watch(ctx, after, options, prefix)
+	return func(yield func(Event[R], error) bool) {
+		events(func(e rowEvent, err error) bool {
+			return yield(Event[R]{
+				Row: typed[R](e.Row), Deleted: e.Deleted, Progress: e.Progress, Timestamp: e.Timestamp, Mark: e.Mark,
+			}, err)
+		})
+	}
+}
+
+type rowEvent = Event[reflect.Value]
+
+func (t handle) watch(
+	ctx context.Context, after txn.Timestamp, options clerk.WatchOptions, prefix []any,
+) iter.Seq2[rowEvent, error] {
 	packed, err := t.key.packLeading(t.rowPrefix, prefix)
 	if err != nil {
-		return func(yield func(Event[R], error) bool) { yield(Event[R]{}, err) }
+		return func(yield func(rowEvent, error) bool) { yield(rowEvent{}, err) }
 	}
 	changes := t.clerk.Watch(ctx, after, options, tuplesUnder(packed)) // a watch from 0 starts here, not in the loop
-	return func(yield func(Event[R], error) bool) {
-		w := &rowWatch[R]{table: t, marks: options.Marks, yield: func(event Event[R], err error) bool {
+	return func(yield func(rowEvent, error) bool) {
+		w := &rowWatch{table: t, marks: options.Marks, yield: func(event rowEvent, err error) bool {
 			if event.Mark != 0 && ctx.Err() != nil { // only the clerk's error follows, so no Mark passes a dropped row
 				return true
 			}
@@ -52,21 +68,21 @@ func (t *Table[R]) Watch(
 }
 
 // rowWatch converts the changes of a watch to events. Its methods and yield return false when the watch has ended.
-type rowWatch[R any] struct {
-	table *Table[R]
+type rowWatch struct {
+	table handle
 	marks bool
-	yield func(Event[R], error) bool
+	yield func(rowEvent, error) bool
 	// held is the latest row of an incomplete transaction. If the remaining rows are skipped, it gets their Mark.
-	held *Event[R]
+	held *rowEvent
 }
 
-func (w *rowWatch[R]) handle(change clerk.Event, err error) bool {
+func (w *rowWatch) handle(change clerk.Event, err error) bool {
 	if err != nil {
-		return w.release() && w.yield(Event[R]{}, err)
+		return w.release() && w.yield(rowEvent{}, err)
 	}
 	event, err := w.table.eventOf(change)
 	isComplete := change.Mark >= change.Timestamp
-	if err != nil && w.table.skip(w.table.skipped, change.OID, err) {
+	if err != nil && w.table.skip(change.OID, err) {
 		return !isComplete || w.complete(change.Mark)
 	}
 	if !w.release() {
@@ -80,24 +96,24 @@ func (w *rowWatch[R]) handle(change clerk.Event, err error) bool {
 }
 
 // complete ends a transaction whose last row is skipped.
-func (w *rowWatch[R]) complete(mark txn.Timestamp) bool {
+func (w *rowWatch) complete(mark txn.Timestamp) bool {
 	if w.held != nil {
 		w.held.Mark = mark
 	}
-	return w.release() && (!w.marks || w.yield(Event[R]{Progress: true, Mark: mark}, nil))
+	return w.release() && (!w.marks || w.yield(rowEvent{Progress: true, Mark: mark}, nil))
 }
 
 // release yields the held row, if there is one.
-func (w *rowWatch[R]) release() bool {
+func (w *rowWatch) release() bool {
 	held := w.held
 	w.held = nil
 	return held == nil || w.yield(*held, nil)
 }
 
-func (t *Table[R]) eventOf(change clerk.Event) (Event[R], error) {
+func (t *rowStore) eventOf(change clerk.Event) (rowEvent, error) {
 	if change.OID == "" {
-		return Event[R]{Progress: true, Mark: change.Mark}, nil
+		return rowEvent{Progress: true, Mark: change.Mark}, nil
 	}
 	row, err := t.decodeOrKey(change.OID, change.Bytes)
-	return Event[R]{Row: t.typed(row), Deleted: !change.Present, Timestamp: change.Timestamp, Mark: change.Mark}, err
+	return rowEvent{Row: row, Deleted: !change.Present, Timestamp: change.Timestamp, Mark: change.Mark}, err
 }

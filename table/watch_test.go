@@ -20,7 +20,7 @@ func (f *fixture) writePattern(users *Table[user], first int, pattern string, pa
 			id := first + i
 			if kind == 'x' {
 				bad = append(bad, id)
-				require.NoError(f, tx.Put(users.rowPrefix+f.pack(id), []byte(strings.Repeat("x", 1+padding))))
+				require.NoError(f, tx.Put(users.core.rowPrefix+f.pack(id), []byte(strings.Repeat("x", 1+padding))))
 			} else {
 				good = append(good, id)
 				require.NoError(f, users.Put(f.ctx, tx, user{ID: id, Notes: strings.Repeat("n", padding)}))
@@ -115,7 +115,7 @@ func TestSkippingWatchReturnsTheRowsBeforeAnError(t *testing.T) {
 		users := f.open().SkipUndecodable(nil)
 		changes := users.Watch(f.ctx, 0, clerk.WatchOptions{})
 		require.NoError(f, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
-			require.NoError(f, tx.Put(users.rowPrefix+f.pack(1.5), nil)) // no user has such a key, so it is not skipped
+			require.NoError(f, tx.Put(users.core.rowPrefix+f.pack(1.5), nil)) // no user has such a key, so it is not skipped
 			return users.Put(f.ctx, tx, user{ID: 1})
 		}))
 		var errs []error

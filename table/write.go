@@ -22,16 +22,20 @@ import (
 //
 // A write that fails is never applied in part: either the transaction's writes are unchanged, or it cannot commit.
 func (t *Table[R]) Put(ctx context.Context, tx *clerk.Txn, row R) error {
-	return t.writeRows(ctx, tx, putRow, []R{row})
+	return t.core.writeRows(ctx, tx, putRow, []R{row})
 }
 
 // Insert is Put, but also returns a *DuplicateError if a row with the same primary key exists.
 func (t *Table[R]) Insert(ctx context.Context, tx *clerk.Txn, row R) error {
-	return t.writeRows(ctx, tx, insertRow, []R{row})
+	return t.core.writeRows(ctx, tx, insertRow, []R{row})
 }
 
 // Delete removes the row with a primary key, and its index entries. Deleting an absent row has no effect.
 func (t *Table[R]) Delete(ctx context.Context, tx *clerk.Txn, key ...any) error {
+	return t.core.delete(ctx, tx, key)
+}
+
+func (t *rowStore) delete(ctx context.Context, tx *clerk.Txn, key []any) error {
 	rowKey, err := t.key.packAll(t.rowPrefix, key)
 	if err != nil {
 		return err
@@ -42,6 +46,10 @@ func (t *Table[R]) Delete(ctx context.Context, tx *clerk.Txn, key ...any) error 
 // Rekey replaces the row with the primary key from by a row with another primary key. Unlike Delete and Insert, it
 // keeps the stored values as Put does. It returns clerk.ErrNotFound if the old row is absent, and the errors of Insert.
 func (t *Table[R]) Rekey(ctx context.Context, tx *clerk.Txn, row R, from ...any) error {
+	return t.core.rekey(ctx, tx, reflect.ValueOf(&row).Elem(), from)
+}
+
+func (t *rowStore) rekey(ctx context.Context, tx *clerk.Txn, row reflect.Value, from []any) error {
 	oldKey, err := t.key.packAll(t.rowPrefix, from)
 	if err != nil {
 		return err
@@ -62,17 +70,17 @@ func (t *Table[R]) Rekey(ctx context.Context, tx *clerk.Txn, row R, from ...any)
 // result must satisfy the unique indexes, so rows can exchange values. Of rows with the same primary key, the last
 // counts.
 func (t *Table[R]) PutMulti(ctx context.Context, tx *clerk.Txn, rows ...R) error {
-	return t.writeRows(ctx, tx, putRow, rows)
+	return t.core.writeRows(ctx, tx, putRow, rows)
 }
 
 // InsertMulti is PutMulti for rows whose primary keys must be new and distinct.
 func (t *Table[R]) InsertMulti(ctx context.Context, tx *clerk.Txn, rows ...R) error {
-	return t.writeRows(ctx, tx, insertRow, rows)
+	return t.core.writeRows(ctx, tx, insertRow, rows)
 }
 
 // DeleteMulti is Delete for several rows. Only the fields of their primary keys matter.
 func (t *Table[R]) DeleteMulti(ctx context.Context, tx *clerk.Txn, keys ...R) error {
-	return t.writeRows(ctx, tx, deleteRow, keys)
+	return t.core.writeRows(ctx, tx, deleteRow, keys)
 }
 
 type writeKind uint8
@@ -96,10 +104,12 @@ type rowWrite struct {
 	isRekeyed bool
 }
 
-func (t *Table[R]) writeRows(ctx context.Context, tx *clerk.Txn, kind writeKind, rows []R) error {
-	writes, positions := make([]rowWrite, 0, len(rows)), map[string]int{}
-	for _, row := range rows {
-		w, err := t.encode(kind, row)
+// writeRows writes a slice of rows.
+func (t *rowStore) writeRows(ctx context.Context, tx *clerk.Txn, kind writeKind, slice any) error {
+	rows := reflect.ValueOf(slice)
+	writes, positions := make([]rowWrite, 0, rows.Len()), map[string]int{}
+	for number := range rows.Len() {
+		w, err := t.encode(kind, rows.Index(number))
 		i, repeated := positions[w.key]
 		switch {
 		case err != nil:
@@ -115,8 +125,8 @@ func (t *Table[R]) writeRows(ctx context.Context, tx *clerk.Txn, kind writeKind,
 	return t.write(ctx, tx, writes)
 }
 
-func (t *Table[R]) encode(kind writeKind, row R) (rowWrite, error) {
-	value, key, err := t.untyped(row)
+func (t *rowStore) encode(kind writeKind, row reflect.Value) (rowWrite, error) {
+	value, key, err := t.structAndKey(row)
 	if err != nil || kind == deleteRow {
 		return rowWrite{kind: kind, key: key}, err
 	}
