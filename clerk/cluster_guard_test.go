@@ -262,7 +262,7 @@ func TestCheckCoversValuesBeyondOneResponse(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onSmallClusters(t, func(t *testing.T, c *cluster.Cluster) {
 		connected := checkedClerk(t, c)
-		tx := connected.Begin()
+		tx := clerk.BeginSpeculative(connected)
 		var key string
 		for i := range 17 {
 			key = onShard(connected, 1, fmt.Sprint(i))

@@ -266,6 +266,7 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 	exempt["viewline_slots"] = "no slots move; see TestShardsAreAddedAndRemovedUnderLoad of internal/node/server"
 	exempt["viewline_shard_disk_verified_timestamp_seconds"] = "no shard spills; see the tests of internal/parts/rows/pebblerows"
 	exempt["viewline_node_dropped_log_lines_total"] = "no log output is slow; see the tests of internal/base/logging/logqueue"
+	exempt["viewline_node_contradictions"] = "no replica differs; see contradiction_test.go of internal/node/server"
 	exempt["viewline_node_large_request_bytes"] = "no large request is in flight; see the tests of internal/node/rpc"
 	for _, name := range []string{"viewline_sick", "viewline_node_disk_delay_seconds"} {
 		exempt[name] = "no disk is slow; see TestALoneNodeReportsItsHungDiskAndWaits of internal/node/server"

@@ -263,8 +263,10 @@ func TestReadsOfACommitMayExceedOneResponse(t *testing.T) {
 		value, connected := make([]byte, txn.ValueBytesMax), clustertest.Clerk(t, c)
 		for _, key := range keys {
 			require.NoError(t, connected.Put(t.Context(), key, value))
-			found := newFingerprint() // as /v1/read does, without the cost of its JSON
-			found.addItem(key, value, true)
+			objects, err := connected.Begin().Objects(t.Context(), key)
+			require.NoError(t, err)
+			found := newFindings() // as /v1/read does, without the cost of its JSON
+			found.add(objects[key], true)
 			text, err := (&readSet{keys: []string{key}, sum: found.sum()}).MarshalText()
 			require.NoError(t, err)
 			seen = append(seen, string(text))
