@@ -2,8 +2,8 @@
 # The programs that the tests use besides Go. A test whose program is missing is skipped.
 
 # Each entry is PROGRAM:DEBIAN-PACKAGE.
-programs=(chromium:chromium curl:curl nginx:nginx node:nodejs npm:npm promtool:prometheus python3:python3 strace:strace)
-PATH=$PATH:$PWD/bin/prometheus/usr/bin:$PWD/bin/nginx/usr/sbin
+programs=(chromium:chromium curl:curl nginx:nginx promtool:prometheus python3:python3 strace:strace)
+PATH=$PWD/bin/node/bin:$PATH:$PWD/bin/prometheus/usr/bin:$PWD/bin/nginx/usr/sbin
 
 is_installed() { command -v "$1" >/dev/null; }
 
@@ -25,9 +25,22 @@ install_package() {
   esac
 }
 
+# install_node provides the version of Node.js that .node-version requires. Debian's is older.
+install_node() {
+  local required
+  required=$(cat .node-version)
+  if is_installed node && [ "$(node --print 'parseInt(process.versions.node)')" -ge "$required" ]; then return; fi
+  if ! is_installed micromamba; then
+    echo "install Node.js $required or later, or micromamba" >&2
+    return 1
+  fi
+  micromamba create --yes --prefix "$PWD/bin/node" --override-channels --channel conda-forge "nodejs=$required" >/dev/null
+}
+
 # install_programs fails if an installation does, so that a machine which can run every test skips none.
 install_programs() {
   local entry
+  install_node
   for entry in "${programs[@]}"; do
     if ! is_installed "${entry%:*}" && can_install; then install_package "${entry#*:}" >/dev/null; fi
     command -v "${entry%:*}" || echo "${entry%:*} is not installed: its tests are skipped"
@@ -44,19 +57,4 @@ if_installed() {
     exit "${skipped:?}"
   fi
   "${@:2}"
-}
-
-# describe_machine prints the user, Go's configuration, the sizes and dates of the programs, and the variables that
-# select or change tests.
-describe_machine() {
-  local paths variable
-  echo "$EUID"
-  go version
-  go env -changed
-  mapfile -t paths < <(command -v helm make micromamba "${programs[@]%:*}")
-  LC_ALL=C TZ=UTC ls -lLn "${paths[@]}"
-  if [ -n "${BASE:-}" ]; then git rev-parse --verify --quiet "$BASE" || echo "$BASE"; fi
-  for variable in "${!VIEWLINE_@}" BUDGET CACHED MUTANTS MAKEFLAGS GOMAXPROCS TMPDIR; do
-    echo "$variable=${!variable:-}"
-  done
 }

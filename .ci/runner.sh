@@ -1,6 +1,5 @@
 # shellcheck shell=bash
-# Runs steps, records those that pass, and prints their times. Source it in the root of a git checkout, and define
-# describe_machine, which prints everything besides files that can change a step's result.
+# Runs steps in lanes, and prints their times. Source it in the root of the checkout.
 
 # In a git hook, these variables would direct the git commands of a test's own repository to this one.
 mapfile -t git_variables < <(git rev-parse --local-env-vars)
@@ -9,99 +8,95 @@ unset "${git_variables[@]}"
 # A step that exits with this status was skipped.
 readonly skipped=77
 
-records=$PWD/bin/ci
-declare -A inputs_of command_of
+logs=$PWD/bin/ci
 steps=() # in the order of their definitions
-summary=()
+declare -A tiers_of lane_of budget_of command_of
 
-# step NAME INPUTS COMMAND defines a step. INPUTS are git pathspecs, separated by spaces.
+# step NAME TIERS LANE BUDGET COMMAND defines a step. BUDGET is its usual CPU time in seconds, which is only printed.
 step() {
   steps+=("$1")
-  inputs_of[$1]=$2
-  command_of[$1]=$3
+  tiers_of[$1]=$2
+  lane_of[$1]=$3
+  budget_of[$1]=$4
+  command_of[$1]=$5
 }
 
-# fingerprint NAME prints a hash of a step's command, the machine, and the names, modes and contents of its inputs.
-# Uncommitted changes and new files count; ignored files do not.
-fingerprint() (
-  set -euo pipefail
-  read -ra pathspecs <<<"${inputs_of[$1]}"
-  index=$records/index.$BASHPID
-  trap 'rm -f "$index"' EXIT
-  git ls-files -z --cached --others --exclude-standard -- "${pathspecs[@]}" |
-    GIT_INDEX_FILE=$index git -c core.autocrlf=false -c core.filemode=true \
-      update-index -z --add --remove --info-only --stdin
-  {
-    echo "${command_of[$1]}"
-    describe_machine
-    GIT_INDEX_FILE=$index git ls-files --stage
-  } | git hash-object --stdin
-)
+has_failed() { grep -q FAILED "$logs/summary"; }
 
-# summarize NAME SECONDS RESULT adds a line to the summary.
-summarize() { summary+=("$(printf '%-20s %5d s  %s' "$@")"); }
-
-# run_step NAME FINGERPRINT runs a step once, and sets status. Never call it in a condition, where Bash ignores set -e.
+# run_step NAME runs a step, and adds it to the summary. Never call it in a condition, where Bash ignores set -e.
 run_step() {
-  local began=$SECONDS
-  rm -f "$records/$1.passed"
-  printf '\n== %s: %s\n' "$1" "${command_of[$1]}"
+  local log=$logs/$1.log TIMEFORMAT='%0R %0U %0S' status result elapsed user system
+  echo "== $1: ${command_of[$1]}"
   set +e
-  (
-    set -e
-    eval "${command_of[$1]}"
-  ) </dev/null 2>&1 | tee "$records/$1.log"
-  status=${PIPESTATUS[0]}
+  {
+    time (
+      set -e
+      eval "${command_of[$1]}"
+    ) </dev/null >"$log" 2>&1
+  } 2>"$logs/$1.time"
+  status=$?
   set -e
-  local seconds=$((SECONDS - began))
-  if [ "$status" = "$skipped" ]; then
-    status=0
-    summarize "$1" "$seconds" "SKIPPED; see bin/ci/$1.log"
-  elif [ "$status" != 0 ]; then
-    rm -f "$records/$1.passed" # of a concurrent run
-    summarize "$1" "$seconds" "FAILED; see bin/ci/$1.log"
-  elif [ "$(fingerprint "$1")" != "$2" ]; then
-    summarize "$1" "$seconds" "passed, but its inputs changed meanwhile"
-  else
-    echo "$2 $seconds" >"$records/$1.passed"
-    summarize "$1" "$seconds" passed
-  fi
-  echo "== ${summary[-1]}"
+  case $status in
+  0) result=passed ;;
+  "$skipped") result="SKIPPED; see bin/ci/$1.log" ;;
+  *)
+    result="FAILED; see bin/ci/$1.log"
+    cat "$log"
+    ;;
+  esac
+  read -r elapsed user system < <(tail -n 1 "$logs/$1.time")
+  printf '%-16s %5d s %5d s %5d s  %s\n' "$1" "$elapsed" $((user + system)) "${budget_of[$1]}" "$result" |
+    tee -a "$logs/summary"
 }
 
-# run_steps MODE NAME... runs steps one at a time, and exits with 1 if any has failed. The modes are:
-#   stop      ends at the first failure
-#   continue  runs every step
-#   resume    runs every step, except those that have passed with the same fingerprint
+# run_lane LANE MODE NAME... runs those of the steps that belong to a lane, one at a time.
+run_lane() {
+  local name
+  # Steps that wait use real time, so they get the processors first.
+  if [ "$1" = computes ]; then renice -n 10 -p "$BASHPID" >/dev/null; fi
+  for name in "${@:3}"; do
+    if [ "$2" = stop ] && has_failed; then return; fi
+    if [ "${lane_of[$name]}" = "$1" ]; then run_step "$name"; fi
+  done
+}
+
+# run_lanes MODE LANES NAME... runs lanes side by side.
+run_lanes() {
+  local lane job
+  lane_jobs=()
+  # Job control gives each lane a process group. Without it, their processes would ignore SIGINT, which tests send.
+  set -m
+  for lane in $2; do
+    run_lane "$lane" "$1" "${@:3}" &
+    lane_jobs+=($!)
+  done
+  set +m
+  for job in "${lane_jobs[@]}"; do
+    wait "$job" || echo "a lane FAILED" >>"$logs/summary"
+  done
+}
+
+interrupt() {
+  local job
+  for job in "${lane_jobs[@]}"; do kill -- "-$job" 2>/dev/null || true; done
+  echo interrupted >>"$logs/summary"
+  exit 130
+}
+
+print_summary() {
+  printf '\n== summary after %d s\n%-16s %7s %7s %7s\n' "$SECONDS" step elapsed CPU budget
+  cat "$logs/summary"
+}
+
+# run_steps MODE NAME... runs the lane first, and then the others side by side. It fails if any step has failed. In the
+# mode stop, no step begins after a failure; in the mode continue, all run.
 run_steps() {
-  local mode=$1 name current record status failed=0
-  shift
-  for name in "$@"; do
-    if [[ -z $name || -z ${command_of[$name]:-} ]]; then
-      echo "unknown step '$name'; the steps are: ${steps[*]}" >&2
-      exit 2
-    fi
-  done
-  if ! git ls-files --error-unmatch .ci >/dev/null; then
-    echo "git does not track this directory: run CI in a clone" >&2
-    exit 2
-  fi
-  mkdir -p "$records"
-  trap 'printf "%s\n" "" "== summary after $SECONDS s" "${summary[@]}"' EXIT
-  # An interrupted step has not passed, even if its command handles the signal and exits with 0.
-  trap 'summary+=("$name was interrupted"); exit 130' INT
-  for name in "$@"; do
-    current=$(fingerprint "$name")
-    record=$(cat "$records/$name.passed" 2>/dev/null || true)
-    if [[ $mode = resume && $record = "$current "* ]]; then
-      summarize "$name" "${record#* }" "passed earlier"
-      continue
-    fi
-    run_step "$name" "$current"
-    if [ "$status" != 0 ]; then
-      failed=1
-      if [ "$mode" = stop ]; then break; fi
-    fi
-  done
-  exit "$failed"
+  mkdir -p "$logs"
+  : >"$logs/summary"
+  trap print_summary EXIT
+  trap interrupt INT TERM HUP
+  run_lanes "$1" first "${@:2}"
+  if has_failed; then exit 1; fi
+  run_lanes "$1" 'computes waits' "${@:2}"
+  if has_failed; then exit 1; fi
 }

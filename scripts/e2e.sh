@@ -1,17 +1,38 @@
 #!/usr/bin/env bash
-# Runs the tests in files with the build tag e2e, one package at a time. Arguments select packages: scripts/e2e.sh ./cluster/...
+# usage: e2e.sh [PACKAGE...]
+#
+# Runs the tests in the files with the build tag e2e, and prints the elapsed time and the CPU time of each. They mostly
+# wait, so each has its own process, and JOBS run at a time (default: twice the number of cores).
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd -P "$(dirname "$0")/.."
 
-test_files() { # test_files GO-LIST-ARGUMENT...
-  go list -e -f '{{range .TestGoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{range .XTestGoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}' "$@" | sed "s#^$(pwd -P)#.#; s#^$PWD#.#" | sort
+# test_files GO-LIST-ARGUMENT... prints the paths of the test files.
+test_files() {
+  # shellcheck disable=SC2016 # a template of go list
+  local template='{{range .TestGoFiles}}{{$.Dir}}/{{.}} {{end}}{{range .XTestGoFiles}}{{$.Dir}}/{{.}} {{end}}'
+  go list -e -f "$template" "$@" | sed "s#$PWD/#./#g" | xargs -rn 1 | sort
 }
 
-files=$(comm -13 <(test_files "${@:-./...}") <(test_files -tags e2e "${@:-./...}"))
-status=0
-for package in $(sed 's#/[^/]*$##' <<<"$files" | sort -u); do
-  tests=$(grep -E "^$package/[^/]*$" <<<"$files" | xargs sed -nE 's/^func ((Test|Example|Fuzz)[A-Za-z0-9_]*)\(.*/\1/p' | paste -sd'|')
-  # The test cache does not know which sources a test compiles in a subprocess.
-  go test -count=1 -tags e2e -vet=off -timeout 30m -run "^($tests)\$" "$package" || status=1
-done
-exit $status
+# run_test PACKAGE TEST prints a line, and the output of a test that fails.
+run_test() {
+  local binary=$work/${1##*/}.test log TIMEFORMAT='%0R s, CPU %0U+%0S s' times
+  log=$(mktemp "$work/log.XXXXXX")
+  cd "$1"
+  if ! times=$({ time "$binary" -test.run "^$2\$" -test.v -test.timeout 15m >"$log" 2>&1; } 2>&1); then
+    printf '%s\nFAIL %s %s (%s)\n' "$(cat "$log")" "$1" "$2" "$times"
+    return 1
+  fi
+  if grep -q "^--- SKIP: $2 " "$log"; then echo "skip $1 $2"; else echo "ok   $1 $2 ($times)"; fi
+}
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+comm -13 <(test_files "${@:-./...}") <(test_files -tags e2e "${@:-./...}") >"$work/files"
+xargs -r grep -HoE '^func (Test|Example|Fuzz)\w*' <"$work/files" | grep -v ':func TestMain$' |
+  sed -E 's#/[^/]*:func # #' >"$work/tests"
+mapfile -t packages < <(cut -d' ' -f1 "$work/tests" | sort -u)
+go test -c -tags e2e -vet=off -o "$work/" "${packages[@]}"
+
+export -f run_test
+export work
+xargs -L 1 -P "${JOBS:-$((2 * $(getconf _NPROCESSORS_ONLN)))}" bash -c 'run_test "$@"' bash <"$work/tests"

@@ -9,10 +9,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    env:
-      # The first push of a branch or tag has no earlier commit.
-      BASE: ${{ github.event.pull_request.base.sha || (!github.event.created && github.event.before) || '' }}
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
@@ -22,5 +19,8 @@ jobs:
         with:
           go-version: 1.27.5
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
+        with:
+          node-version-file: .node-version
       # Root can install the missing tools and create network namespaces.
-      - run: sudo env "PATH=$PATH" "BASE=$BASE" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run all
+      - run: sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run all

@@ -23,4 +23,4 @@ jobs:
             debian-archive-keyring systemd-container
           "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/conda" --override-channels --channel conda-forge micromamba=2.9.0
           echo "$RUNNER_TEMP/conda/bin" >>"$GITHUB_PATH"
-      - run: sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" make containers
+      - run: sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" make long ONLY=containers

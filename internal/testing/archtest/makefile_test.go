@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const makeTargetsMax = 55
+const makeTargetsMax = 20
 
 func makeTargets(t *testing.T) map[string]bool {
 	targets := map[string]bool{}
@@ -35,5 +35,5 @@ func TestDocumentsNameMakeTargetsThatExist(t *testing.T) {
 			}
 		}
 	}
-	require.Greater(t, count, 20, "too few matches")
+	require.Greater(t, count, 10, "too few matches")
 }
