@@ -100,3 +100,12 @@ run_steps() {
   run_lanes "$1" 'computes waits' "${@:2}"
   if has_failed; then exit 1; fi
 }
+
+# run_tier MODE TIER runs the steps of a tier.
+run_tier() {
+  local name selected=()
+  for name in "${steps[@]}"; do
+    case ${tiers_of[$name]} in both | "$2") selected+=("$name") ;; esac
+  done
+  run_steps "$1" "${selected[@]}"
+}

@@ -3,8 +3,8 @@
 set -euo pipefail
 
 # With micromamba, the tests run on the oldest supported Python. The tools stay outside the checkout, whose Python files
-# other tests read.
-packages=(ruff==0.16.9 mypy==2.3.0 pip==26.2.1 setuptools==84.0.0)
+# other tests read. conda-forge has no later mypy for that Python.
+packages=(ruff==0.16.9 mypy==1.20.0 pip==26.2.1 setuptools==84.0.0)
 oldest=python==3.10.22
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/viewline/python
 if [ "$(cat "$tools/installed" 2>/dev/null)" != "$oldest ${packages[*]}" ]; then
