@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # usage: e2e.sh [PACKAGE...]
 #
-# Runs the tests in the files with the build tag e2e, and prints the elapsed time and the CPU time of each. They mostly
-# wait, so each has its own process, and JOBS run at a time (default: twice the number of cores).
+# Runs the tests in the files with the build tag e2e, and prints the elapsed time and the CPU time of each. Many of them
+# wait, so each has its own process, and JOBS run at a time (default: the number of cores plus one).
 set -euo pipefail
 cd -P "$(dirname "$0")/.."
 
@@ -35,4 +35,4 @@ go test -c -tags e2e -vet=off -o "$work/" "${packages[@]}"
 
 export -f run_test
 export work
-xargs -L 1 -P "${JOBS:-$((2 * $(getconf _NPROCESSORS_ONLN)))}" bash -c 'run_test "$@"' bash <"$work/tests"
+xargs -L 1 -P "${JOBS:-$(($(getconf _NPROCESSORS_ONLN) + 1))}" bash -c 'run_test "$@"' bash <"$work/tests"

@@ -27,7 +27,8 @@ lint_python() {
   local tools files sources
   tools=$(scripts/python-tools.sh)
   list_files files '*.py' ':!examples/http/transfer.py'
-  "$tools/bin/ruff" check --no-cache --config clients/python/pyproject.toml "${files[@]}"
+  # The directory decides which imports ruff takes for the client's own.
+  (cd clients/python && "$tools/bin/ruff" check --no-cache --config pyproject.toml "${files[@]/#/../../}")
   "$tools/bin/ruff" format --no-cache --config clients/python/pyproject.toml --check "${files[@]}"
   list_files sources '*.py' ':!*/tests/*' ':!examples/http/transfer.py' ':!scripts/interfaces.py'
   "$tools/bin/mypy" --strict --cache-dir "$tools/mypy-cache" "${sources[@]}"
