@@ -137,7 +137,11 @@ func (c *conn) send(data []byte, now time.Time) {
 
 // deliver appends a segment to the peer's inbox.
 func (c *conn) deliver(data []byte, now time.Time) {
-	c.peer.inbox = append(c.peer.inbox, segment{data: data, arrives: now.Add(c.network.latency + c.network.delays[c.endpoint])})
+	arrives := now.Add(c.network.latency)
+	if extra := c.network.delays[c.endpoint]; extra != nil {
+		arrives = arrives.Add(extra())
+	}
+	c.peer.inbox = append(c.peer.inbox, segment{data: data, arrives: arrives})
 	if len(c.peer.inbox) == 1 {
 		c.peer.readable.Broadcast()
 	}

@@ -41,7 +41,7 @@ type Network struct {
 	listeners map[string]*listener
 	conns     map[*conn]struct{} // the ends that are not closed
 	cut       map[[2]string]bool // by sender and receiver
-	delays    map[string]time.Duration
+	delays    map[string]func() time.Duration
 	paused    map[string]bool
 	changed   chan struct{} // closed and replaced when a fault ends
 
@@ -52,7 +52,8 @@ type Network struct {
 func New() *Network {
 	return &Network{
 		latency: DefaultLatency, listeners: map[string]*listener{}, conns: map[*conn]struct{}{},
-		cut: map[[2]string]bool{}, delays: map[string]time.Duration{}, paused: map[string]bool{}, changed: make(chan struct{}),
+		cut: map[[2]string]bool{}, delays: map[string]func() time.Duration{},
+		paused: map[string]bool{}, changed: make(chan struct{}),
 		uplinks: map[string]*link{}, downlinks: map[string]*link{},
 	}
 }
@@ -66,6 +67,12 @@ func (n *Network) SetLookupTime(duration time.Duration) { n.change(func() { n.lo
 
 // Delay adds to the latency of the data that an endpoint writes from now on. With equal latencies, no message overtakes another.
 func (n *Network) Delay(endpoint string, extra time.Duration) {
+	n.DelayEach(endpoint, func() time.Duration { return extra })
+}
+
+// DelayEach is Delay with a function that is called for each write. It must not use the network. The data of one
+// connection stays in order.
+func (n *Network) DelayEach(endpoint string, extra func() time.Duration) {
 	n.change(func() { n.delays[endpoint] = extra })
 }
 

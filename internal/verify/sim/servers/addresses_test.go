@@ -31,7 +31,7 @@ func TestDialErrorNamesTheCause(t *testing.T) {
 			_, took, err := w.dial(t, 10*time.Second, refused, w.coordinators()...)
 			require.ErrorIs(t, err, clerk.ErrUnavailable)
 			for _, a := range w.coordinators() {
-				require.ErrorContains(t, err, a+": "+errDown.Error())
+				require.ErrorContains(t, err, a+": connect: connection refused")
 			}
 			if refused == 0 {
 				require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -68,12 +68,12 @@ func TestNodeAtClientLimitRefusesNewClients(t *testing.T) {
 		early, late := w.clerk(t, "early"), w.clerk(t, "late")
 		_, err := put(t, early, 30*time.Second, "a")
 		require.NoError(t, err)
-		full := w.primary(1).address
-		w.set(w.full, full, time.Hour)
+		full := w.primary(1)
+		full.server.SetMemory(1) // enough for one client
 		took, err := put(t, late, 30*time.Second, "a")
 		require.ErrorIs(t, err, clerk.ErrAborted)
 		require.ErrorIs(t, err, clerk.ErrOverloaded)
-		require.ErrorContains(t, err, full)
+		require.ErrorContains(t, err, full.address)
 		require.Less(t, took, time.Second)
 		began := time.Now()
 		_, err = late.Get(t.Context(), "a")
@@ -83,7 +83,7 @@ func TestNodeAtClientLimitRefusesNewClients(t *testing.T) {
 		_, err = put(t, early, 30*time.Second, "a")
 		require.NoError(t, err)
 
-		w.set(w.full, full, 0)
+		full.server.SetMemory(0)
 		time.Sleep(time.Second)
 		_, err = put(t, late, 30*time.Second, "a")
 		require.NoError(t, err)

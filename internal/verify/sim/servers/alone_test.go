@@ -61,7 +61,7 @@ func runOnlyCaller(t *testing.T, w *world, seed uint64) {
 		c = w.clerk(t, "only", configure, func(o *clerk.Options) {
 			o.CacheBytes = cacheBytes
 			if distance > 0 {
-				w.withLink(distance, 0)(o)
+				w.withLink(distance)(o)
 			}
 		})
 		return c

@@ -87,7 +87,7 @@ func TestAtomicOperationsDoNotConflict(t *testing.T) {
 		var callers sync.WaitGroup
 		k := w.client(t)
 		counter, log := keyOn(k, 1, "counter"), keyOn(k, 2, "log")
-		for _, k := range []*clerk.Clerk{k, w.client(t, w.withLink(3*time.Millisecond, 0))} {
+		for _, k := range []*clerk.Clerk{k, w.client(t, w.withLink(3*time.Millisecond))} {
 			for range 16 {
 				callers.Go(func() {
 					for range 10 {

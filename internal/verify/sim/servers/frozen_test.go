@@ -14,7 +14,7 @@ import (
 // freeze pauses a node's process for a time: it accepts and keeps connections, but never responds.
 func (w *world) freeze(address string, duration time.Duration) {
 	w.set(w.stalled, address, duration)
-	w.set(w.mute, address, duration)
+	w.mute(address, duration)
 }
 
 // The primary of the coordinator, of the shard, or of both is frozen, and successors were elected a while ago. Both a

@@ -156,7 +156,7 @@ func runHistory(t *testing.T, w *world, seed uint64) {
 				c := dial(name)
 				aliveCtx, die := context.WithCancel(running)
 				if n >= 2 { // these die
-					time.AfterFunc(w.between(500*time.Millisecond, 8*time.Second), func() { w.sever(name, true); die() })
+					time.AfterFunc(w.between(500*time.Millisecond, 8*time.Second), func() { w.cutOff(name); die() })
 				}
 				driver := w.startClients(aliveCtx, c, func(ctx context.Context) { h.work(ctx, w, c, oids, &values) })
 				<-aliveCtx.Done()
@@ -343,7 +343,7 @@ func injectFaults(ctx context.Context, t *testing.T, w *world, h *history, durat
 			time.Sleep(faultDuration)
 			n.start()
 		case 4:
-			w.sever(n.address, false)
+			w.clients.Reset(n.address)
 		case 5:
 			n.mu.Lock()
 			replica := n.replica
@@ -359,7 +359,7 @@ func injectFaults(ctx context.Context, t *testing.T, w *world, h *history, durat
 			w.set(w.stalled, n.address, faultDuration+w.between(0, 20*time.Millisecond))
 			time.Sleep(faultDuration)
 		case 7:
-			w.set(w.mute, n.address, faultDuration)
+			w.mute(n.address, faultDuration)
 			time.Sleep(faultDuration)
 		case 8:
 			w.restart(faultDuration, group)

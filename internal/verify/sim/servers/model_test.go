@@ -74,7 +74,7 @@ func (w *world) startForModel() {
 func (w *world) modelClerk(t *testing.T, h *history, n int, configure func(*clerk.Options)) *clerk.Clerk {
 	return w.clerk(t, fmt.Sprint("clerk ", n), configure, func(o *clerk.Options) {
 		if n >= 2 {
-			w.withLink(w.between(3*time.Millisecond, 20*time.Millisecond), 0)(o)
+			w.withLink(w.between(3*time.Millisecond, 20*time.Millisecond))(o)
 		}
 		o.DialOptions = append(o.DialOptions, grpc.WithStreamInterceptor(
 			func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {

@@ -183,7 +183,7 @@ func TestWaitForAFailoverIsNoOverload(t *testing.T) {
 	onBothBackends(t, nil, func(t *testing.T, w *world, c *clerk.Clerk) {
 		burst(t, c, 50, false, 0)
 		hung := w.primary(1).address
-		w.set(w.mute, hung, 8*time.Second)
+		w.mute(hung, 8*time.Second)
 		w.set(w.stalled, hung, 8*time.Second)
 		short, long := &openLoop{t: t, timeout: 150 * time.Millisecond}, &openLoop{t: t, timeout: 7 * time.Second}
 		for i := range 200 {

@@ -43,7 +43,7 @@ func TestAbandonedReservationEndsAtOnce(t *testing.T) {
 			require.ErrorIs(t, first.Update(ctx, func(tx *clerk.Txn) error {
 				require.NoError(t, add(ctx, tx, a, b))
 				if disconnects {
-					w.sever("first", true)
+					w.cutOff("first")
 					putQuickly()
 				}
 				cancel()

@@ -1,15 +1,13 @@
 package servers_test
 
 import (
-	"bytes"
 	"context"
-	"net"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/testing/search"
@@ -81,58 +79,11 @@ func (w *world) handOver(t *testing.T, group uint32) {
 	}
 }
 
-// withLink gives a clerk a link with this round-trip time, on which sending a byte takes perByte.
-func (w *world) withLink(roundTrip, perByte time.Duration) func(*clerk.Options) {
+// withLink gives a clerk a link with this round-trip time.
+func (w *world) withLink(roundTrip time.Duration) func(*clerk.Options) {
 	return func(o *clerk.Options) {
-		o.DialOptions = append(o.DialOptions, grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
-			w.mu.Lock()
-			host := w.hosts[to]
-			w.mu.Unlock()
-			if host == nil {
-				return nil, errDown
-			}
-			conn, err := host.DialContext(ctx)
-			if err != nil {
-				return nil, err
-			}
-			l := &slowLink{Conn: conn, delay: roundTrip, perByte: perByte, queue: make(chan delayedMessage, 1<<12), closed: make(chan struct{})}
-			go l.carry()
-			return l, nil
-		}))
+		endpoint := fmt.Sprint("at a distance of ", roundTrip)
+		w.clients.Delay(endpoint, roundTrip)
+		o.DialOptions = append(o.DialOptions, w.clients.DialOption(endpoint))
 	}
-}
-
-type slowLink struct {
-	net.Conn
-	delay, perByte time.Duration
-	queue          chan delayedMessage
-	closed         chan struct{}
-	once           sync.Once
-}
-
-func (l *slowLink) Write(b []byte) (int, error) {
-	time.Sleep(time.Duration(len(b)) * l.perByte)
-	select {
-	case l.queue <- delayedMessage{at: time.Now().Add(l.delay), payload: bytes.Clone(b)}:
-		return len(b), nil
-	case <-l.closed:
-		return 0, net.ErrClosed
-	}
-}
-
-func (l *slowLink) carry() {
-	for {
-		select {
-		case p := <-l.queue:
-			time.Sleep(time.Until(p.at))
-			_, _ = l.Conn.Write(p.payload)
-		case <-l.closed:
-			return
-		}
-	}
-}
-
-func (l *slowLink) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return l.Conn.Close()
 }

@@ -52,7 +52,7 @@ func TestWatchKeepsUpWithShortenedHistory(t *testing.T) {
 		fault func(*testing.T, *world)
 		shard uint32 // of the key that changes
 	}{
-		"reconnect":        {func(_ *testing.T, w *world) { w.sever("client", false) }, 2},
+		"reconnect":        {func(_ *testing.T, w *world) { w.clients.Reset("client") }, 2},
 		"handover":         {func(t *testing.T, w *world) { w.handOver(t, 1) }, 2},
 		"failover":         {failover, 2},
 		"other shard down": {otherShardDown, 1},

@@ -40,7 +40,7 @@ func (c *stoppingClock) stop(duration time.Duration) {
 // clients a little earlier than from its group.
 func (w *world) suspend(n *node, duration time.Duration) {
 	n.clock.stop(duration)
-	w.set(w.mute, n.address, duration)
+	w.mute(n.address, duration)
 	w.set(w.stalled, n.address, duration+50*time.Millisecond)
 }
 
@@ -77,7 +77,7 @@ func readAtSuspendedPrimary(t *testing.T, w *world) *pb.Response {
 	w.suspend(old, pause)
 	require.NoError(t, c.Put(ctx, "door", []byte("locked")))
 	require.Positive(t, time.Until(resumes))
-	w.sever(old.address, false) // the read would wait for a copy of that write
+	w.clients.Reset(old.address) // the read would wait for a copy of that write
 	time.Sleep(time.Until(resumes))
 
 	responses := make(chan *pb.Response, 1)

@@ -82,7 +82,7 @@ func TestADurationBeginsAtTheCommit(t *testing.T) {
 // lease that has another holder by then.
 func TestASlowFunctionDoesNotKeepAPiggybackedTimestamp(t *testing.T) {
 	scenario(t, 1, func(t *testing.T, w *world) {
-		a, b, ctx, busy := w.client(t), w.client(t, w.withLink(time.Millisecond, 0)), limit(t, time.Minute), limit(t, 300*time.Millisecond)
+		a, b, ctx, busy := w.client(t), w.client(t, w.withLink(time.Millisecond)), limit(t, time.Minute), limit(t, 300*time.Millisecond)
 		require.NoError(t, a.PutFor(ctx, "lease", []byte("a"), time.Second))
 		for range 8 {
 			background(t, func(context.Context) {
@@ -126,7 +126,7 @@ func TestReadersDoNotStarveADistantWriter(t *testing.T) {
 						return errors.Join(err, tx.PutUntil(key, nil, until), tx.Put(other, nil))
 					},
 				} {
-					key, writer := keyOn(reader, 1, "job "+kind), w.client(t, w.withLink(20*time.Millisecond, 0))
+					key, writer := keyOn(reader, 1, "job "+kind), w.client(t, w.withLink(20*time.Millisecond))
 					reading, stop := context.WithCancel(ctx)
 					background(t, func(context.Context) {
 						for ; reading.Err() == nil; time.Sleep(5 * time.Millisecond) {

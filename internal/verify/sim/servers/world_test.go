@@ -3,28 +3,24 @@
 package servers_test
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/base/env"
-	"github.com/viewline/viewline/internal/base/sys/transit"
+	"github.com/viewline/viewline/internal/node/rpc"
 	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/internal/parts/route"
+	"github.com/viewline/viewline/internal/testing/memnet"
 	"github.com/viewline/viewline/internal/testing/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -40,8 +36,6 @@ import (
 
 var clusterID = [16]byte{7}
 
-var errDown = errors.New("servers: no host at this address")
-
 type world struct {
 	t        *testing.T
 	shards   int
@@ -49,8 +43,9 @@ type world struct {
 	leases   bool
 	skews    []time.Duration
 	layout   *pb.ShardMap
+	clients  *memnet.Network          // connects clerks and routers to the nodes
 	slow     map[uint32]time.Duration // how much longer a group's messages take; set before start
-	byte     time.Duration            // the fixed time per byte on client connections; set before start
+	byte     time.Duration            // the time per byte on the link of each client, instead of random pauses; set before start
 	tune     func(*shardserver.Options)
 	// roundTrip replaces the random pauses of client connections with a latency. checkpointEvery is the number of
 	// operations between checkpoints; 0 means 100. Set both before start.
@@ -59,13 +54,8 @@ type world struct {
 
 	mu      sync.Mutex
 	random  *rand.Rand
-	hosts   map[string]*bufconn.Listener
 	frozen  map[string]time.Time // the core's goroutine is paused
 	stalled map[string]time.Time // replication's messages wait, both ways
-	mute    map[string]time.Time // client connections carry nothing, as if the process were paused
-	full    map[string]time.Time // nodes that take no more clients
-	refused map[string]bool      // clients that are cut off permanently
-	conns   map[string][]*slowConn
 	nets    map[uint32]network
 	raft    bool
 	nodes   map[string]*node
@@ -75,10 +65,11 @@ func address(group, id uint32) string { return fmt.Sprintf("g%d.r%d:1", group, i
 
 func newWorld(t *testing.T, seed uint64, shards int) *world {
 	w := &world{
-		t: t, shards: shards, replicas: 3,
-		random: rand.New(rand.NewPCG(seed, 1)), hosts: map[string]*bufconn.Listener{}, frozen: map[string]time.Time{}, full: map[string]time.Time{}, mute: map[string]time.Time{},
-		stalled: map[string]time.Time{}, refused: map[string]bool{}, conns: map[string][]*slowConn{}, nets: map[uint32]network{}, nodes: map[string]*node{},
+		t: t, shards: shards, replicas: 3, clients: memnet.New(), random: rand.New(rand.NewPCG(seed, 1)),
+		frozen: map[string]time.Time{}, stalled: map[string]time.Time{},
+		nets: map[uint32]network{}, nodes: map[string]*node{},
 	}
+	w.clients.SetLatency(0)
 	group := func(id uint32) *pb.Group {
 		g := &pb.Group{Id: id}
 		for r := uint32(1); r <= w.replicas; r++ {
@@ -168,108 +159,39 @@ func (w *world) set(of map[string]time.Time, address string, duration time.Durat
 	of[address] = time.Now().Add(duration)
 }
 
-// dialer returns the function with which one client connects to hosts.
+// dialer returns the option with which one client connects to the nodes.
 func (w *world) dialer(client string) grpc.DialOption {
-	return grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
-		w.mu.Lock()
-		host, refused := w.hosts[to], w.refused[client]
-		w.mu.Unlock()
-		if host == nil || refused {
-			return nil, errDown
-		}
-		c, err := host.DialContext(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if w.roundTrip != nil {
-			c = newDistantConn(c, func() time.Duration { return w.roundTrip(client) })
-		}
-		slow := &slowConn{Conn: c, w: w, to: to}
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.conns[client] = append(w.conns[client], slow)
-		w.conns[to] = append(w.conns[to], slow)
-		return slow, nil
-	})
-}
-
-// sever breaks all connections of a client or a host, and optionally refuses new ones.
-func (w *world) sever(name string, forGood bool) {
-	w.mu.Lock()
-	conns := w.conns[name]
-	w.conns[name] = nil
-	w.refused[name] = w.refused[name] || forGood
-	w.mu.Unlock()
-	for _, c := range conns {
-		_ = c.Close()
+	if w.byte > 0 {
+		w.clients.SetBandwidth(client, int(8*time.Second/w.byte))
 	}
-}
-
-type slowConn struct {
-	net.Conn
-	w  *world
-	to string
-}
-
-func (c *slowConn) Write(b []byte) (int, error) {
-	time.Sleep(time.Until(c.w.until(c.w.mute, c.to)))
-	c.pause()
-	if c.w.byte > 0 {
-		time.Sleep(time.Duration(len(b)) * c.w.byte)
+	if w.roundTrip != nil {
+		w.clients.DelayEach(client, func() time.Duration { return w.roundTrip(client) })
+	} else {
+		w.clients.DelayEach(client, w.pause)
 	}
-	return c.Conn.Write(b)
+	return w.clients.DialOption(client)
 }
 
-func (c *slowConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	time.Sleep(time.Until(c.w.until(c.w.mute, c.to)))
-	c.pause()
-	return n, err
-}
-
-func (c *slowConn) pause() {
-	if c.w.below(4) == 0 && c.w.byte == 0 && c.w.roundTrip == nil {
-		time.Sleep(c.w.between(0, 2*time.Millisecond))
+// pause draws the delay of a write on a client connection.
+func (w *world) pause() time.Duration {
+	if w.below(4) == 0 && w.byte == 0 && w.roundTrip == nil {
+		return w.between(0, 2*time.Millisecond)
 	}
+	return 0
 }
 
-// distantConn delays each write by a round trip. Writes stay in order, but do not wait for each other.
-type distantConn struct {
-	net.Conn
-	roundTrip func() time.Duration
-	queue     chan delayedMessage
-	closed    chan struct{}
-	once      sync.Once
+// mute makes a node's client connections carry nothing for a time, as if its process were paused.
+func (w *world) mute(address string, duration time.Duration) {
+	w.clients.Pause(address)
+	time.AfterFunc(duration, func() { w.clients.Resume(address) })
 }
 
-func newDistantConn(c net.Conn, roundTrip func() time.Duration) *distantConn {
-	d := &distantConn{Conn: c, roundTrip: roundTrip, queue: make(chan delayedMessage, 1<<12), closed: make(chan struct{})}
-	go func() {
-		for {
-			select {
-			case message := <-d.queue:
-				time.Sleep(time.Until(message.at))
-				_, _ = c.Write(message.payload)
-			case <-d.closed:
-				return
-			}
-		}
-	}()
-	return d
-}
-
-func (d *distantConn) Write(b []byte) (int, error) {
-	select {
-	case d.queue <- delayedMessage{at: time.Now().Add(d.roundTrip()), payload: bytes.Clone(b)}:
-		return len(b), nil
-	case <-d.closed:
-		return 0, net.ErrClosed
+// cutOff breaks all connections of a client, and prevents new ones.
+func (w *world) cutOff(client string) {
+	for address := range w.nodes {
+		w.clients.Partition(client, address)
 	}
-}
-
-func (d *distantConn) Close() error {
-	d.once.Do(func() { close(d.closed) })
-	return d.Conn.Close()
+	w.clients.Reset(client)
 }
 
 // delayedSender delays a replica's messages, in order, and blocks while the replica is frozen.
@@ -357,7 +279,7 @@ func (s *delayedSender) carry(to uint32, link chan delayedMessage) {
 }
 
 type handler interface {
-	Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response))
+	rpc.Handler
 	Close() error
 }
 
@@ -377,14 +299,13 @@ type node struct {
 	serving handler
 	shard   *shardserver.Server
 	router  *route.Router
-	server  *grpc.Server
+	server  *rpc.Node
 	served  chan error
 	lag     *delayedSender
 }
 
 func (n *node) start() {
 	w := n.w
-	server := grpc.NewServer(grpc.MaxRecvMsgSize(txn.MessageBytesMax), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}))
 	var machine replication.StateMachine
 	var serving handler
 	var attach func(replication.Replicator)
@@ -397,20 +318,20 @@ func (n *node) start() {
 		}
 		s, err := coordinator.New(coordinator.Options{Cluster: clusterID, Layout: w.layout, Now: func() time.Time { return n.clock.Now().Add(skew) }})
 		require.NoError(w.t, err)
-		s.RegisterMapService(server)
 		machine, serving, attach = s.StateMachine(), s, s.Attach
 	} else {
 		var err error
 		for router == nil {
 			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-			router, err = route.Open(ctx, route.Options{Coordinators: w.coordinators(), Cluster: clusterID, Dial: []grpc.DialOption{w.dialer("router of " + n.address)}})
+			dial := []grpc.DialOption{w.dialer("router of " + n.address), grpc.WithUserAgent(rpc.NodeUserAgent)}
+			router, err = route.Open(ctx, route.Options{Coordinators: w.coordinators(), Cluster: clusterID, Dial: dial})
 			cancel()
 		}
 		require.NoError(w.t, err)
 		options := shardserver.Options{
 			Shard: txn.ShardID(n.group), Replica: replication.ReplicaID(n.id), Router: shardserver.OverRoute(router),
 			PeriodicMarks: true,
-			AddressOf:     func(id replication.ReplicaID) string { return address(n.group, uint32(id)) },
+			AddressOf:     n.addressOf,
 		}
 		if w.tune != nil {
 			w.tune(&options)
@@ -422,16 +343,31 @@ func (n *node) start() {
 	lag := &delayedSender{w: w, group: n.group, address: n.address, links: map[uint32]chan delayedMessage{}, closed: make(chan struct{})}
 	replica := n.open(lag, machine)
 	attach(replica)
-	listener := bufconn.Listen(1 << 20)
-	pb.RegisterSessionServiceServer(server, &sessions{node: n, group: n.group, serving: serving})
+	server := n.listen(serving, replica)
 	served := make(chan error, 1)
-	go func() { served <- server.Serve(transit.Listener{Listener: listener}) }()
+	go func() { served <- server.Serve() }()
 	n.mu.Lock()
 	n.running, n.replica, n.serving, n.shard, n.router, n.server, n.served, n.lag = true, replica, serving, shard, router, server, served, lag
 	n.mu.Unlock()
-	w.mu.Lock()
-	w.hosts[n.address] = listener
-	w.mu.Unlock()
+}
+
+func (n *node) addressOf(id replication.ReplicaID) string { return address(n.group, uint32(id)) }
+
+// listen returns the server through which clients reach the replica.
+func (n *node) listen(serving handler, replica member) *rpc.Node {
+	w := n.w
+	w.clients.DelayEach(n.address, w.pause)
+	listener, err := w.clients.Listen(n.address)
+	require.NoError(w.t, err)
+	server, err := rpc.Open(rpc.Options{Listener: listener, Advertise: n.address, Cluster: clusterID, Insecure: true})
+	require.NoError(w.t, err)
+	hosted := rpc.Replica{Group: n.group, Replica: n.id, Handler: serving, Replicator: replica, AddressOf: n.addressOf}
+	hosted.StreamHandler, _ = serving.(rpc.StreamHandler)
+	require.NoError(w.t, server.AddReplica(hosted))
+	if s, ok := serving.(*coordinator.Server); ok {
+		s.RegisterMapService(server.Registrar())
+	}
+	return server
 }
 
 func (n *node) open(lag *delayedSender, machine replication.StateMachine) member {
@@ -468,10 +404,7 @@ func (n *node) stop() {
 		return
 	}
 	n.running = false
-	n.w.mu.Lock()
-	delete(n.w.hosts, n.address)
-	n.w.mu.Unlock()
-	n.server.Stop()
+	require.NoError(n.w.t, n.server.Close())
 	<-n.served
 	require.NoError(n.w.t, n.serving.Close())
 	require.NoError(n.w.t, n.replica.Status().Failure)
@@ -483,7 +416,7 @@ func (n *node) stop() {
 	}
 }
 
-// clerk dials until it succeeds. name identifies the clerk for sever.
+// clerk dials until it succeeds. name is its endpoint in the network.
 func (w *world) clerk(t *testing.T, name string, tune ...func(*clerk.Options)) *clerk.Clerk {
 	options := clerk.Options{
 		Coordinators: w.coordinators(), Cluster: clusterID, Insecure: true, DialOptions: []grpc.DialOption{w.dialer(name)},
