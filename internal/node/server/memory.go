@@ -48,10 +48,20 @@ func (r *localReplica) backendMemory() backend.Memory {
 	return backend.Memory{LogBytes: int(min(bounds.Log, math.MaxInt)), QueueBytes: int(min(bounds.Queue, math.MaxInt))}
 }
 
+// memoryForClients returns the memory from which the limits on clients follow, or 0. The budgets with which tests spill
+// small shards are below that of any machine, and would admit only one client.
+func (n *RunningNode) memoryForClients() int64 {
+	const machineMin = 16 << 20
+	if limit := n.memory.Limit(); limit > 0 {
+		return max(limit, machineMin)
+	}
+	return 0
+}
+
 // shareMemory measures the memory, and sets every limit that depends on it.
 func (n *RunningNode) shareMemory() {
 	n.memory.Measure()
-	n.rpc.SetMemory(n.memory.Limit())
+	n.rpc.SetMemory(n.memoryForClients())
 	n.memory.WarnOfTooManyShards(n.options.Logger)
 	var shards []budget.OpenShard
 	for _, r := range n.local() {

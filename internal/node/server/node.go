@@ -242,7 +242,7 @@ func (n *RunningNode) openRPC() (err error) {
 	n.guard = rpc.NewGuard(config.Administrators(n.process.TLS), nil)
 	n.tap = trace.NewTap(n.process.Address)
 	options := rpc.Options{
-		Guard: n.guard, Tap: n.tap, Files: n.files, Memory: n.memory.Limit(),
+		Guard: n.guard, Tap: n.tap, Files: n.files, Memory: n.memoryForClients(),
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
 		Version: n.version, SessionsMax: n.process.SessionsMax,
 		Transport:  transport.Options{Pass: n.passes, Dial: DialThrough(n.options.Network, n.process.Address)},
