@@ -18,7 +18,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/bench/peers/embedded/program"
+	"github.com/viewline/viewline/bench/peers/internal/costs/program"
 )
 
 // subject is a column of the table.

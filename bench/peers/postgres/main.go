@@ -3,6 +3,6 @@
 //	go run ./postgres --viewline ../../bin/viewline --rows txn1,put1 --pairs 6 --duration 5s
 package main
 
-import "github.com/viewline/viewline/bench/peers/internal/compare"
+import "github.com/viewline/viewline/bench/peers/internal/loads"
 
-func main() { compare.Main(&compare.Postgres{}) }
+func main() { loads.Main(&loads.Postgres{}) }

@@ -4,7 +4,7 @@ package main
 import (
 	"context"
 
-	"github.com/viewline/viewline/bench/peers/embedded/program"
+	"github.com/viewline/viewline/bench/peers/internal/costs/program"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 )

@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/viewline/viewline/bench/peers/embedded/program"
+	"github.com/viewline/viewline/bench/peers/internal/costs/program"
 )
 
 const bucketName = "keys"

@@ -4,7 +4,7 @@ package main
 import (
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/viewline/viewline/bench/peers/embedded/program"
+	"github.com/viewline/viewline/bench/peers/internal/costs/program"
 )
 
 type store struct{ *badger.DB }

@@ -1,6 +1,6 @@
 //go:build e2e
 
-package compare
+package loads
 
 import (
 	"context"

@@ -1,10 +1,10 @@
-// Package compare compares viewline with another store, the peer. It runs the same load on both, never at the same
+// Package loads compares viewline with another store, the peer. It runs the same load on both, never at the same
 // time, and each time on a new cluster of processes that sync their disks.
 //
 // A pair is one run of each system, in short turns if the load allows that. The interval is that of the pairs' ratios,
 // so drift in the machine's speed cancels out. This is a separate module, so that viewline does not depend on its
 // peers.
-package compare
+package loads
 
 import (
 	"context"
