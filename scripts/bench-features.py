@@ -1,4 +1,4 @@
-"""Times a call of the Python client for each line of input, for bench/peers/features."""
+"""Times a call of the Python client for each line of input, for bench/peers/internal/features."""
 
 import random
 import sys

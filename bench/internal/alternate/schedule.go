@@ -4,8 +4,7 @@
 //
 // The turns of a Pair share the placement of its keys, primaries and files, so a Pair gives one sample of a ratio.
 //
-// scripts/bench-release.sh copies this package into the trees of earlier releases, so it imports only the standard
-// library.
+// bench/peers/compare copies this package into the trees of earlier commits, so it imports only the standard library.
 package alternate
 
 import "time"

@@ -22,6 +22,6 @@ func TestThePageMatchesTheResults(t *testing.T) {
 	files, err := generateDocs(root)
 	require.NoError(t, err)
 	for name, want := range files {
-		assert.Equal(t, want, readFile(t, name), "%s: run make bench-protocols PROTOCOLS=--docs", name)
+		assert.Equal(t, want, readFile(t, name), "%s: run: go run -C bench/peers ./protocols --docs", name)
 	}
 }

@@ -1,6 +1,6 @@
 // Command protocols compares VR with Raft, one difference at a time, with etcd's Raft library as the control. It writes
-// docs/results/protocols.csv, and the tables and plots of docs/measure/VR-OR-RAFT.md. `make bench-protocols` runs it in
-// the root of the repository.
+// docs/results/protocols.csv, and the tables and plots of docs/measure/VR-OR-RAFT.md.
+// `go run -C bench/peers ./protocols` runs it, and so does `make benchmarks`.
 //
 // plan.go lists the settings, measure.go runs them, summary.go computes the figures, and docs.go presents them.
 package main
@@ -16,6 +16,7 @@ import (
 
 	"github.com/viewline/viewline/bench/peers/internal/backends"
 	"github.com/viewline/viewline/bench/peers/internal/etcdraft"
+	"github.com/viewline/viewline/bench/peers/internal/repository"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
@@ -38,7 +39,11 @@ func main() {
 	flag.IntVar(&o.busyRetries, runner.BusyRetriesFlag, 0, runner.BusyRetriesUsage)
 	flag.Parse()
 	var err error
+	if flag.Arg(0) != replicaArgument {
+		_, err = repository.Enter()
+	}
 	switch {
+	case err != nil:
 	case flag.Arg(0) == replicaArgument:
 		err = newRig("", backends.Terms{}).Serve(os.Stdin, os.Stdout)
 	case flag.NArg() > 0:
@@ -49,7 +54,7 @@ func main() {
 		err = run(o)
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "bench-protocols:", err)
+		fmt.Fprintln(os.Stderr, "protocols:", err)
 		os.Exit(1)
 	}
 }

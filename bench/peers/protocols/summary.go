@@ -102,7 +102,7 @@ func notesOf(p plan, records []record) (notes []string) {
 		notes = append(notes, "Warning: "+warning)
 	}
 	machine := sweep.CurrentMachine("")
-	notes = append(notes, "Command: make bench-protocols", "Build: commit "+records[0].Commit+".",
+	notes = append(notes, "Command: make benchmarks ONLY=protocols", "Build: commit "+records[0].Commit+".",
 		"Release: "+buildinfo.Version+".", "Date: "+records[0].At.Format(time.DateOnly)+".",
 		fmt.Sprintf("Machine: %s, %d cores, %s, %s.", machine.CPU, machine.Cores, machine.System, machine.Go),
 		"Backends: raft is hashicorp/raft on bbolt, raft/wal the same on the wal, and etcd/wal go.etcd.io/raft.",

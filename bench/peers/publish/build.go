@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 
+	"github.com/viewline/viewline/bench/peers/internal/builds"
+	"github.com/viewline/viewline/bench/peers/internal/repository"
+	"github.com/viewline/viewline/bench/peers/internal/worker"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
@@ -20,14 +22,15 @@ const (
 	machineNote = "# Machine: "
 )
 
-const viewlineProgram = "viewline"
+// buildDirectory has the programs that command compare needs for viewline's side.
+const (
+	buildDirectory  = "build"
+	viewlineProgram = buildDirectory + "/viewline"
+)
 
-// programs returns the source directory of each program of a build.
-func programs() map[string]string {
-	return map[string]string{
-		viewlineProgram: "cmd/viewline", toolEtcd: "bench/peers/etcd",
-		toolPostgres: "bench/peers/postgres", toolProtocols: "bench/peers/protocols",
-	}
+// programs returns the path of each program in a pipeline's directory.
+func programs() []string {
+	return []string{viewlineProgram, buildDirectory + "/" + worker.Program, toolCompare, toolProtocols}
 }
 
 // build is the one build that makes all measurements of a directory.
@@ -57,7 +60,7 @@ func openBuild(ctx context.Context, root, directory string, trial bool, compile 
 }
 
 func newBuild(ctx context.Context, root, directory string, trial bool, compile compileFunc) (*build, error) {
-	commit, err := output(ctx, root, "git", "rev-parse", "--short", "HEAD")
+	commit, err := repository.Output(ctx, root, "git", "rev-parse", "--short", "HEAD")
 	if err == nil && !trial {
 		err = requireCode(ctx, root, commit)
 	}
@@ -68,7 +71,7 @@ func newBuild(ctx context.Context, root, directory string, trial bool, compile c
 		return nil, err
 	}
 	b := &build{Commit: commit, Fingerprints: map[string]string{}}
-	for program := range programs() {
+	for _, program := range programs() {
 		if b.Fingerprints[program], err = runner.Fingerprint(filepath.Join(directory, program)); err != nil {
 			return nil, err
 		}
@@ -96,11 +99,11 @@ func (b *build) verify(ctx context.Context, root, directory string, trial bool) 
 // requireCode fails if the code of the programs differs from a commit. Documents, tests and this command may differ.
 func requireCode(ctx context.Context, root, commit string) error {
 	paths := []string{"--", "*.go", "*go.mod", "*go.sum", ":!*_test.go", ":!bench/peers/publish"}
-	changed, err := output(ctx, root, "git", append([]string{"diff", "--name-only", commit}, paths...)...)
+	changed, err := repository.Output(ctx, root, "git", append([]string{"diff", "--name-only", commit}, paths...)...)
 	if err != nil {
 		return err
 	}
-	added, err := output(ctx, root, "git", append([]string{"ls-files", "--others", "--exclude-standard"}, paths...)...)
+	added, err := repository.Output(ctx, root, "git", append([]string{"ls-files", "--others", "--exclude-standard"}, paths...)...)
 	if files := strings.Fields(changed + " " + added); len(files) > 0 {
 		return fmt.Errorf("the code differs from commit %s, for example in %s", commit, files[0])
 	}
@@ -111,23 +114,14 @@ func requireCode(ctx context.Context, root, commit string) error {
 type compileFunc func(ctx context.Context, root, directory string) error
 
 func compilePrograms(ctx context.Context, root, directory string) error {
-	for program, source := range programs() {
-		fmt.Fprintln(os.Stderr, "building", program)
-		_, err := output(ctx, filepath.Join(root, source), "go", "build", "-o", filepath.Join(directory, program))
-		if err != nil {
+	fmt.Fprintln(os.Stderr, "building")
+	if err := (builds.Builder{Root: root}).Compile(ctx, filepath.Join(directory, buildDirectory)); err != nil {
+		return err
+	}
+	for _, tool := range []string{toolCompare, toolProtocols} {
+		if err := builds.Go(ctx, filepath.Join(root, "bench/peers"), "./"+tool, filepath.Join(directory, tool)); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// output runs a program in a directory, and returns what it prints.
-func output(ctx context.Context, directory, program string, arguments ...string) (string, error) {
-	command := exec.CommandContext(ctx, program, arguments...)
-	command.Dir, command.Stderr = directory, os.Stderr
-	text, err := command.Output()
-	if err != nil {
-		return "", fmt.Errorf("%s %s: %w", program, strings.Join(arguments, " "), err)
-	}
-	return strings.TrimSpace(string(text)), nil
 }

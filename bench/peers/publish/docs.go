@@ -29,6 +29,10 @@ func generateDocs(root string) (map[string]string, error) {
 		"leases":     leasesTable(r.read("leases")),
 		"backends":   backendsTable(r.read("backends"), r.read("failure")),
 	}
+	// The table of features of release 1.5.0 has no result file, and stays until it is measured again.
+	if _, err := os.Stat(resultPath(root, featuresName)); err == nil {
+		blocks[featuresName] = featuresTable(r.read(featuresName))
+	}
 	blocks["machine"] = machines(r.files)
 	speed := speedTable(loads, metadata) + "\n" + marksNote +
 		readmeCaption(loads.etcd, loads.postgres, metadata.etcd, metadata.postgres, modes)

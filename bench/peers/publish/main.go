@@ -1,5 +1,5 @@
 // Command publish makes the measurements of docs/measure/BENCHMARKS.md with one build, writes them to docs/results, and regenerates
-// the tables and plots of the documents. `make benchmarks` runs it in the repository's root. Start reading at plan.
+// the tables and plots of the documents. `make benchmarks` runs it. Start reading at plan.
 //
 // Some idle hosts steal over 5 % from a load with many fsyncs. If an endless loop on every core loses no time (the st
 // column of vmstat), measure with --busy-retries 0.
@@ -11,12 +11,13 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
 	"syscall"
 
+	"github.com/viewline/viewline/bench/peers/internal/loads"
+	"github.com/viewline/viewline/bench/peers/internal/repository"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
 
@@ -42,7 +43,11 @@ func main() {
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer cancel()
-	if err := run(ctx, o); err != nil {
+	_, err := repository.Enter()
+	if err == nil {
+		err = run(ctx, o)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "publish:", err)
 		os.Exit(1)
 	}
@@ -64,7 +69,7 @@ func run(ctx context.Context, o options) (err error) {
 		return writeDocs(".")
 	case o.plan:
 		for _, m := range measurements {
-			fmt.Printf("%-12s %3d runs %7v  %v\n", m.name, m.runs(), estimate(m), m)
+			fmt.Printf("%-18s %3d runs %7v  %v\n", m.name, m.runs(), estimate(m), m)
 		}
 		fmt.Println("total:", estimate(measurements...))
 		return nil
@@ -82,9 +87,9 @@ func newPipeline(o options) *pipeline {
 
 func measureAndPublish(ctx context.Context, o options, measurements []measurement) (err error) {
 	p := newPipeline(o)
-	if slices.ContainsFunc(measurements, func(m measurement) bool { return m.tool == toolEtcd }) {
-		if p.etcd, err = exec.LookPath(o.etcd); err != nil {
-			return fmt.Errorf("%w; put etcd on the PATH or pass --etcd (`make bench-peers` says where to get it)", err)
+	if slices.ContainsFunc(measurements, measurement.needsEtcd) {
+		if p.etcd, err = loads.FindEtcd(o.etcd); err != nil {
+			return err
 		}
 	}
 	if p.directory, err = filepath.Abs(filepath.Join(o.results, map[bool]string{false: "publish", true: "trial"}[o.trial])); err != nil {
@@ -119,7 +124,7 @@ func measureAndPublish(ctx context.Context, o options, measurements []measuremen
 	if err := publish(target, files); err != nil {
 		return err
 	}
-	if _, err := output(ctx, target, p.path(toolProtocols), "--docs"); err != nil {
+	if _, err := repository.Output(ctx, target, p.path(toolProtocols), "--docs"); err != nil {
 		return err
 	}
 	fmt.Printf("published the results of commit %s in %s\n", b.Commit, filepath.Join(target, "docs"))

@@ -67,7 +67,7 @@ func peerFlags(peer string) string {
 			names = append(names, r.name)
 		}
 	}
-	return "--clients 4 --rows " + strings.Join(names, ",")
+	return "--with " + peer + " --clients 4 --rows " + strings.Join(names, ",")
 }
 
 // comparison is the results of some loads against both peers.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/bench/peers/internal/repository"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/base/buildinfo"
 	"github.com/viewline/viewline/internal/base/sys/proc"
@@ -98,10 +99,8 @@ func (p *pipeline) run(ctx context.Context, m measurement) error {
 	switch m.tool {
 	case toolSweep:
 		command = exec.Command(viewline, "bench", "sweep", p.path(m.name))
-	case toolEtcd:
-		command.Args = append(command.Args, "--viewline", viewline, "--etcd", p.etcd)
-	case toolPostgres:
-		command.Args = append(command.Args, "--viewline", viewline, "--postgres", p.postgres)
+	case toolCompare:
+		command.Args = append(command.Args, "--new", p.path(buildDirectory), "--etcd", p.etcd, "--postgres", p.postgres)
 	case toolProtocols:
 		command.Args = append(command.Args, "--commit", p.build.Commit)
 	}
@@ -168,7 +167,7 @@ func (p *pipeline) notes(m measurement, figures string) (notes string) {
 // figures returns the result file of a completed measurement.
 func (p *pipeline) figures(ctx context.Context, m measurement) (string, error) {
 	bench := func(arguments ...string) (string, error) {
-		text, err := output(ctx, p.root, p.path(viewlineProgram), append([]string{"bench"}, arguments...)...)
+		text, err := repository.Output(ctx, p.root, p.path(viewlineProgram), append([]string{"bench"}, arguments...)...)
 		return text + "\n", err
 	}
 	if m.tool != toolSweep {

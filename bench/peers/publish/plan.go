@@ -12,9 +12,8 @@ import (
 const (
 	toolSweep     = "bench sweep"
 	toolBaselines = "searched sweep" // searches the baselines' backoffs, and then sweeps the concurrency modes
-	toolEtcd      = "bench-peers"
-	toolPostgres  = "bench-postgres"
-	toolProtocols = "bench-protocols" // has its own plan, and writes its own page
+	toolCompare   = "compare"
+	toolProtocols = "protocols" // has its own plan, and writes its own page
 )
 
 // measurement is one call of a tool, which fills a file in docs/results.
@@ -34,6 +33,7 @@ func plan(trial bool) []measurement {
 		s, half = time.Second, 500 * time.Millisecond
 		small   = "--clerks 4 --keys 20000 "
 		both    = small + "--vary backend=vr,raft "
+		tree    = " --clients 4 --rows metadata,metadata-tags"
 		leases  = small + "--vary leases=false,true --vary kind=get,txn --vary callers=1,64"
 		wide    = "--clerks 4 --any-shards --value-bytes 8 --callers 32 --shards 4 --reads 16 --write-fraction 0.1 " +
 			"--keys 200 --think 20ms"
@@ -43,18 +43,19 @@ func plan(trial bool) []measurement {
 	tenKeysAxes := " --vary concurrency=" + strings.Join(tenKeysModes(), ",") +
 		" --vary theta=" + strings.Join(tenKeysSkews(), ",")
 	measurements := []measurement{
-		{"etcd", toolEtcd, peerFlags("etcd"), nil, 6, s, 5 * s, 3 * s},
-		{"postgres", toolPostgres, peerFlags("postgres"), nil, 6, s, 5 * s, 4 * s},
+		{"etcd", toolCompare, peerFlags("etcd"), nil, 6, s, 5 * s, 3 * s},
+		{"postgres", toolCompare, peerFlags("postgres"), nil, 6, s, 5 * s, 4 * s},
 		{"protocols", toolProtocols, "", nil, 1, 0, 0, 13 * time.Minute},
 		{contention, toolBaselines, small + "--spread 2", nil, 6, half, 5 * s, 2 * s},
 		{wideReads, toolBaselines, wide, nil, 6, half, 2 * s, 2 * s},
 		{tenKeys, toolSweep, ycsb + tenKeysAxes, nil, 6, half, 2 * s, 2 * s},
-		{"metadata-etcd", toolEtcd, "--clients 4 --rows metadata,metadata-tags", nil, 6, s, 5 * s, 2 * s},
-		{"metadata-postgres", toolPostgres, "--clients 4 --rows metadata,metadata-tags", nil, 6, s, 5 * s, 3 * s},
-		{"events", toolEtcd, "--clients 1 --rows event-key,event-prefix", nil, 6, half, s, 2 * s},
+		{"metadata-etcd", toolCompare, "--with etcd" + tree, nil, 6, s, 5 * s, 2 * s},
+		{"metadata-postgres", toolCompare, "--with postgres" + tree, nil, 6, s, 5 * s, 3 * s},
+		{"events", toolCompare, "--with etcd --clients 1 --rows event-key,event-prefix", nil, 6, half, s, 2 * s},
 		{"leases", toolSweep, leases, nil, 6, half, 2 * s, 2 * s},
 		{"backends", toolSweep, both + "--vary theta=0,0.99", nil, 6, half, 5 * s, 3 * s},
 		{"failure", toolSweep, both + "--vary theta=0", []string{"kill primary at 2s"}, 6, half, 5 * s, 5 * s},
+		{featuresName, toolCompare, "--with peers --rows features --seed 150", nil, 3, 0, 0, 10 * s},
 	}
 	for i := 0; trial && i < len(measurements); i++ {
 		measurements[i].shorten()
@@ -78,12 +79,18 @@ func (m *measurement) shorten() {
 		m.flags, m.overhead = "--trial", time.Minute
 	case m.isSweep():
 		m.flags += " --keys 1000"
+	case m.name == featuresName:
+		m.flags += " --sizes 0.001"
 	}
 }
 
 func (m measurement) isSweep() bool { return m.tool == toolSweep || m.tool == toolBaselines }
 
-func (m measurement) hasPeer() bool { return m.tool == toolEtcd || m.tool == toolPostgres }
+func (m measurement) hasPeer() bool { return m.tool == toolCompare }
+
+func (m measurement) needsEtcd() bool {
+	return m.name == featuresName || strings.Contains(m.flags, "--with etcd")
+}
 
 // arguments returns the tool's flags, except for those that name files.
 func (m measurement) arguments() []string {
@@ -95,7 +102,7 @@ func (m measurement) arguments() []string {
 		return arguments
 	}
 	arguments = append(arguments, repeats, strconv.Itoa(m.repeats))
-	if m.duration > 0 { // a search varies the lengths
+	if m.duration > 0 { // a search varies the lengths, and so do features
 		arguments = append(arguments, "--warm-up", m.warmUp.String(), "--duration", m.duration.String())
 	}
 	for _, fault := range m.faults {
@@ -108,6 +115,8 @@ func (m measurement) arguments() []string {
 func (m measurement) String() string {
 	text := m.tool
 	switch m.tool {
+	case toolCompare, toolProtocols:
+		text = "go run -C bench/peers ./" + m.tool
 	case toolSweep:
 		text = "viewline bench sweep DIR"
 	case toolBaselines:
@@ -130,6 +139,9 @@ func (m measurement) runs() int {
 	}
 	if m.hasPeer() {
 		runs *= 2
+	}
+	if m.name == featuresName {
+		runs *= len(featureRows())
 	}
 	if m.tool == toolBaselines { // without the search
 		runs *= len(m.modes()) * len(m.skews())

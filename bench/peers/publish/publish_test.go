@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/peers/internal/repository"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/internal/measure/runner"
 )
@@ -69,7 +70,7 @@ func TestCaptionsMarkDoubtfulFigures(t *testing.T) {
 
 func TestPlan(t *testing.T) {
 	all := plan(false)
-	require.Less(t, estimate(all...), 135*time.Minute, "the documents say about two hours")
+	require.Less(t, estimate(all...), 195*time.Minute, "the documents say about three hours")
 	headline, err := selected(all, "etcd,postgres,contention,backends,failure,metadata-etcd,metadata-postgres")
 	require.NoError(t, err)
 	require.Equal(t, []int{144, 120, 108}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
@@ -123,20 +124,21 @@ func TestReadmeHasAtMostEightRows(t *testing.T) {
 }
 
 func TestBuildsAreNotMixed(t *testing.T) {
-	repository, directory, compiled := t.TempDir(), t.TempDir(), 0
+	tree, directory, compiled := t.TempDir(), t.TempDir(), 0
+	require.NoError(t, os.Mkdir(filepath.Join(directory, buildDirectory), 0o700))
 	write := func(in, name, text string) {
 		require.NoError(t, os.WriteFile(filepath.Join(in, name), []byte(text), 0o600))
 	}
 	commit := func(name, text string) {
-		write(repository, name, text)
+		write(tree, name, text)
 		for _, arguments := range []string{"init -q", "add .", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm change"} {
-			_, err := output(t.Context(), repository, "git", strings.Fields(arguments)...)
+			_, err := repository.Output(t.Context(), tree, "git", strings.Fields(arguments)...)
 			require.NoError(t, err)
 		}
 	}
 	open := func() error {
-		_, lock, err := openBuild(t.Context(), repository, directory, false, func(context.Context, string, string) error {
-			for program := range programs() {
+		_, lock, err := openBuild(t.Context(), tree, directory, false, func(context.Context, string, string) error {
+			for _, program := range programs() {
 				write(directory, program, "program")
 			}
 			if compiled++; compiled == 1 {
@@ -150,7 +152,7 @@ func TestBuildsAreNotMixed(t *testing.T) {
 		return lock.Close()
 	}
 	commit("a.go", "one")
-	write(repository, "b.go", "not committed")
+	write(tree, "b.go", "not committed")
 	require.ErrorContains(t, open(), "for example in b.go")
 	commit("b.go", "one")
 	require.ErrorContains(t, open(), "interrupted")
@@ -185,6 +187,7 @@ func TestToolsRetryOnABusyHost(t *testing.T) {
 	p := newPipeline(options{busyRetries: 7})
 	p.root, p.directory, p.build = root, t.TempDir(), &build{}
 	require.NoError(t, os.Mkdir(p.path("backends"), 0o700))
+	require.NoError(t, os.Mkdir(p.path(buildDirectory), 0o700))
 	header := fmt.Sprintf(`{"format":%d}`, sweep.Format)
 	require.NoError(t, os.WriteFile(p.path("backends/"+sweep.FileName), []byte(header), 0o600))
 	script := `#!/bin/sh
@@ -192,7 +195,7 @@ echo "$*" >>"$0.flags"
 case $* in *"--busy-retries 0"*) exit ;; esac
 echo 'tool: ` + runner.ErrInconclusive.Error() + "' >&2; exit 1"
 	for name, program := range map[string]string{
-		"etcd": toolEtcd, "postgres": toolPostgres, "protocols": toolProtocols, "backends": viewlineProgram,
+		"etcd": toolCompare, "protocols": toolProtocols, "backends": viewlineProgram,
 	} {
 		require.NoError(t, os.WriteFile(p.path(program), []byte(script), 0o700))
 		measurements, err := selected(plan(false), name)

@@ -134,10 +134,14 @@ func (f resultFile) ratio(setting, figure string) string {
 // ratioText formats a ratio with its interval, after the mark of its verdict.
 func ratioText(f runner.Figure) string {
 	mark, i := ratio.Estimate{Verdict: f.Verdict()}.Mark(), f.Published()
-	if i.Low == i.High {
-		return fmt.Sprintf("%s%.2f", mark, i.Median)
+	digits := 2
+	if i.Median < 0.1 {
+		digits = 3
 	}
-	return fmt.Sprintf("%s%.2f [%.2f, %.2f]", mark, i.Median, i.Low, i.High)
+	if i.Low == i.High {
+		return fmt.Sprintf("%s%.*f", mark, digits, i.Median)
+	}
+	return fmt.Sprintf("%s%.*f [%.*f, %.*f]", mark, digits, i.Median, digits, i.Low, digits, i.High)
 }
 
 // method returns the number and length of a file's runs, and its clerks.

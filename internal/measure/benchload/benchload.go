@@ -1,8 +1,5 @@
-// Package benchload defines the loads of the comparisons with other stores and with earlier releases. The benchmarks of
-// disks and moves use its transaction too.
-//
-// scripts/bench-release.sh copies this directory into a release's tree. The code may therefore use only the public API
-// of release d50b9eba, and must keep what the package bench of any release calls.
+// Package benchload has what `viewline bench` shares with the comparisons in bench/peers. Their worker is also compiled
+// with this package of earlier commits.
 package benchload
 
 import (
@@ -13,6 +10,13 @@ import (
 	"math/rand/v2"
 
 	"github.com/viewline/viewline/clerk"
+)
+
+// The defaults of a load.
+const (
+	Callers    = 64
+	Keys       = 100_000
+	ValueBytes = 128
 )
 
 // ErrMissing means that a read did not find a key that was loaded.

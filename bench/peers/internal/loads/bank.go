@@ -17,7 +17,7 @@ import (
 // openingBalance is the first balance of every account, as in `viewline bench --kind transfer`.
 const openingBalance = 1000
 
-// bank is a store that can check a balance without a read by the client. It runs benchload.Bounded.
+// bank is a store that can check a balance without a read by the client. It runs Bounded.
 type bank interface {
 	openAccounts(ctx context.Context, oids []string) error
 	// transfer moves 1, or succeeds without an effect if the first account is empty.

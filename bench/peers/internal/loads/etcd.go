@@ -3,7 +3,6 @@ package loads
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -28,42 +27,6 @@ import (
 // members is the size of a peer's cluster, the same as that of a viewline group.
 const members = 3
 
-// Etcd is a Peer with default settings.
-type Etcd struct {
-	program string
-	toAll   bool
-}
-
-func (*Etcd) system() system { return isEtcd }
-
-// rows omits bounded transfers, because etcd cannot add to a value.
-func (*Etcd) rows() []benchload.Row {
-	rows := benchload.Rows(benchload.Peers)
-	return slices.DeleteFunc(rows, func(r benchload.Row) bool { return r.Kind == benchload.Bounded })
-}
-
-func (p *Etcd) addFlags(flags *flag.FlagSet) {
-	flags.StringVar(&p.program, "etcd", "etcd", "path of the etcd binary")
-	flags.BoolVar(&p.toAll, "etcd-all-members", false,
-		"let etcd's client use all members round robin (its default) instead of only the leader")
-}
-
-const howToGetEtcd = `%w
-Pass the etcd binary with --etcd, or put it on the PATH. You can get it from
-- its releases: https://github.com/etcd-io/etcd/releases
-- Debian's package etcd-server and conda-forge's package etcd, which may be much older
-- its Go module, in an empty directory:
-    go mod init x && go get go.etcd.io/etcd/server/v3@v3.7.4 && go build -o etcd go.etcd.io/etcd/server/v3`
-
-func (p *Etcd) locate(ctx context.Context, r *results) (err error) {
-	if p.program, err = exec.LookPath(p.program); err != nil {
-		return fmt.Errorf(howToGetEtcd, err)
-	}
-	r.ToAll = p.toAll
-	r.Peer, err = version(ctx, p.program, "--version")
-	return err
-}
-
 // etcd is a store.
 type etcd struct {
 	directory string
@@ -72,9 +35,9 @@ type etcd struct {
 	queue     *recipe.Queue
 }
 
-// start starts a cluster. Its client sends all requests to the leader, as viewline's sends them to the primaries.
-// With toAll it uses round robin, the client's default, which costs more because followers forward most requests.
-func (p *Etcd) start(ctx context.Context, _ benchload.Row) (_ store, err error) {
+// startEtcd starts a cluster. Its client sends all requests to the leader, as viewline's sends them to the primaries.
+// With AllMembers it uses round robin, the client's default, which costs more because followers forward most requests.
+func startEtcd(ctx context.Context, program string, r Row) (_ store, err error) {
 	e := &etcd{}
 	defer func() {
 		if err != nil {
@@ -95,7 +58,7 @@ func (p *Etcd) start(ctx context.Context, _ benchload.Row) (_ store, err error) 
 	}
 	for i := range members {
 		name := fmt.Sprintf("m%d", i)
-		if err := e.startMember(p.program, name,
+		if err := e.startMember(program, name,
 			"--name", name, "--data-dir", filepath.Join(e.directory, name), "--initial-cluster", strings.Join(initial, ","),
 			"--listen-client-urls", clients[i], "--advertise-client-urls", clients[i],
 			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", peers[i]); err != nil {
@@ -106,7 +69,7 @@ func (p *Etcd) start(ctx context.Context, _ benchload.Row) (_ store, err error) 
 		return nil, err
 	}
 	leader, err := e.await(ctx, clients)
-	if err == nil && !p.toAll {
+	if err == nil && !r.AllMembers {
 		e.client.SetEndpoints(leader)
 	}
 	return e, err
@@ -197,7 +160,7 @@ func (e *etcd) get(ctx context.Context, oid string) error {
 }
 
 func (e *etcd) scan(ctx context.Context, from string, limit int) error {
-	end := benchload.ScanEnd(from)
+	end := scanEnd(from)
 	answer, err := e.client.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(int64(limit)))
 	if err == nil && len(answer.Kvs) == 0 {
 		return benchload.ErrMissing

@@ -2,64 +2,127 @@ package loads
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/alternate"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/measure/benchload"
+	"github.com/viewline/viewline/recipes/lease"
 )
 
-// watchable is a store with a benchload.Watch.
+// watchable is a store with a Watch.
 type watchable interface {
-	watch(ctx context.Context, within clerk.Range, ready func(), changed func(value []byte)) error
+	watch() Watch
 }
 
-// startWatcher starts the watch of a load that times events, on a client of its own.
-func (l *load) startWatcher(ctx context.Context) error {
-	client, err := l.clients[0].connect(ctx)
+// startWatches starts the row's watches on a client of their own, and sets the probe of a row that times itself.
+func (l *load) startWatches(ctx context.Context) error {
+	if !l.row.Kind.timesItself() && !l.row.WatchAll && l.row.IdleWatches == 0 {
+		return nil
+	}
+	other, err := l.cluster.connect(ctx)
 	if err != nil {
 		return err
 	}
-	l.clients = append(l.clients, client)
-	within, _ := benchload.EventKeys(l.row.Kind, bench.RangedPrefix, l.data.OIDs())
-	l.watcher = benchload.StartWatcher(client.(watchable).watch, within)
-	return l.watcher.Check(ctx)
+	l.clients = append(l.clients, other)
+	if l.row.WatchAll {
+		l.startWatcher(other, clerk.Range{})
+	}
+	for i := range l.row.IdleWatches {
+		l.startWatcher(other, clerk.Key(fmt.Sprint("idle/", i)))
+	}
+	random := rand.New(rand.NewPCG(l.spec.RoundSeed(), 0))
+	switch keys := l.data.OIDs(); l.row.Kind {
+	case KeyEvent:
+		l.probe = l.eventProbe(l.startWatcher(other, clerk.Key(keys[0])), keys[:1], random)
+	case PrefixEvent:
+		l.probe = l.eventProbe(l.startWatcher(other, clerk.Prefix(l.row.prefix(l.spec))), keys, random)
+	case Lease:
+		l.probe, err = leaseProbe(l.cluster.(*viewline).clerk, other.(*viewline).clerk, random)
+	default:
+	}
+	return errors.Join(err, l.checkWatchers(ctx))
+}
+
+func (l *load) startWatcher(client store, within clerk.Range) *watcher {
+	w := startWatcher(client.(watchable).watch(), within)
+	l.watchers = append(l.watchers, w)
+	return w
+}
+
+// checkWatchers fails unless all watches are running.
+func (l *load) checkWatchers(ctx context.Context) error {
+	for _, w := range l.watchers {
+		if err := w.check(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // eventProbe measures from the start of a put to its event.
-func (l *load) eventProbe(seed uint64) alternate.Probe {
-	random := rand.New(rand.NewPCG(seed, 0))
-	_, keys := benchload.EventKeys(l.row.Kind, bench.RangedPrefix, l.data.OIDs())
+func (l *load) eventProbe(w *watcher, keys []string, random *rand.Rand) alternate.Probe {
 	return func(ctx context.Context) (time.Duration, error) {
 		key := keys[random.IntN(len(keys))]
-		return l.watcher.TimePut(ctx, random, func(value []byte) error { return l.clients[0].put(ctx, key, value) })
+		return w.timePut(ctx, random, func(value []byte) error { return l.cluster.put(ctx, key, value) })
 	}
 }
 
-func (v *viewline) watch(ctx context.Context, within clerk.Range, ready func(), changed func([]byte)) error {
-	return benchload.WatchOn(v.clerk)(ctx, within, ready, changed)
+func (v *viewline) watch() Watch { return WatchOn(v.clerk) }
+
+func (e *etcd) watch() Watch { return WatchOnEtcd(e.client) }
+
+// WatchOnEtcd returns the Watch of etcd's client.
+func WatchOnEtcd(client *clientv3.Client) Watch {
+	return func(ctx context.Context, within clerk.Range, ready func(), changed func([]byte)) error {
+		options := []clientv3.OpOption{clientv3.WithCreatedNotify()}
+		if within != clerk.Key(within.From) {
+			options = append(options, clientv3.WithRange(within.To))
+		}
+		for response := range client.Watch(ctx, within.From, options...) {
+			if err := response.Err(); err != nil {
+				return err
+			}
+			if response.Created {
+				ready()
+			}
+			for _, event := range response.Events {
+				changed(event.Kv.Value)
+			}
+		}
+		return io.EOF
+	}
 }
 
-func (e *etcd) watch(ctx context.Context, within clerk.Range, ready func(), changed func([]byte)) error {
-	options := []clientv3.OpOption{clientv3.WithCreatedNotify()}
-	if within != clerk.Key(within.From) {
-		options = append(options, clientv3.WithRange(within.To))
-	}
-	for response := range e.client.Watch(ctx, within.From, options...) {
-		if err := response.Err(); err != nil {
-			return err
+// hold is the least time for which the next holder waits.
+const hold = 10 * time.Millisecond
+
+// leaseProbe measures from the start of one clerk's Release until the other's Acquire returns.
+func leaseProbe(first, second *clerk.Clerk, random *rand.Rand) (alternate.Probe, error) {
+	holder, holderErr := lease.New(first, "lease", lease.Options{})
+	waiter, waiterErr := lease.New(second, "lease", lease.Options{})
+	return func(ctx context.Context) (time.Duration, error) {
+		held, err := holder.Acquire(ctx)
+		if err != nil {
+			return 0, err
 		}
-		if response.Created {
-			ready()
+		var began time.Time
+		released := make(chan error, 1)
+		go func() {
+			err := pause(ctx, random, hold)
+			began = time.Now()
+			released <- errors.Join(err, held.Release(ctx))
+		}()
+		next, err := waiter.Acquire(ctx)
+		acquired := time.Now()
+		if err := errors.Join(err, <-released); err != nil {
+			return 0, err
 		}
-		for _, event := range response.Events {
-			changed(event.Kv.Value)
-		}
-	}
-	return io.EOF
+		return acquired.Sub(began), next.Release(ctx)
+	}, errors.Join(holderErr, waiterErr)
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/bench/peers/internal/side"
 	"github.com/viewline/viewline/internal/base/sys/proc"
 	"github.com/viewline/viewline/internal/measure/benchload"
 )
@@ -20,7 +21,7 @@ import (
 // a persistent connection for each caller.
 type gateway struct {
 	store   // for the other operations; nil in a further client
-	system  system
+	system  string
 	url     string
 	client  *http.Client
 	process *proc.Process // viewline's gateway; etcd's is part of each member
@@ -34,7 +35,7 @@ func newHTTPClient() *http.Client {
 // of its client, which is the leader by default. viewline's go to one gateway process, whose CPU time counts as the
 // servers'.
 func startGateway(ctx context.Context, program string, cluster store) (store, error) {
-	g := &gateway{store: cluster, system: isEtcd, client: newHTTPClient()}
+	g := &gateway{store: cluster, system: side.Etcd, client: newHTTPClient()}
 	if e, ok := cluster.(*etcd); ok {
 		g.url = e.client.Endpoints()[0]
 		return g, nil
@@ -43,7 +44,7 @@ func startGateway(ctx context.Context, program string, cluster store) (store, er
 	if err != nil {
 		return g, err
 	}
-	g.system, g.url = isViewline, urls[0]
+	g.system, g.url = side.Viewline, urls[0]
 	command := exec.Command(program, "gateway", "--listen", strings.TrimPrefix(g.url, "http://"),
 		"--coordinators", strings.Join(cluster.(*viewline).cluster.Coordinators(), ","))
 	command.Env = proc.EnvironWithout("VIEWLINE_")
@@ -97,7 +98,7 @@ func (g *gateway) sendToEtcd(ctx context.Context, path string, pair etcdPair) ([
 }
 
 func (g *gateway) put(ctx context.Context, oid string, value []byte) (err error) {
-	if g.system == isEtcd {
+	if g.system == side.Etcd {
 		_, err = g.sendToEtcd(ctx, "/v3/kv/put", etcdPair{[]byte(oid), value})
 	} else {
 		_, err = g.send(ctx, http.MethodPut, "/v1/keys/"+oid, value)
@@ -107,14 +108,14 @@ func (g *gateway) put(ctx context.Context, oid string, value []byte) (err error)
 
 func (g *gateway) get(ctx context.Context, oid string) error {
 	value, err := g.value(ctx, oid)
-	if err == nil && len(value) != benchload.ValueBytes {
+	if err == nil && len(value) == 0 {
 		return benchload.ErrMissing
 	}
 	return err
 }
 
 func (g *gateway) value(ctx context.Context, oid string) ([]byte, error) {
-	if g.system == isViewline {
+	if g.system == side.Viewline {
 		return g.send(ctx, http.MethodGet, "/v1/keys/"+oid, nil)
 	}
 	body, err := g.sendToEtcd(ctx, "/v3/kv/range", etcdPair{Key: []byte(oid)})

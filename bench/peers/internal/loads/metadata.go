@@ -6,26 +6,22 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/internal/measure/benchload"
 	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 )
 
-func treeOf(r benchload.Row) metadata.Tree {
-	return metadata.Tree{Prefix: bench.RangedPrefix, Directories: r.Keys}
+func (l *load) tree() metadata.Tree {
+	return metadata.Tree{Prefix: l.row.prefix(l.spec), Directories: l.row.Keys}
 }
 
-// drawMetadata is draw for benchload.Metadata. A refused operation counts as completed.
-func (l *load) drawMetadata(client store, random *rand.Rand, zipf *bench.Zipf) func(context.Context) error {
-	operation := treeOf(l.row).Next(l.row.Mix, random, zipf.Rank, time.Now())
-	return func(ctx context.Context) error {
-		inodes, err := client.runMetadata(ctx, operation)
-		if err == nil {
-			l.inodes.Add(inodes)
-		} else if !metadata.IsRefusal(err) {
-			return err
-		}
-		return nil
+// runMetadata runs an operation of Metadata. A refused one counts as completed.
+func (l *load) runMetadata(ctx context.Context, client store, random *rand.Rand, zipf *bench.Zipf) error {
+	inodes, err := client.runMetadata(ctx, l.tree().Next(l.row.Mix, random, zipf.Rank, time.Now()))
+	if err == nil {
+		l.inodes.Add(inodes)
+	} else if !metadata.IsRefusal(err) {
+		return err
 	}
+	return nil
 }
 
 // auditTree checks the tree after a run. Any failed operation fails it too, because it may have read a damaged tree.
@@ -35,7 +31,7 @@ func (l *load) auditTree(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return treeOf(l.row).Audit(ctx, l.clients[0].runMetadata, l.inodes.Load())
+	return l.tree().Audit(ctx, l.cluster.runMetadata, l.inodes.Load())
 }
 
 func (v *viewline) runMetadata(ctx context.Context, o metadata.Operation) (int64, error) {

@@ -8,21 +8,24 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/measure/benchload"
 	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 )
 
-func TestEtcdPreventsWriteSkew(t *testing.T)     { requireNoWriteSkew(t, &Etcd{program: "etcd"}) }
-func TestPostgresPreventsWriteSkew(t *testing.T) { requireNoWriteSkew(t, &Postgres{}) }
+func TestEtcdPreventsWriteSkew(t *testing.T) {
+	program, err := FindEtcd("etcd")
+	if err != nil {
+		t.Skip(err)
+	}
+	s, err := startEtcd(t.Context(), program, Row{})
+	require.NoError(t, err)
+	requireNoWriteSkew(t, s)
+}
+
+func TestPostgresPreventsWriteSkew(t *testing.T) { requireNoWriteSkew(t, newPostgres(t, 2)) }
 
 // requireNoWriteSkew races the removal of a directory with a create in it, in both orders. Each reads what the other
 // writes, so the one that commits second must run again.
-func requireNoWriteSkew(t *testing.T, peer Peer) {
-	if err := peer.locate(t.Context(), &results{}); err != nil {
-		t.Skip(err)
-	}
-	s, err := peer.start(t.Context(), benchload.Row{Callers: 2})
-	require.NoError(t, err)
+func requireNoWriteSkew(t *testing.T, s store) {
 	defer func() { require.NoError(t, s.close()) }()
 	for first, directory := range []string{"a", "b"} {
 		racers := []metadata.Operation{

@@ -2,44 +2,57 @@ package loads
 
 import (
 	"context"
+	"math/rand/v2"
+	"time"
 
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/measure/benchload"
 )
 
-// keysPerOperation returns how many keys to draw for an operation. If it is 0, fill is not needed.
-func keysPerOperation(kind benchload.Kind) int {
-	switch kind {
-	case benchload.Txn, benchload.Bounded:
-		return 2
-	case benchload.Queue, benchload.Metadata:
-		return 0
-	default:
-		return 1
+// idlePause is the duration of an Idle operation.
+const idlePause = 10 * time.Millisecond
+
+// addCallers divides the callers among the clients. Equal seeds choose equal keys.
+func (l *load) addCallers() error {
+	for id := range l.row.Callers {
+		random := rand.New(rand.NewPCG(l.spec.RoundSeed(), uint64(id)))
+		zipf, err := bench.NewZipf(random, uint64(l.row.Keys), l.row.Theta)
+		if err != nil {
+			return err
+		}
+		client := l.clients[id%len(l.clients)]
+		l.callers = append(l.callers, func(ctx context.Context) error { return l.operate(ctx, client, random, zipf) })
 	}
+	return nil
 }
 
-func runOperation(ctx context.Context, s store, kind benchload.Kind, oids []string, value []byte) error {
-	switch kind {
-	case benchload.Put:
-		return s.put(ctx, oids[0], value)
-	case benchload.Get:
-		return s.get(ctx, oids[0])
-	case benchload.Scan:
-		return scanOrInsert(ctx, s, oids[0], value)
-	case benchload.Queue:
-		return s.enqueueDequeue(ctx, value)
-	case benchload.Bounded:
-		return s.(bank).transfer(ctx, oids[0], oids[1])
+// operate draws an operation of the row's kind, and runs it.
+func (l *load) operate(ctx context.Context, client store, random *rand.Rand, zipf *bench.Zipf) error {
+	r := &l.row
+	keys := func(count int) []string { return l.data.Draw(zipf, random, count, r.spread()) }
+	value := func() []byte { return benchload.Value(random, r.ValueBytes) }
+	switch r.Kind {
+	case Put:
+		return client.put(ctx, keys(1)[0], value())
+	case Get:
+		return client.get(ctx, keys(1)[0])
+	case Scan:
+		return scanOrInsert(ctx, client, keys(1)[0], value())
+	case Queue:
+		return client.enqueueDequeue(ctx, value())
+	case Bounded:
+		accounts := keys(2)
+		return client.(bank).transfer(ctx, accounts[0], accounts[1])
+	case Metadata:
+		return l.runMetadata(ctx, client, random, zipf)
+	case Idle:
+		return env.Sleep(ctx, env.Machine(), idlePause)
 	default:
-		return s.update(ctx, oids, oids, value)
+		oids := keys(max(r.Reads, r.Writes))
+		if r.hasOwnTransaction() {
+			return l.transact(ctx, client.(*viewline).clerk, oids, random)
+		}
+		return client.update(ctx, oids[:r.Reads], oids[:r.Writes], value())
 	}
-}
-
-// scanOrInsert is an operation of YCSB's workload E. The value is random, and decides which one.
-func scanOrInsert(ctx context.Context, s store, oid string, value []byte) error {
-	insert, limit := benchload.DrawScan(oid, value)
-	if insert != "" {
-		return s.put(ctx, insert, value)
-	}
-	return s.scan(ctx, oid, limit)
 }

@@ -5,12 +5,10 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -20,14 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/base/ctxerr"
 	"github.com/viewline/viewline/internal/base/env"
 	"github.com/viewline/viewline/internal/base/sys/proc"
-	"github.com/viewline/viewline/internal/measure/benchload"
 )
-
-// Postgres is a Peer: a primary and two standbys, of which one must have synced each commit.
-type Postgres struct {
-	programs    string // the directory of postgres, initdb and pg_basebackup
-	connections int
-}
 
 // postgresSettings keep the data in memory, and checkpoints, planning and logged conflicts out of a run. Index scans
 // lock rows in key order, which avoids deadlocks.
@@ -49,59 +40,18 @@ update_process_title = off
 log_min_messages = fatal
 `
 
-const howToGetPostgres = `%w
-Install Debian's or conda-forge's package postgresql, and pass the directory of its programs with --postgres`
-
-func (*Postgres) system() system { return isPostgres }
-
-// rows omits the loads for which PostgreSQL has no counterpart: the queue recipe, watches and the HTTP gateway.
-func (*Postgres) rows() []benchload.Row {
-	rows := benchload.Rows(benchload.Peers)
-	return slices.DeleteFunc(rows, func(r benchload.Row) bool {
-		return r.HTTP || r.Kind == benchload.Queue || r.Kind.TimesEvents()
-	})
-}
-
-func (p *Postgres) addFlags(flags *flag.FlagSet) {
-	flags.StringVar(&p.programs, "postgres", "", "directory of PostgreSQL's programs (default: the PATH, or Debian's)")
-	flags.IntVar(&p.connections, "connections", 0, "size of PostgreSQL's connection pool (default: tuned for each row)")
-}
-
-func (p *Postgres) locate(ctx context.Context, r *results) error {
-	if p.connections < 0 {
-		return fmt.Errorf("--connections is %d, and must not be negative", p.connections)
-	}
-	program, err := exec.LookPath(filepath.Join(p.programs, "postgres"))
-	if debian, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres"); err != nil && p.programs == "" && debian != nil {
-		program, err = slices.Max(debian), nil
-	}
-	if err == nil {
-		program, err = filepath.EvalSymlinks(program) // the other programs may have no links
-	}
-	if err != nil {
-		return fmt.Errorf(howToGetPostgres, err)
-	}
-	if p.programs, err = filepath.Abs(filepath.Dir(program)); err != nil {
-		return err
-	}
-	r.Peer, err = version(ctx, program, "--version")
-	if p.connections > 0 {
-		r.Peer += fmt.Sprintf(" with %d connections", p.connections)
-	}
-	return err
-}
-
 // poolSize returns the number of connections that the callers share. The defaults were about the fastest from 2 to 64
 // on two cores: more connections share more fsyncs, but cause more conflicts on hot keys.
-func (p *Postgres) poolSize(r benchload.Row) int {
+func poolSize(r Row) int {
 	tuned := map[string]int{
 		"txn1-zipf": 16, "txn2-zipf": 16, "transfer": 16, "bounded": 8, "get": 8, "metadata": 16, "metadata-tags": 16,
 		"txn2-zipf-speculative": 16, "transfer-speculative": 16,
 	}
-	return min(r.Callers, cmp.Or(p.connections, tuned[r.Name], 64))
+	return min(r.Callers, cmp.Or(r.Connections, tuned[r.Name], 64))
 }
 
-func (p *Postgres) start(ctx context.Context, r benchload.Row) (store, error) {
+// startPostgres starts a primary and two standbys, of which one must have synced each commit. programs is a directory.
+func startPostgres(ctx context.Context, programs string, r Row) (store, error) {
 	for _, variable := range os.Environ() { // pgx has no option to ignore PGOPTIONS and the like
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "PG") {
 			if err := os.Unsetenv(name); err != nil {
@@ -109,11 +59,11 @@ func (p *Postgres) start(ctx context.Context, r benchload.Row) (store, error) {
 			}
 		}
 	}
-	cluster := &postgresCluster{programs: p.programs, password: rand.Text()}
+	cluster := &postgresCluster{programs: programs, password: rand.Text()}
 	if err := cluster.start(ctx); err != nil {
 		return nil, errors.Join(err, cluster.close())
 	}
-	client, err := dialPostgres(ctx, cluster, p.poolSize(r))
+	client, err := dialPostgres(ctx, cluster, poolSize(r))
 	if err != nil {
 		return nil, errors.Join(err, cluster.close())
 	}

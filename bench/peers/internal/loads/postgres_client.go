@@ -121,7 +121,7 @@ func (p *postgres) scan(ctx context.Context, from string, limit int) error {
 	return p.transact(ctx, func(conn *pgxpool.Conn) error {
 		var batch pgx.Batch
 		batch.Queue(sqlView) // a read-only transaction may need no predicate locks
-		end := benchload.ScanEnd(from)
+		end := scanEnd(from)
 		batch.Queue(sqlScan, integerKey(from), integerKey(end), limit).Exec(requireAnyRow)
 		batch.Queue(sqlCommit)
 		return conn.SendBatch(ctx, &batch).Close()
@@ -169,7 +169,7 @@ func requireRows(count int) func(pgconn.CommandTag) error {
 func integerKey(oid string) int64 {
 	base, suffix, _ := strings.Cut(oid, "+")
 	drawn, _ := strconv.ParseUint(cmp.Or(suffix, "0"), 16, 64)
-	return int64(benchload.KeyNumber(base))<<32 | int64(drawn>>32)
+	return int64(KeyNumber(base))<<32 | int64(drawn>>32)
 }
 
 func integerKeys(oids []string) []int64 {

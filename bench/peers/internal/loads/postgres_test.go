@@ -4,8 +4,6 @@ package loads
 
 import (
 	"context"
-	"os"
-	"regexp"
 	"sync"
 	"testing"
 	"time"
@@ -17,25 +15,25 @@ import (
 )
 
 func TestMissingPostgresIsExplained(t *testing.T) {
-	require.ErrorContains(t, (&Postgres{programs: t.TempDir()}).locate(t.Context(), &results{}), "package postgresql")
+	_, err := FindPostgres(t.TempDir())
+	require.ErrorContains(t, err, "package postgresql")
 }
 
-// The comparison is fair only if PostgreSQL gives the same guarantees. `make bench-peers` runs this test first.
-func TestPostgresIsSerializableAndReplicated(t *testing.T) {
-	ctx, peer := t.Context(), &Postgres{}
-	t.Setenv("PGOPTIONS", "-c synchronous_commit=off")
-	// make exports the variables of its command line.
-	if given := regexp.MustCompile(`-postgres[ =]+(\S+)`).FindStringSubmatch(os.Getenv("PEERS")); given != nil {
-		peer.programs = given[1]
-	}
-	if err := peer.locate(ctx, &results{}); err != nil {
-		require.Empty(t, peer.programs, err)
+func newPostgres(t *testing.T, callers int) *postgres {
+	programs, err := FindPostgres("")
+	if err != nil {
 		t.Skip(err)
 	}
-	started, err := peer.start(ctx, benchload.Row{Callers: 8})
+	started, err := startPostgres(t.Context(), programs, Row{Callers: callers})
 	require.NoError(t, err)
-	defer func() { require.NoError(t, started.close()) }()
-	client := started.(*postgres)
+	return started.(*postgres)
+}
+
+// The comparison is fair only if PostgreSQL gives the same guarantees.
+func TestPostgresIsSerializableAndReplicated(t *testing.T) {
+	t.Setenv("PGOPTIONS", "-c synchronous_commit=off")
+	ctx, client := t.Context(), newPostgres(t, 8)
+	defer func() { require.NoError(t, client.close()) }()
 	for setting, want := range map[string]string{
 		"transaction_isolation": "serializable", "synchronous_commit": "on", "fsync": "on",
 	} {
@@ -47,7 +45,7 @@ func TestPostgresIsSerializableAndReplicated(t *testing.T) {
 	oids := []string{"k/1", "k/2"}
 	require.ErrorIs(t, client.get(ctx, "k/1"), benchload.ErrMissing)
 	require.ErrorIs(t, client.update(ctx, oids, oids, nil), benchload.ErrMissing)
-	require.NoError(t, fill(ctx, client, oids))
+	require.NoError(t, fill(ctx, client, oids, 8))
 	var writers sync.WaitGroup
 	for range 32 {
 		writers.Go(func() { assert.NoError(t, client.update(ctx, oids, oids, []byte("new")), "conflicts are retried") })
@@ -55,7 +53,7 @@ func TestPostgresIsSerializableAndReplicated(t *testing.T) {
 	writers.Wait()
 
 	require.NoError(t, client.openAccounts(ctx, oids))
-	_, err = client.pool.Exec(ctx, "update accounts set balance = case when k = $1 then 3 else 1997 end", integerKey("k/2"))
+	_, err := client.pool.Exec(ctx, "update accounts set balance = case when k = $1 then 3 else 1997 end", integerKey("k/2"))
 	require.NoError(t, err)
 	for range 32 {
 		writers.Go(func() { assert.NoError(t, client.transfer(ctx, "k/2", "k/1")) })

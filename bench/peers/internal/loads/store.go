@@ -3,16 +3,12 @@ package loads
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/measure/benchload"
 	"github.com/viewline/viewline/internal/measure/benchload/metadata"
-	"github.com/viewline/viewline/internal/measure/benchmode"
-	"github.com/viewline/viewline/internal/parts/placement"
 	"github.com/viewline/viewline/recipes/queue"
-	"github.com/viewline/viewline/txn"
 )
 
 // store is a running cluster of one system, with a client.
@@ -45,35 +41,23 @@ type viewline struct {
 	queue   *queue.Queue
 }
 
-func startViewline(ctx context.Context, program string, r benchload.Row, data *bench.Keyspace) (_ store, err error) {
+func startViewline(ctx context.Context, program string, r Row) (_ store, err error) {
 	v := &viewline{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, v.close())
 		}
 	}()
-	options := bench.OwnOptions{Shards: r.Shards, Backend: r.Backend, Together: true}
-	options.HashTags = r.HashTags
-	if r.Ranged {
-		options.Ranged = r.Keys
-	}
-	if v.cluster, err = bench.StartCluster(ctx, program, options); err != nil {
+	if v.cluster, err = bench.StartCluster(ctx, program, r.clusterOptions()); err != nil {
 		return nil, err
 	}
 	v.target = v.cluster.Target
+	options := benchload.ClerkOptions{ConsistentReads: r.ConsistentReads}
 	if r.Speculative {
-		v.target.Dial = benchload.WithOptions(v.target.Dial, benchload.ClerkOptions{Concurrency: benchmode.Speculative})
+		options.Concurrency = string(bench.Dependencies)
 	}
-	if err := v.dial(ctx); err != nil {
-		return nil, err
-	}
-	expected := shardsOf(r)
-	for _, oid := range data.OIDs() {
-		if shard := txn.ShardID(v.clerk.ShardOf(oid)); shard != expected(oid) {
-			return nil, fmt.Errorf("%s is on shard %d, and not %d: the workload would touch the wrong shards", oid, shard, expected(oid))
-		}
-	}
-	return v, nil
+	v.target.Dial = benchload.WithOptions(v.target.Dial, options)
+	return v, v.dial(ctx)
 }
 
 func (v *viewline) dial(ctx context.Context) (err error) {
@@ -91,19 +75,6 @@ func (v *viewline) connect(ctx context.Context) (store, error) {
 	return other, nil
 }
 
-// shardsOf returns the shard of each key in a new cluster. Runs of the peer need it too, to choose the same keys.
-func shardsOf(r benchload.Row) func(oid string) txn.ShardID {
-	if r.Ranged {
-		return func(oid string) txn.ShardID { return txn.ShardID(1 + benchload.KeyNumber(oid)*r.Shards/r.Keys) }
-	}
-	ids := make([]uint32, r.Shards)
-	for i := range ids {
-		ids[i] = uint32(i + 1)
-	}
-	slots := placement.Even(ids)
-	return func(oid string) txn.ShardID { return txn.ShardID(slots[placement.Slot(oid)]) }
-}
-
 func (v *viewline) put(ctx context.Context, oid string, value []byte) error {
 	return v.clerk.Put(ctx, oid, value)
 }
@@ -111,10 +82,6 @@ func (v *viewline) put(ctx context.Context, oid string, value []byte) error {
 func (v *viewline) get(ctx context.Context, oid string) error {
 	_, err := v.clerk.Get(ctx, oid)
 	return err
-}
-
-func (v *viewline) scan(ctx context.Context, from string, limit int) error {
-	return benchload.ScanFrom(ctx, v.clerk, from, limit)
 }
 
 func (v *viewline) enqueueDequeue(ctx context.Context, item []byte) error {

@@ -8,11 +8,10 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/measure/benchload"
 	"github.com/viewline/viewline/internal/measure/benchload/metadata"
 )
 
-const metadataKind = bench.Kind(benchload.Metadata)
+const metadataKind = bench.Kind("metadata")
 
 // metadataWorkload adapts package metadata to bench.Workload. Its tally is the number of inodes gained.
 type metadataWorkload struct {

@@ -1,4 +1,4 @@
-// Package program is the common part of the programs that command embedded measures. Each links only one store.
+// Package program is the common part of the programs that package costs measures. Each links only one store.
 package program
 
 import (

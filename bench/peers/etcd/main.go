@@ -1,8 +1,0 @@
-// Command etcd compares viewline with etcd.
-//
-//	go run ./etcd --viewline ../../bin/viewline --rows txn1,put1 --pairs 6 --duration 5s
-package main
-
-import "github.com/viewline/viewline/bench/peers/internal/loads"
-
-func main() { loads.Main(&loads.Etcd{}) }
