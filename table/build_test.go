@@ -2,6 +2,7 @@ package table
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,8 +55,6 @@ func (f *fixture) withBatches(index Index, batches int) *Table[user] {
 	return f.openPending(index)
 }
 
-// A batch usually adds one round trip. Once a commit has had to fetch a timestamp, the prefetched ones of the later
-// batches are too old, and each adds three. Without the pipeline, it would add six or seven.
 func TestRoundTripsOfABuild(t *testing.T) {
 	const batches = 10
 	runBackends(t, func(f *fixture) {
@@ -64,9 +63,40 @@ func TestRoundTripsOfABuild(t *testing.T) {
 			users, began := f.withBatches(index, batches), time.Now()
 			require.NoError(f, users.BuildIndex(f.ctx, index.Name))
 			f.Logf("%s: %d round trips", index.Name, time.Since(began)/roundTrip)
-			assert.Less(f, time.Since(began), (20+3*batches)*roundTrip, index.Name)
+			assert.Less(f, time.Since(began), (20+batches)*roundTrip, index.Name)
 			require.NoError(f, f.verify())
 		}
+	})
+}
+
+// stallingCodec is JSON, and calls stall before it decodes a row.
+type stallingCodec struct{ stall func(data []byte) }
+
+func (stallingCodec) Name() string                    { return "stalling" }
+func (stallingCodec) Marshal(row any) ([]byte, error) { return json.Marshal(row) }
+func (c stallingCodec) Unmarshal(data []byte, row any) error {
+	c.stall(data)
+	return json.Unmarshal(data, row)
+}
+
+// A commit after a stall needs a new timestamp. That must not make the prefetched ones of all later batches too old.
+func TestBuildRegainsItsPaceAfterAStall(t *testing.T) {
+	const batches, stall = 10, 200 * time.Millisecond
+	runBackends(t, func(f *fixture) {
+		codec, definition := &stallingCodec{func([]byte) {}}, f.definition()
+		definition.Codec = codec
+		require.NoError(f, putMulti(f, open[user](f, definition), someUsers(batches*batchRowsMax)...))
+		time.Sleep(2 * time.Second) // new keys count as contended
+		definition.Indexes = []Index{byAge}
+		users, began := open[user](f, definition), time.Now()
+		codec.stall = func(data []byte) {
+			if strings.HasPrefix(string(data), `{"ID":600,`) {
+				time.Sleep(stall)
+			}
+		}
+		require.NoError(f, users.BuildIndex(f.ctx, "age"))
+		require.Greater(f, time.Since(began), stall)
+		require.Less(f, time.Since(began), stall+(20+batches)*roundTrip)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // aheadBatch is a transaction of a build that begins before the previous one has committed.
@@ -24,6 +25,8 @@ func (t *rowStore) buildAhead(ctx context.Context, b build) {
 	if !isBuilding {
 		return
 	}
+	var pipeline callopt.Pipeline
+	defer pipeline.Close()
 	var stages sync.WaitGroup
 	defer stages.Wait()
 	preparing, stop := context.WithCancel(ctx)
@@ -32,7 +35,7 @@ func (t *rowStore) buildAhead(ctx context.Context, b build) {
 	defer close(planned)
 	stages.Go(func() {
 		defer close(read)
-		t.readAhead(preparing, cursor, b.end, read)
+		t.readAhead(preparing, &pipeline, cursor, b.end, read)
 	})
 	stages.Go(func() {
 		defer stop()
@@ -75,9 +78,12 @@ func (t *rowStore) readProgress(ctx context.Context, b build) (cursor, encodedSc
 }
 
 // readAhead sends the batches from a cursor to the end, or to the first error.
-func (t *rowStore) readAhead(ctx context.Context, cursor []byte, end string, to chan<- aheadBatch) {
+func (t *rowStore) readAhead(
+	ctx context.Context, pipeline *callopt.Pipeline, cursor []byte, end string, to chan<- aheadBatch,
+) {
 	for from := cmp.Or(string(cursor), t.rowPrefix); from < end; {
 		tx := t.clerk.Begin()
+		pipeline.Add(tx)
 		rows, next, err := t.readBatch(ctx, tx, clerk.Range{From: from, To: end})
 		if err != nil || !send(ctx, to, aheadBatch{tx: tx, cursor: cursor, rows: rows, next: next}) {
 			tx.Abort()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/base/omit"
+	"github.com/viewline/viewline/internal/parts/callopt"
 )
 
 // TestRules runs scenarios that report whether an index has stayed correct.
@@ -165,7 +166,7 @@ func (f *fixture) planAheadFrom(users *Table[user], b build, cursor []byte) *cle
 	_, encodedSchema, isBuilding := users.core.readProgress(f.ctx, b)
 	require.True(f, isBuilding)
 	read := make(chan aheadBatch, 1)
-	users.core.readAhead(f.ctx, cursor, b.end, read)
+	users.core.readAhead(f.ctx, new(callopt.Pipeline), cursor, b.end, read)
 	batch := <-read
 	require.NoError(f, users.core.planAhead(f.ctx, b, batch, encodedSchema))
 	return batch.tx

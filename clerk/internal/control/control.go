@@ -81,6 +81,7 @@ type Run struct {
 	Prefetch      link.Prefetch
 	Piggybacked   txn.Timestamp
 	PiggybackedAt time.Time
+	Pipeline      *callopt.Pipeline // if it is set, the previous commit makes the prefetch
 
 	Snapshots int // counts the calls of Txn.Snapshot, which discard those timestamps
 
@@ -103,7 +104,7 @@ func (r *Run) Fork(found *workset.Set) Run {
 	side := Run{
 		Set: found, Watch: r.Watch, Began: r.Began, RemoteDeadline: r.RemoteDeadline, Offer: r.Offer,
 		Local: Local{Previous: r.Local.Previous}, HoldUntil: r.HoldUntil, Snapshots: r.Snapshots,
-		IsAdmitted: r.IsAdmitted, IsCommitting: r.IsCommitting,
+		IsAdmitted: r.IsAdmitted, IsCommitting: r.IsCommitting, Pipeline: r.Pipeline,
 		hasRead: r.Set.Reads.Len() > 0, knowsValues: len(r.Local.Known) > 0,
 	}
 	side.TakeTimestamps(r)
@@ -142,8 +143,24 @@ func (r *Run) HasFootprint() bool { return r.Local.Previous.writes != nil }
 
 // PrefetchTimestamp requests a timestamp at the run's first read or scan.
 func (r *Run) PrefetchTimestamp(l *link.Link) {
-	if !r.hasValues() && !r.Prefetch.IsRequested() {
+	if !r.hasValues() && !r.Prefetch.IsRequested() && r.Pipeline == nil {
 		r.Prefetch.Request(l)
+	}
+}
+
+// PrefetchForPipeline requests the timestamp of the next commit, once this one has that of an attempt.
+func (r *Run) PrefetchForPipeline(l *link.Link) {
+	if r.Pipeline != nil {
+		(*link.Prefetch)(r.Pipeline).Request(l)
+	}
+}
+
+// TakeFromPipeline takes the timestamp that the previous commit has requested.
+func (r *Run) TakeFromPipeline() {
+	if r.Pipeline != nil {
+		r.Prefetch.Discard()
+		r.Prefetch = link.Prefetch(*r.Pipeline)
+		*r.Pipeline = callopt.Pipeline{}
 	}
 }
 

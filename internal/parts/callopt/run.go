@@ -11,6 +11,7 @@ type Run struct {
 	retried  bool
 	snapshot *txn.Timestamp
 	writes   Writes
+	pipeline **Pipeline
 }
 
 // Writes are the buffered writes of a transaction.
@@ -23,9 +24,10 @@ type Writes interface {
 	Exclusively(ctx context.Context, change func() error, prefetch func()) error
 }
 
-// NewRun returns the Run of a transaction from Begin, which keeps the timestamp of its consistent reads in snapshot.
-func NewRun(snapshot *txn.Timestamp, writes Writes) Run {
-	return Run{snapshot: snapshot, writes: writes}
+// NewRun returns the Run of a transaction from Begin, which keeps the timestamp of its consistent reads in snapshot,
+// and its Pipeline in pipeline.
+func NewRun(snapshot *txn.Timestamp, writes Writes, pipeline **Pipeline) Run {
+	return Run{snapshot: snapshot, writes: writes, pipeline: pipeline}
 }
 
 // RunOfUpdate returns the Run of a transaction that is retried after a conflict.
