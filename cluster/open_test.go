@@ -388,33 +388,22 @@ func TestOpenListensOnlyOnRequest(t *testing.T) {
 	})
 }
 
-// The change of address begins a term of the coordinator, whose high-water mark is 300 to 600 ms ahead. Depending on
-// the order of the goroutines, about one change in 40 takes 110 ms, so only the fastest of several must take no time.
+// The change of address begins a term of the coordinator, whose high-water mark is 300 to 600 ms ahead.
 func TestAddrDoesNotWaitForTheMark(t *testing.T) {
-	const tries, prompt, markAheadMin = 6, 50 * time.Millisecond, 300 * time.Millisecond
 	for _, idle := range []time.Duration{0, 170 * time.Millisecond, 10 * time.Second} {
-		took := markAheadMin
-		for try := 0; try < tries && took >= prompt; try++ {
-			withStores(t, func(s *storeTest) { took = s.timeFirstAddr(idle) })
-			require.Less(t, took, markAheadMin)
-		}
-		require.Less(t, took, prompt)
+		withStores(t, func(s *storeTest) {
+			store := s.open("")
+			before, err := store.Clerk().Snapshot(s.ctx)
+			require.NoError(s, err)
+			time.Sleep(idle)
+			began := time.Now()
+			require.NotEmpty(s, store.Addr())
+			require.NoError(s, store.Clerk().Put(s.ctx, "k", nil))
+			require.Less(s, time.Since(began), 50*time.Millisecond)
+			_, err = before.Get(s.ctx, "k")
+			require.ErrorIs(s, err, clerk.ErrNotFound, "timestamps have not gone back")
+		})
 	}
-}
-
-// timeFirstAddr opens a store, lets it idle, and returns the duration of its first Addr and a write.
-func (s *storeTest) timeFirstAddr(idle time.Duration) time.Duration {
-	store := s.open("")
-	before, err := store.Clerk().Snapshot(s.ctx)
-	require.NoError(s, err)
-	time.Sleep(idle)
-	began := time.Now()
-	require.NotEmpty(s, store.Addr())
-	require.NoError(s, store.Clerk().Put(s.ctx, "k", nil))
-	took := time.Since(began)
-	_, err = before.Get(s.ctx, "k")
-	require.ErrorIs(s, err, clerk.ErrNotFound, "timestamps have not gone back")
-	return took
 }
 
 func TestOtherNodesJoinAStoreAtItsAddr(t *testing.T) {

@@ -1,9 +1,11 @@
 package vr_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,6 +57,32 @@ func testGroupOfOneNeedsNoTransport(t *testing.T) {
 	require.NoError(t, replication.AwaitReadBarrier(t.Context(), replica, event.View))
 	require.Equal(t, replication.RolePrimary, replica.Status().Role)
 	require.NoError(t, replica.Close())
+}
+
+// slowLog holds up the event loop just before it publishes a new view.
+type slowLog struct{}
+
+func (slowLog) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("msg=view")) {
+		time.Sleep(time.Second)
+	}
+	return len(line), nil
+}
+
+// A service reads the members when it begins to lead. If they were old, it would notice only at its next poll.
+func TestLeadingEventFollowsItsStatus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newMemoryGroup(t, 1, func(o *vr.Options) { o.Logger = slog.New(slog.NewTextHandler(slowLog{}, nil)) })
+		replica := g.replicas[0]
+		first := <-replica.Events()
+		go replica.Reconfigure(t.Context(), replication.Change{Members: []replication.Member{{ID: 1, Address: "new:1"}}})
+		event := first
+		for !event.Leading || event.View == first.View {
+			event = <-replica.Events()
+		}
+		require.Equal(t, event.View, replica.Status().View)
+		require.Equal(t, "new:1", replica.Membership().Members[0].Address)
+	})
 }
 
 // faulty is a state machine that breaks the contract in one way.

@@ -345,8 +345,14 @@ func (l *eventLoop) applyRun(entries []core.Entry) error {
 	return nil
 }
 
-// publish updates what Status returns.
+// publish updates what Status returns, and the age of stale reads.
 func (l *eventLoop) publish() {
+	l.publishAge()
+	l.publishStatus()
+}
+
+// publishStatus updates what Status and Membership return.
+func (l *eventLoop) publishStatus() {
 	status := l.core.Status()
 	if status.View != l.loggedView {
 		l.options.Logger.Info("view", "group", l.options.Group, "replica", l.options.Self, "view", status.View, "status", status.Status.String(),
@@ -356,7 +362,6 @@ func (l *eventLoop) publish() {
 	if l.status.Status == core.StatusRecovering && status.Status != core.StatusRecovering {
 		l.recordRecovery(&status)
 	}
-	l.publishAge()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.status, l.lease = status, l.core.HoldsLease()

@@ -49,6 +49,7 @@ func (l *eventLoop) reportLeadership(change core.Leadership) {
 	l.options.Logger.Info("leadership", "group", l.options.Group, "replica", l.options.Self, "leading", change.Leading, "view", change.View)
 	event, number := replication.Event{Leading: change.Leading, View: replication.ViewNumber(change.View)}, l.leadership.next()
 	if change.Leading {
+		l.publishStatus() // the reader of the event must find its view and members
 		l.executor.after(func() { l.leadership.report(l.Replica, event, number) }, nil)
 	} else {
 		l.leadership.report(l.Replica, event, number)
