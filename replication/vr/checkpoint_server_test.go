@@ -1,6 +1,7 @@
 package vr
 
 import (
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +32,26 @@ func TestLogIsHeldWhileFilesAreUnpacked(t *testing.T) {
 		require.EqualValues(t, 10, s.advance(20, true))
 		time.Sleep(3 * time.Minute)
 		require.Zero(t, s.advance(30, true))
+	})
+}
+
+// Each fetch has its own goroutine. The race detector checks that they share the checkpoint safely.
+func TestConcurrentFetchesShareAHeldCheckpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newCheckpointServer(env.Machine(), Options{}.withDefaults())
+		var fetches sync.WaitGroup
+		for range 4 {
+			held, err := s.add(largeFiles{})
+			require.NoError(t, err)
+			fetches.Go(func() {
+				time.Sleep(time.Second)
+				s.leave(held)
+			})
+		}
+		require.Equal(t, 1, s.count())
+		fetches.Wait()
+		synctest.Sleep(time.Hour)
+		require.Zero(t, s.count(), "it is released after the last fetch")
 	})
 }
 
