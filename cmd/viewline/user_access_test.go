@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +15,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/gateway"
 )
 
 // securedCluster is a cluster with TLS, and a user bob who has a token and may write all keys.
@@ -48,6 +51,15 @@ func (c *securedCluster) must(words ...string) result {
 	return got
 }
 
+// throughGateway returns the status of a request of bob for a key.
+func (c *securedCluster) throughGateway(g *gateway.Gateway, method, key string) int {
+	request := httptest.NewRequestWithContext(c.t.Context(), method, "http://localhost/v1/keys/"+key, nil)
+	request.Header.Set("Authorization", "Bearer "+c.token)
+	response := httptest.NewRecorder()
+	g.ServeHTTP(response, request)
+	return response.Code
+}
+
 // requireAccessEnds runs a command that removes bob's access, and returns how long it took.
 func (c *securedCluster) requireAccessEnds(command ...string) time.Duration {
 	t, root := c.t, clustertest.Clerk(c.t, c.Cluster)
@@ -79,6 +91,14 @@ func TestAccessEndsWhenTheCommandReturns(t *testing.T) {
 	cases := map[string]func(t *testing.T, c *securedCluster){
 		"remove": func(t *testing.T, c *securedCluster) {
 			require.Less(t, c.requireAccessEnds("remove", "bob"), time.Second)
+		},
+		"remove with a gateway": func(t *testing.T, c *securedCluster) {
+			g := gateway.New(gateway.Options{Clerk: c.ClerkOptions()})
+			defer g.Close()
+			require.Equal(t, http.StatusOK, c.throughGateway(g, http.MethodGet, "probe"), "it now has a clerk for bob")
+			c.must("remove", "bob")
+			require.Equal(t, http.StatusUnauthorized, c.throughGateway(g, http.MethodGet, "probe"))
+			require.Equal(t, http.StatusUnauthorized, c.throughGateway(g, http.MethodPut, "probe"))
 		},
 		"revoke": func(t *testing.T, c *securedCluster) {
 			require.Less(t, c.requireAccessEnds("revoke", "bob", "write:"), time.Second)
