@@ -1,6 +1,7 @@
 package kvcmd
 
 import (
+	"errors"
 	"io"
 	"testing"
 
@@ -9,10 +10,12 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/linked"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/tree"
+	"github.com/viewline/viewline/txn"
 )
 
-func TestLockRefusesAKeyOfATree(t *testing.T) {
+func TestKeysOfATreeAreGuarded(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
 		k := clustertest.Clerk(t, c)
 		nodes, err := tree.New(k, "t")
@@ -23,5 +26,13 @@ func TestLockRefusesAKeyOfATree(t *testing.T) {
 		job.Key = "tree/t/e/root/b"
 		_, err = job.acquire(t.Context(), k)
 		require.ErrorIs(t, err, linked.ErrPlainWrite)
+
+		defer omit.Of().Apply(linked.Structure{})
+		omit.Of("linked.RuleNoPlainWrite").Apply(linked.Structure{})
+		err = linked.CheckWrites(t.Context(), k, []string{job.Key})
+		require.Equal(t, !omit.Enabled, errors.Is(err, linked.ErrPlainWrite), err)
+		omit.Of("linked.RuleNoPartialDeletion").Apply(linked.Structure{})
+		err = linked.CheckWrites(t.Context(), k, nil, txn.Prefix("tree/t/e/"))
+		require.Equal(t, !omit.Enabled, errors.Is(err, linked.ErrPlainWrite), err)
 	})
 }

@@ -40,7 +40,7 @@ func CheckWrites(ctx context.Context, c *clerk.Clerk, written []string, deleted 
 	var suspects []WriteError
 	seen := map[Structure]bool{}
 	for _, key := range written {
-		if of, is := Of(key); is && !seen[of] {
+		if of, is := Of(key); is && !seen[of] { // rule: NoPlainWrite
 			seen[of] = true
 			suspects = append(suspects, WriteError{key, of})
 		}
@@ -89,7 +89,7 @@ func cutsOf(deleted []txn.Range) (cuts []cut) {
 	for _, r := range deleted {
 		for _, bound := range []string{r.From, r.To} {
 			of, isInside := around(bound)
-			if isInside && (len(cuts) == 0 || cuts[len(cuts)-1] != cut{of, r}) {
+			if isInside && (len(cuts) == 0 || cuts[len(cuts)-1] != cut{of, r}) { // rule: NoPartialDeletion
 				cuts = append(cuts, cut{of, r})
 			}
 		}

@@ -69,7 +69,7 @@ func (s survey) written(record clerk.Object, now txn.Timestamp) ([]byte, bool) {
 	case !s.differs || s.unchanged[record.OID]:
 		return nil, false
 	default:
-		return linked.Revise(record.OID, record.Value, max(uint64(now), s.revisionMax)), true
+		return linked.Revise(record.OID, record.Value, max(uint64(now), s.revisionMax)), true // rule: NewRevision
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/linked"
+	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/table"
 	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
@@ -30,6 +31,7 @@ type fixture struct {
 	ctx     context.Context
 	clerk   *clerk.Clerk
 	keysMax int
+	omitted omit.Set
 }
 
 func runBackends(t *testing.T, test func(f *fixture)) {
@@ -74,6 +76,7 @@ func (f *fixture) load(ctx context.Context, records file) error {
 	held := New()
 	defer held.Close()
 	held.keysMax = f.keysMax
+	f.omitted.Apply(held)
 	for _, record := range records {
 		of, isLinked := linked.Of(record.OID)
 		require.True(f, isLinked)
@@ -335,6 +338,7 @@ func TestImportMakesNoStaleVersionValid(t *testing.T) {
 		nodes, err := tree.New(f.clerk, "config")
 		require.NoError(f, err)
 		exported := f.treeOf("/a", "/b")
+		f.omitted = omit.Of("staged.RuleNewRevision")
 		for _, f.keysMax = range []int{txn.KeysMax, 1} {
 			f.reset(nil)
 			require.NoError(f, f.load(f.ctx, exported))
@@ -351,7 +355,7 @@ func TestImportMakesNoStaleVersionValid(t *testing.T) {
 			node, err := nodes.Get(f.ctx, "/a")
 			require.NoError(f, err)
 			require.Equal(f, "value", string(node.Value))
-			require.Greater(f, node.Revision, stale.Revision)
+			require.Equal(f, !omit.Enabled, node.Revision > stale.Revision, "%d after %d", node.Revision, stale.Revision)
 			require.NoError(f, f.load(f.ctx, exported))
 			require.Equal(f, imported, f.export(), "a repeated import changes nothing")
 			require.NoError(f, nodes.Remove(f.ctx, "/b", current.Version))

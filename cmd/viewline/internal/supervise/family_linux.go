@@ -43,7 +43,7 @@ func adoptOrphans() error {
 	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
 		return errors.New("the command's processes could not be found: mount /proc for this PID namespace")
 	}
-	return os.NewSyscallError("prctl", unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0))
+	return os.NewSyscallError("prctl", unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)) // rule: AdoptOrphans
 }
 
 // reap waits for all children.
