@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -53,41 +54,56 @@ func TestContentionThroughput(t *testing.T) {
 	t.Logf("| %-8s | %-11s | %9s | %4s | %8s | %6s | %6s |",
 		"load", "mode", "commits/s", "runs", "max runs", "p50 ms", "p99 ms")
 	for _, c := range []struct {
-		load                       contentionLoad
-		defaultMin, speculativeMin float64 // commits per second
+		load contentionLoad
+		// The minimums are commits per second. Plain OCC can reach them, but needs more runs for each commit.
+		defaultMin, defaultRunsMax, speculativeMin float64
 	}{
-		{contentionLoad{name: "pair", keys: 2, duration: 400 * ms}, 350, 700},
-		{contentionLoad{name: "ten", keys: 10, duration: 600 * ms}, 600, 1800},
-		{contentionLoad{name: "crowd", keys: 10, callers: 320, oneClerk: true, duration: 600 * ms}, 580, 700},
-		{contentionLoad{name: "tengets", keys: 10, sequentialReads: true, duration: 600 * ms}, 510, 800},
-		{contentionLoad{name: "zipf1", shards: 1, keys: manyKeys, theta: 0.99, duration: 200 * ms}, 10_048, 10_048},
-		{contentionLoad{name: "zipf2", keys: manyKeys, theta: 0.99, duration: 500 * ms}, 2240, 9600},
-		{contentionLoad{name: "wide", shards: 4, keys: manyKeys, theta: 0.9, reads: 8, duration: 500 * ms}, 1120, 2480},
-		{contentionLoad{name: "viewed", keys: manyKeys, theta: 0.99, viewers: 8, duration: 750 * ms}, 1970, 5936},
-		{contentionLoad{name: "zones", keys: manyKeys, theta: 0.99, replication: 5 * ms, duration: 3000 * ms}, 468, 3896},
-		{contentionLoad{name: "distant", keys: manyKeys, theta: 0.99, distance: 20 * ms, duration: 5000 * ms}, 430, 850},
-		{contentionLoad{name: "r4w1", keys: manyKeys, theta: 0.99, reads: 4, writes: 1, duration: 200 * ms}, 2700, 3200},
+		{contentionLoad{name: "pair", keys: 2, duration: 400 * ms}, 160, 1.6, 700},
+		{contentionLoad{name: "ten", keys: 10, duration: 600 * ms}, 210, 1.4, 1800},
+		{contentionLoad{name: "crowd", keys: 10, callers: 320, oneClerk: true, duration: 600 * ms}, 215, 1.9, 700},
+		{contentionLoad{name: "tengets", keys: 10, sequentialReads: true, duration: 600 * ms}, 205, 2.5, 800},
+		{contentionLoad{name: "zipf1", shards: 1, keys: manyKeys, theta: 0.99, duration: 200 * ms}, 7300, 1.2, 10_048},
+		{contentionLoad{name: "zipf2", keys: manyKeys, theta: 0.99, duration: 500 * ms}, 900, 1.2, 9600},
+		{
+			contentionLoad{name: "wide", shards: 4, keys: manyKeys, theta: 0.9, reads: 8, duration: 500 * ms},
+			450, 1.2, 2480,
+		},
+		{contentionLoad{name: "viewed", keys: manyKeys, theta: 0.99, viewers: 8, duration: 750 * ms}, 900, 1.2, 5936},
+		{
+			contentionLoad{name: "zones", keys: manyKeys, theta: 0.99, replication: 5 * ms, duration: 3000 * ms},
+			350, 1.2, 3896,
+		},
+		{
+			contentionLoad{name: "distant", keys: manyKeys, theta: 0.99, distance: 20 * ms, duration: 5000 * ms},
+			340, 1.2, 850,
+		},
+		{
+			contentionLoad{name: "r4w1", keys: manyKeys, theta: 0.99, reads: 4, writes: 1, duration: 200 * ms},
+			1500, 1.8, 3200,
+		},
 	} {
 		t.Run(c.load.name, func(t *testing.T) {
-			requireRate(t, "default", c.load, c.defaultMin)
+			requireRate(t, "default", c.load, c.defaultMin, c.defaultRunsMax)
 			c.load.concurrency = clerk.Speculative
-			requireRate(t, "speculative", c.load, c.speculativeMin)
+			requireRate(t, "speculative", c.load, c.speculativeMin, math.Inf(1))
 		})
 	}
 }
 
 // requireRate runs a load as a subtest, and logs its row of the table.
-func requireRate(t *testing.T, mode string, load contentionLoad, rateMin float64) {
+func requireRate(t *testing.T, mode string, load contentionLoad, rateMin, runsMax float64) {
 	t.Run(mode, func(t *testing.T) {
 		withRaftInFull(t, cmp.Or(load.shards, 2), func(t *testing.T, w *world) {
-			w.leases = true // the limits assume that a timestamp takes one round trip
+			w.leases = load.concurrency == clerk.Speculative // its limits assume timestamps in one round trip
 			run := startLoad(t, w, load)
 			time.Sleep(load.duration)
 			run.stop()
 			rate := float64(run.commits) / load.duration.Seconds()
+			runs := float64(run.runs) / float64(len(run.latencies))
 			t.Logf("| %-8s | %-11s | %9.0f | %4.2f | %8d | %6.1f | %6.0f |", load.name, mode, rate,
-				float64(run.runs)/float64(len(run.latencies)), run.runsMax, run.percentile(50), run.percentile(99))
+				runs, run.runsMax, run.percentile(50), run.percentile(99))
 			require.GreaterOrEqual(t, rate, rateMin)
+			require.LessOrEqual(t, runs, runsMax)
 		})
 	})
 }

@@ -145,10 +145,9 @@ func TestHotKeysOnTwoShards(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	const callers, duration = 48, 2 * time.Second
 	withRaftInFull(t, 2, func(t *testing.T, w *world) {
-		w.leases = true // the limit assumes that a turn takes one round trip, and no round of replication
 		w.start()
 		defer w.close()
-		c := w.clerk(t, "clerk", func(o *clerk.Options) { o.Concurrency = clerk.Speculative })
+		c := w.clerk(t, "clerk")
 		var objects [2][]string
 		for shard := range objects {
 			for i := range 300 {
@@ -179,8 +178,9 @@ func TestHotKeysOnTwoShards(t *testing.T) {
 		work.Wait()
 		perCommit, rate := float64(runs.Load())/float64(commits.Load()), float64(commits.Load())/duration.Seconds()
 		t.Logf("%.0f commits in a second, %.2f runs for each, the longest took %v", rate, perCommit, time.Duration(longest.Load()))
-		require.Greater(t, rate, 850.0)
-		require.Less(t, time.Duration(longest.Load()), time.Second)
+		require.Greater(t, rate, 700.0)
+		require.Less(t, perCommit, 1.3)
+		require.Less(t, time.Duration(longest.Load()), 500*time.Millisecond)
 		require.NoError(t, c.Close())
 	})
 }
