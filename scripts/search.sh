@@ -14,10 +14,10 @@ cluster      quick  internal/verify/sim/cluster     TestSeeds
 joins        quick  internal/verify/sim/cluster     TestJoins
 moves        quick  internal/verify/sim/cluster     TestMoves
 spills       quick  internal/verify/sim/cluster     TestSpills
-histories    quick  internal/verify/sim/servers     TestHistories
-atomic       quick  internal/verify/sim/servers     TestHistoriesOfAtomicOps
-model        quick  internal/verify/sim/servers     TestModelOfAllFeatures
-alone        quick  internal/verify/sim/servers     TestOnlyCallerHasNoConflicts
+histories    slow   internal/verify/sim/servers     TestHistories
+atomic       slow   internal/verify/sim/servers     TestHistoriesOfAtomicOps
+model        slow   internal/verify/sim/servers     TestModelOfAllFeatures
+alone        slow   internal/verify/sim/servers     TestOnlyCallerHasNoConflicts
 planner      quick  internal/parts/plan             TestSimulation
 addresses    quick  internal/parts/plan             TestSimulatedMoves
 starvation   quick  internal/testing/starvation     TestSearch
