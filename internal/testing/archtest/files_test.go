@@ -159,6 +159,8 @@ var globals = []string{
 	"internal/node/datadir.castagnoli",
 	"internal/parts/placement.slotHashes",
 	"internal/parts/route.sentinels",
+	"internal/testing/search.duration", // flags of the test binary
+	"internal/testing/search.firstSeed",
 	"recipes/lease.holderWatches", // state: it bounds the watches of all leases, which share only their clerk
 	"replication/internal/codec.Castagnoli",
 	"replication/internal/wal.zeroBuffer",
