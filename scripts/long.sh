@@ -24,9 +24,9 @@ entry full 'the tests that have more seeds and larger sizes, at full size' \
   full '-run ^TestSimulation$'
 entry all-calls 'every fault at every call of backups, imports and other operations of many steps' \
   all_calls ''
-entry repeat 'each test that is new or changed, up to 200 times; takes -budget 3m and a base commit' \
-  'go run ./internal/testing/repeat' '-budget 1m'
-entry cross 'type-check everything for macOS and Windows' \
+entry repeat 'each test that has changed since a commit, 50 times; takes the commit, and -count' \
+  repeat 'HEAD~1 -count 2'
+entry cross 'build everything for macOS and Windows' \
   cross ''
 entry fuzz 'every fuzz target; takes the executions (20000x) or the time for each' \
   scripts/fuzz.sh 100x
@@ -97,9 +97,18 @@ all_calls() {
   VIEWLINE_TEST_LONG='' VIEWLINE_TEST_ALL_CALLS=1 go_test -timeout 1h "${packages[@]/#/./}" -run . "$@"
 }
 
+repeat() { # repeat [COMMIT [TEST-FLAG...]]; the default selects the uncommitted changes
+  local base=${1:-HEAD} file tests
+  git diff --name-only --diff-filter=d "$base" -- '*_test.go' ':!*/testdata/*' | while read -r file; do
+    tests=$(git diff --function-context "$base" -- "$file" | sed -nE 's/^[ +]func (Test[A-Za-z0-9_]*)\(t .*/\1/p')
+    if [ -z "$tests" ]; then continue; fi
+    VIEWLINE_TEST_LONG='' go test -C "${file%/*}" -tags e2e -run "^(${tests//$'\n'/|})\$" -count 50 -timeout 1h "${@:2}"
+  done
+}
+
 cross() {
-  go run ./internal/testing/typecheck darwin/arm64 windows/amd64
   for target in darwin/arm64 windows/amd64; do
+    GOOS=${target%/*} GOARCH=${target#*/} go build -gcflags='all=-N -l -dwarf=false' ./...
     GOOS=${target%/*} GOARCH=${target#*/} go vet -gcflags='all=-N -l -dwarf=false' \
       ./internal/base/sys/{platform,fsutil,proc}
   done

@@ -1,5 +1,5 @@
 // Command sized prints the arguments of `go test` that select the tests whose size depends on testutil.Full.
-// `make long ONLY=full` runs only these, because the others would repeat `make test`. With the argument `mutants`, it
+// `make long ONLY=full` runs only these, because the others would repeat `go test`. With the argument `mutants`, it
 // selects the tests that disable a safety rule instead. Run it in the root of the module.
 //
 // A test is selected if it refers, directly or through other declarations in its package's test files, to one of the names
