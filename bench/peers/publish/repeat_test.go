@@ -42,6 +42,7 @@ if [ $(wc -l <"$0.calls") -le %d ]; then cat "$0.falling"; else cat "$0.steady";
 	}{{0, false}, {1, false}, {2, false}, {2, true}} {
 		p := &pipeline{root: root, directory: t.TempDir(), build: &build{}}
 		program := p.path(viewlineProgram)
+		require.NoError(t, os.Mkdir(p.path(buildDirectory), 0o700))
 		require.NoError(t, os.WriteFile(program, fmt.Appendf(nil, script, unsettledTimes), 0o700))
 		rounds := sweep.Plan{Repeats: 6, Axes: []sweep.Axis{
 			{Knob: "backend", Values: []string{"vr", "raft"}}, {Knob: "theta", Values: []string{"0", "0.99"}},

@@ -16,9 +16,6 @@ type Host struct {
 	processes     time.Duration // without interrupts
 }
 
-// ReadHost reads only one file, unlike Read.
-func ReadHost() Host { return readHost(procfs.DefaultMountPoint) }
-
 func readHost(root string) Host {
 	proc, err := procfs.NewFS(root)
 	if err != nil {
