@@ -63,6 +63,8 @@ entry small-machines 'peak memory of nodes on 512 and 384 MiB: 45 minutes; needs
   '-run ^TestSmallMachines$/overwrite//shards=1$ -small-megabytes 300'
 entry bench-workloads 'verify SmallBank and TPC-C at full size; takes smallbank, or numbers of warehouses' \
   'built scripts/bench-workloads.sh bin/viewline' smallbank
+entry bench-features 'every feature of the comparison program at its smallest size; needs PostgreSQL and etcd' \
+  'go run -C bench/peers ./compare --with peers --sizes 0.001 --pairs 1 --busy-retries 0 --duration 20ms' ''
 entry bench-clients 'verify a run of three clients with different clocks; needs root on Linux' \
   'built e2e bench TestClientsInNamespaces' ''
 # This has no shortest form: a workflow of its own runs it.

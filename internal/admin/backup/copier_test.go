@@ -165,7 +165,7 @@ func (s slowStore) Write(ctx context.Context, name string, data []byte) error {
 // Each file takes the store longer than the history lasts, so no snapshot survives one. The store takes 64 values in
 // 4 seconds.
 func TestSlowStoreAndShortHistory(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	const valueBytes, perFile = 8 << 10, 4 * time.Second
 	for _, test := range []struct {
 		name      string

@@ -82,7 +82,7 @@ func (s *site) replaceFirstNode() {
 }
 
 func TestNoPrimaryServesOnANearlyFullDisk(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	const shards = 4
 	for path, change := range map[string]func(s *site, full int){
 		"crash":    func(s *site, _ int) { s.kill(1) },

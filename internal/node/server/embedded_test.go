@@ -138,7 +138,7 @@ func TestShortRunsKeepOnlyDataAndHistory(t *testing.T) {
 
 // Each run that ends without a shutdown begins new segments.
 func TestTinyRunsLeaveFewFiles(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		p := f.program(1 << 30)
 		for range 220 {
@@ -151,7 +151,7 @@ func TestTinyRunsLeaveFewFiles(t *testing.T) {
 }
 
 func TestShortRunsKeepToTheMemoryLimit(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		const keys = 12
 		p, value := f.program(1<<20), make([]byte, 200_000)

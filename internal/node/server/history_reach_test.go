@@ -102,7 +102,7 @@ func TestAnEmbeddedStoreKeepsASmallHistory(t *testing.T) {
 }
 
 func TestALargeHistoryMovesAndFitsTheSmallestMember(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		all := f.found(3)
 		manager, c := f.manager(all...), f.clerk(clerk.Hooks{}, all...)

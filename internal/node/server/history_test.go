@@ -128,7 +128,7 @@ func (f *fleet) deletePrefix(c *clerk.Clerk) (requireReadable func()) {
 }
 
 func TestDefaultHistoryKeepsADeletedPrefixForAnHour(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Hour)
 		defer cancel()

@@ -399,7 +399,7 @@ func (s *incrementSite) restoreAll() error {
 
 // Every chain of backups restores a state that the store had, and only a loss of writes interrupts a chain.
 func TestIncrementsAcrossLosses(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	search.Run(t, search.Sample(0, 4), func(t *testing.T, seed uint64) {
 		counts := map[string]int{}
 		require.NoError(t, playIncrements(t, seed, "", counts))

@@ -34,7 +34,7 @@ import (
 //
 // Except at full size, the runs are shortened. `make search ONLY=mixed` runs many seeds.
 func TestMixedWorkload(t *testing.T) {
-	testutil.SkipUnlessFullOrRace(t)
+	testutil.SkipUnlessLarge(t)
 	var mu sync.Mutex
 	byBackend := map[string]eventCounts{config.BackendVR: {}, config.BackendRaft: {}}
 	searchBackends(t, search.Sample(1, 1), func(t *testing.T, backend string, seed uint64) {

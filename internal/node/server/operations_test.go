@@ -42,7 +42,7 @@ const (
 )
 
 func TestOperations(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	searchBackends(t, search.Sample(1, 3), inBubble(operate))
 }
 

@@ -25,7 +25,7 @@ import (
 // TestFaultPairs searches for lost progress. Each seed gives two faults to a cluster with the default timeouts, and
 // package progress judges the result. Consecutive seeds cover all pairs of kinds, and draw everything else.
 func TestFaultPairs(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	sample := []uint64{9, 12} // a hung disk and a broken link; a nearly full disk and a restart
 	searchBackends(t, sample, inBubble(runFaultPair))
 }

@@ -26,7 +26,7 @@ import (
 // Each of these commands of TestOperations reproduces a fault of its own, so it must not depend on the choice of a
 // seed.
 func TestOperatorCommands(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	for name, command := range map[string]func(*site){
 		"a repair passes over an unreachable node":         (*site).loseMachineBesideUnreachable,
 		"a wiped node is ready when it has its replicas":   (*site).wipeInTurn,

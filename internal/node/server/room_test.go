@@ -75,7 +75,7 @@ func (f *fleet) coordinatorTotal(counter string) uint64 {
 }
 
 func TestFullDisksGrowOnlyOntoEnoughNodes(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		f.history = 5 * time.Second
 		f.startOnSmallVolumes(1, 2, 3)

@@ -258,7 +258,7 @@ func (s *site) namesCause(cause string, i, other int) bool {
 
 // TestSickNodes puts random faults on random nodes and links. The operator also moves the primaries.
 func TestSickNodes(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	searchBackends(t, search.Sample(1, 1), inBubble(sicken))
 }
 
@@ -351,7 +351,7 @@ func TestNothingStepsDownIfNoNodeIsBetterOff(t *testing.T) {
 
 // Node 1 has the shard's primary, and node 2 the coordinator's.
 func TestSicknessInOtherCircumstances(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	for name, fault := range map[string]func(*site){
 		"after another disk has hung": func(s *site) {
 			heal := s.impairDisk(3, time.Hour, nil)

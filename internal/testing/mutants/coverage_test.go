@@ -21,6 +21,7 @@ func TestEveryRuleHasATest(t *testing.T) {
 	require.NoError(t, err)
 	others := referencesOfTests(t, module, "replication/vr/storage")
 	maps.Copy(others, referencesOfTests(t, module, "clerk"))
+	maps.Copy(others, referencesOfTests(t, module, "cmd/viewline/internal/kvcmd"))
 	for _, p := range packages {
 		if len(p.rules) == 0 {
 			continue

@@ -24,7 +24,7 @@ import (
 
 func main() {
 	names := []string{
-		"testutil.Full", "testutil.Size", "testutil.SkipUnlessFull",
+		"testutil.Full", "testutil.Size", "testutil.SkipUnlessFull", "testutil.SkipUnlessLarge",
 		"testutil.FullOrRace", "testutil.SkipUnlessFullOrRace",
 	}
 	if slices.Contains(os.Args[1:], "mutants") {

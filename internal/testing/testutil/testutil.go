@@ -50,11 +50,21 @@ func Size[N any](quick, full N) N {
 	return quick
 }
 
-// SkipUnlessFull leaves a test that takes seconds of CPU time to the full size, unless -run selects it.
+// SkipUnlessFull leaves a test that takes seconds of CPU time to the full size, unless -run selects it. The complete
+// check selects all such tests with `-run .`.
 func SkipUnlessFull(t testing.TB) {
 	t.Helper()
 	if !Full() && flag.Lookup("test.run").Value.String() == "" {
 		t.Skip("set VIEWLINE_TEST_FULL=1, or select this test with -run")
+	}
+}
+
+// SkipUnlessLarge is SkipUnlessFull for a test that needs more than about ten seconds of CPU time at its smallest size.
+// `-run .` does not select it.
+func SkipUnlessLarge(t testing.TB) {
+	t.Helper()
+	if pattern := flag.Lookup("test.run").Value.String(); !Full() && (pattern == "" || pattern == ".") {
+		t.Skip("set VIEWLINE_TEST_FULL=1, or name this test with -run")
 	}
 }
 

@@ -181,7 +181,7 @@ func TestRowsKeptForAViewAreFreedAfterIt(t *testing.T) {
 
 // The limits are at most a half above what Pebble's own compactions write.
 func TestSteadyLoadsWriteLittle(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	const keys, valueBytes = 4000, 500
 	uniform := func(step int) func(int) content {
 		return func(n int) content { return fill(n*37%step, keys, step, valueBytes) }

@@ -93,6 +93,9 @@ func TestContentionThroughput(t *testing.T) {
 // requireRate runs a load as a subtest, and logs its row of the table.
 func requireRate(t *testing.T, mode string, load contentionLoad, rateMin, runsMax float64) {
 	t.Run(mode, func(t *testing.T) {
+		if rateMin*load.duration.Seconds() > 1500 { // the cost follows the number of commits
+			testutil.SkipUnlessLarge(t)
+		}
 		withRaftInFull(t, cmp.Or(load.shards, 2), func(t *testing.T, w *world) {
 			w.leases = load.concurrency == clerk.Speculative // its limits assume timestamps in one round trip
 			run := startLoad(t, w, load)

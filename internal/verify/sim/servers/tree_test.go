@@ -16,7 +16,7 @@ import (
 // A verification that outlasts the two minutes for which shards keep a snapshot continues at newer snapshots, and still
 // finds every difference.
 func TestVerifyOutlivesItsSnapshot(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessLarge(t)
 	withRaftInFull(t, 2, func(t *testing.T, w *world) {
 		root := t.TempDir()
 		file := func(n int) string { return filepath.Join(root, strconv.Itoa(n), "file") }
