@@ -1,4 +1,4 @@
-package cancellation_test
+package cluster_test
 
 import (
 	"context"

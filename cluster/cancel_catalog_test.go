@@ -1,4 +1,4 @@
-package cancellation_test
+package cluster_test
 
 import (
 	"go/ast"
@@ -128,7 +128,7 @@ func isExempt(call string) bool {
 
 // publicCalls returns the exported functions and methods that take a context and have a result, as api/*.txt names them.
 func publicCalls(t *testing.T) (calls []string) {
-	root, exported := os.DirFS("../../../.."), map[string]bool{}
+	root, exported := os.DirFS(".."), map[string]bool{}
 	lists, err := fs.Glob(root, "api/*.txt")
 	require.NoError(t, err)
 	directories := map[string]bool{}
@@ -141,7 +141,7 @@ func publicCalls(t *testing.T) (calls []string) {
 		}
 	}
 	for directory, wanted := range directories {
-		files, err := filepath.Glob(filepath.Join("../../../..", directory, "*.go"))
+		files, err := filepath.Glob(filepath.Join("..", directory, "*.go"))
 		require.NoError(t, err)
 		for _, file := range files {
 			if wanted && !strings.HasSuffix(file, "_test.go") {

@@ -1,4 +1,4 @@
-package cancellation_test
+package cluster_test
 
 import (
 	"context"
@@ -22,8 +22,6 @@ import (
 	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/replication"
 )
-
-func TestMain(m *testing.M) { testutil.Main(m) }
 
 // subject is a type with calls, or a package with functions.
 type subject struct {
@@ -281,6 +279,12 @@ func judge(t *testing.T, tr trial, whole, seen outcome, cause error) {
 
 func isExhaustive() bool { return os.Getenv("VIEWLINE_TEST_ALL_CALLS") != "" }
 
+// Every public call that takes a context is cancelled at every point, with this module's errors as the cause. The call's
+// error must describe only the call itself.
+//
+// The test finds the calls by reflection on the values of cancel_subjects_test.go, and chooses their arguments by type.
+// `make long ONLY=all-calls` runs all of it. The full size gives each call one backend, and samples the points of the
+// calls that need a new cluster for each. `go test` samples both calls and points.
 func TestCancelledCallsDescribeOnlyThemselves(t *testing.T) {
 	var cancellations atomic.Int64
 	t.Cleanup(func() { t.Log(cancellations.Load(), "calls were cancelled") })
