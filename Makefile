@@ -20,13 +20,13 @@ build: ## build the binary into ./bin
 
 $(GOLANGCI):
 	GOBIN=$(@D) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
-	ln -sf $@ $(TOOLS)/golangci-lint # a stable path for scripts and editors
+	ln -sf $@ $(TOOLS)/golangci-lint # a stable path for editors
 
 fmt: $(GOLANGCI) ## format the Go and Python code; CHECK=1 only prints the differences
 	scripts/fmt.sh $(GOLANGCI) $(if $(CHECK),--diff)
 
 lint: $(GOLANGCI) ## run the linters and type checkers; ONLY selects go, python, javascript or shell
-	scripts/lint.sh $(ONLY)
+	GOLANGCI=$(GOLANGCI) scripts/lint.sh $(ONLY)
 
 generate: ## regenerate the protobuf code; CHECK=1 fails unless it was current; needs npm
 	test -x $(TOOLS)/protoc-gen-go || GOBIN=$(TOOLS) go install google.golang.org/protobuf/cmd/protoc-gen-go@$(PROTOC_GEN_GO_VERSION)

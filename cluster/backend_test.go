@@ -89,7 +89,7 @@ func testDirectoryCannotChangeBackend(t *testing.T) {
 	for made, other := range map[string]string{cluster.BackendVR: cluster.BackendRaft, cluster.BackendRaft: cluster.BackendVR} {
 		testutil.Step(t, made, func(t *testing.T) {
 			layout, configs := initialised(t, 1, func(l *cluster.Layout) { l.Backend = made })
-			before := tree(t, layout.Directory)
+			before := filesBelow(t, layout.Directory)
 			config := *configs[1]
 			config.Backend = other
 			_, err := cluster.StartNode(&config, cluster.NodeOptions{Network: network})
@@ -102,16 +102,16 @@ func testDirectoryCannotChangeBackend(t *testing.T) {
 			_, err = cluster.Initialise(&changed)
 			require.ErrorIs(t, err, cluster.ErrLayoutChanged)
 			require.ErrorContains(t, err, "has backend "+made+", but the layout has "+other)
-			require.Equal(t, before, tree(t, layout.Directory))
+			require.Equal(t, before, filesBelow(t, layout.Directory))
 
 			for _, config := range configs { // as if init had been interrupted, and then run again with another backend
 				require.NoError(t, os.Remove(filepath.Join(filepath.Dir(config.Data), cluster.NodeFile)))
 			}
 			require.NoError(t, os.Remove(filepath.Join(layout.Directory, "cluster-initialised")))
-			before = tree(t, layout.Directory)
+			before = filesBelow(t, layout.Directory)
 			_, err = cluster.Initialise(&changed)
 			require.ErrorIs(t, err, cluster.ErrBackend)
-			require.Equal(t, before, tree(t, layout.Directory))
+			require.Equal(t, before, filesBelow(t, layout.Directory))
 			require.Equal(t, configs, initialise(t, layout), "init completes with the original backend")
 			startNodes(t, cluster.NodeOptions{Network: network}, configs[1])
 		})
@@ -247,7 +247,7 @@ func testJoinUsesTheGroupsBackend(t *testing.T) {
 	_, err := cluster.Join(within(t), options)
 	require.ErrorIs(t, err, cluster.ErrConfig)
 	require.ErrorContains(t, err, "does not support witnesses")
-	require.Empty(t, tree(t, options.Parent))
+	require.Empty(t, filesBelow(t, options.Parent))
 	options.Witness = false
 	options.Address, err = config.FreeAddressOn(network)
 	require.NoError(t, err)

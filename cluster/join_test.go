@@ -14,8 +14,8 @@ import (
 	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
-// tree returns the contents of all files below a directory.
-func tree(t *testing.T, directory string) map[string]string {
+// filesBelow returns the contents of all files below a directory.
+func filesBelow(t *testing.T, directory string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
 	require.NoError(t, filepath.WalkDir(directory, func(path string, entry fs.DirEntry, err error) error {
@@ -48,14 +48,14 @@ func testJoin(t *testing.T, backend string) {
 		require.Equal(t, first.Incarnation, config.Incarnation)
 		require.Greater(t, first.Incarnation, uint64(1))
 		require.Len(t, config.Members, int(members))
-		before := tree(t, options.Parent)
+		before := filesBelow(t, options.Parent)
 		for range 2 {
 			again, err := cluster.Join(within(t), options)
 			require.NoError(t, err)
 			require.False(t, again.Changed)
 			again.Changed = true
 			require.Equal(t, first, again)
-			require.Equal(t, before, tree(t, options.Parent))
+			require.Equal(t, before, filesBelow(t, options.Parent))
 			options.Directory, options.Parent = filepath.Dir(first.Node), tempdir.New(t) // the existing directory determines the incarnation
 			before = map[string]string{}
 		}
@@ -104,7 +104,7 @@ func testJoinRefuses(t *testing.T) {
 			_, err := cluster.Join(within(t), options)
 			require.ErrorIs(t, err, r.is)
 			require.ErrorContains(t, err, r.says)
-			require.Empty(t, tree(t, options.Parent))
+			require.Empty(t, filesBelow(t, options.Parent))
 		})
 	}
 }

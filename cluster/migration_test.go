@@ -78,13 +78,13 @@ func TestANodeMigratesOnlyIfNoOlderPeerResponds(t *testing.T) {
 
 		require.NoError(t, c.Kill(1, 1))
 		setFormat(t, data, 9)
-		before := tree(t, c.NodeDirectory(1, 1))
+		before := filesBelow(t, c.NodeDirectory(1, 1))
 		err := c.Restart(1, 1)
 		require.ErrorIs(t, err, server.ErrOlderPeer)
 		for _, part := range []string{peer + " runs 1.4.0", "stop all nodes"} {
 			require.ErrorContains(t, err, part)
 		}
-		require.Equal(t, before, tree(t, c.NodeDirectory(1, 1)))
+		require.Equal(t, before, filesBelow(t, c.NodeDirectory(1, 1)))
 
 		stop()
 		require.NoError(t, c.Restart(1, 1))

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # usage: lint.sh [go|python|javascript|shell]...
 #
-# Runs the linters and the type checkers, by default all. `make lint` installs golangci-lint first. The checks find their
-# files by name, so they cover a new file unless it is excluded here.
+# Runs the linters and the type checkers, by default all. `make lint` installs golangci-lint, and names it in GOLANGCI.
+# The checks find their files by name, so they cover a new file unless it is excluded here.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -15,7 +15,7 @@ lint_go() {
   local module
   for module in . bench/peers packaging; do
     go mod tidy -C "$module" -diff
-    (cd "$module" && GOGC=400 "$OLDPWD/bin/golangci-lint" run)
+    (cd "$module" && GOGC=400 "${GOLANGCI:?run make lint}" run)
   done
   if grep -E 'hashicorp/go-metrics v0\.[7-9]' go.mod; then
     echo "restore the earlier version of go-metrics; go.mod says why" >&2
