@@ -23,17 +23,17 @@ step() {
 
 has_failed() { grep -q FAILED "$logs/summary"; }
 
+execute() (
+  set -e
+  eval "$1"
+)
+
 # run_step NAME runs a step, and adds it to the summary. Never call it in a condition, where Bash ignores set -e.
 run_step() {
   local log=$logs/$1.log TIMEFORMAT='%0R %0U %0S' status result elapsed user system
   echo "== $1: ${command_of[$1]}"
   set +e
-  {
-    time (
-      set -e
-      eval "${command_of[$1]}"
-    ) </dev/null >"$log" 2>&1
-  } 2>"$logs/$1.time"
+  { time execute "${command_of[$1]}" </dev/null >"$log" 2>&1; } 2>"$logs/$1.time"
   status=$?
   set -e
   case $status in

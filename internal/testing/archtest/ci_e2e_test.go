@@ -116,7 +116,8 @@ func TestStepsOfCIDoNotIgnoreSIGINT(t *testing.T) {
 
 func TestAnInterruptionOfCIEndsItsSteps(t *testing.T) {
 	c := newCICheckout(t)
-	result := c.run("e2e chaos", "TRIGGER=e2e", `ACTION=trap 'touch ended; exit 0' TERM; kill -INT $RUNNER; sleep 120`)
+	result := c.run("e2e chaos", "TRIGGER=e2e",
+		`ACTION=trap 'touch ended; exit 0' TERM; kill -INT $RUNNER; for _ in $(seq 1200); do sleep 0.1; done`)
 	require.Equal(t, 130, result.code, result.output)
 	require.NotContains(t, result.steps, "chaos")
 	c.shell("timeout 120 sh -c 'until [ -e ended ]; do sleep 0.1; done'")
