@@ -30,7 +30,7 @@ lint_python() {
   # The directory decides which imports ruff takes for the client's own.
   (cd clients/python && "$tools/bin/ruff" check --no-cache --config pyproject.toml "${files[@]/#/../../}")
   "$tools/bin/ruff" format --no-cache --config clients/python/pyproject.toml --check "${files[@]}"
-  list_files sources '*.py' ':!*/tests/*' ':!examples/http/transfer.py' ':!scripts/interfaces.py'
+  list_files sources '*.py' ':!*/tests/*' ':!examples/http/transfer.py' ':!scripts/'{bench-features,interfaces}.py
   "$tools/bin/mypy" --strict --cache-dir "$tools/mypy-cache" "${sources[@]}"
 }
 
