@@ -156,13 +156,32 @@ func (l *Ledger) SumAndAbort(ctx context.Context, client *workload.Client) error
 			return err
 		}
 	}
-	tx := client.Clerk.Begin()
-	defer tx.Abort()
 	size := min(batch, 1+l.accounts/(2+client.Random.IntN(4)))
-	if _, err := l.sum(ctx, tx, size, sumPause); errors.Is(err, ErrAudit) {
+	var err error
+	if client.Steps%2 == 0 {
+		err = l.sumInUpdate(ctx, client.Clerk, size)
+	} else {
+		tx := client.Clerk.Begin()
+		defer tx.Abort()
+		_, err = l.sum(ctx, tx, size, sumPause)
+	}
+	if errors.Is(err, ErrAudit) {
 		return fmt.Errorf("a run did not see one state: %w", err)
 	}
 	return nil
+}
+
+// sumInUpdate returns the error of one run of Update, which reads in another way than a transaction from Begin. It then
+// cancels the call, so that the run is not validated or repeated.
+func (l *Ledger) sumInUpdate(ctx context.Context, c *clerk.Clerk, size int) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	_ = c.Update(ctx, func(tx *clerk.Txn) error { // it always fails
+		_, err = l.sum(ctx, tx, size, sumPause)
+		cancel()
+		return context.Canceled
+	})
+	return err
 }
 
 // sum reads size accounts at a time, with a pause after each read, and checks their total.
