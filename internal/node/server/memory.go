@@ -48,14 +48,14 @@ func (r *localReplica) backendMemory() backend.Memory {
 	return backend.Memory{LogBytes: int(min(bounds.Log, math.MaxInt)), QueueBytes: int(min(bounds.Queue, math.MaxInt))}
 }
 
-// memoryForClients returns the memory from which the limits on clients follow, or 0. The budgets with which tests spill
-// small shards are below that of any machine, and would admit only one client.
+// memoryForClients returns the memory from which the limits on clients follow, or 0. The tiny budgets with which tests
+// spill small shards would admit hardly any client, so those nodes count as a small machine.
 func (n *RunningNode) memoryForClients() int64 {
-	const machineMin = 16 << 20
-	if limit := n.memory.Limit(); limit > 0 {
-		return max(limit, machineMin)
+	const tinyBudget, smallMachine = 4 << 20, 128 << 20
+	if bytes := n.options.test.memoryBudget; bytes > 0 && bytes <= tinyBudget {
+		return smallMachine
 	}
-	return 0
+	return n.memory.Limit()
 }
 
 // shareMemory measures the memory, and sets every limit that depends on it.
