@@ -45,7 +45,7 @@ func TestAMigrationSurvivesKills(t *testing.T) {
 		{"9fa2822", "vr-bbolt"},
 		{"3b84b0c5", "raft"},
 		{"38d56346", "vr-wal"},
-	} {
+	}[:testutil.Size(2, 6)] {
 		t.Run(c[0]+"/"+c[1], func(t *testing.T) {
 			t.Parallel()
 			archive := filepath.Join("testdata", "releases", c[0])
@@ -57,7 +57,7 @@ func TestAMigrationSurvivesKills(t *testing.T) {
 			total := migrateUntil(t, program, unpack(), -1)
 			require.Greater(t, total, 100)
 			directory, random := unpack(), rand.New(rand.NewPCG(uint64(i), 0))
-			const kills = 8
+			kills := testutil.Size(4, 8)
 			for n := range kills { // each run may get further, so that the later steps are interrupted too
 				call := 1 + random.IntN(total*(n+1)/kills)
 				t.Logf("killed at call %d of about %d", migrateUntil(t, program, directory, call), total)

@@ -89,7 +89,7 @@ faults() { built e2e cmd/viewline/internal/chaos "$1" -binary "$binary" "${@:2}"
 full() {
   local selection
   read -ra selection < <(go run ./internal/testing/sized)
-  VIEWLINE_TEST_LONG='' VIEWLINE_TEST_FULL=1 go_test -timeout 80m "${selection[@]}" "$@"
+  VIEWLINE_TEST_LONG='' VIEWLINE_TEST_FULL=1 go_test -tags e2e -timeout 2h "${selection[@]}" "$@"
 }
 
 all_calls() {

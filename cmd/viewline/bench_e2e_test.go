@@ -260,26 +260,15 @@ func TestBenchWithHashTags(t *testing.T) {
 	}
 }
 
-func TestBenchBackends(t *testing.T) {
-	temporary := t.TempDir()
-	t.Setenv("TMPDIR", temporary)
-	got := execute(t, "", "bench", "backends", "--repeats", "1", "--duration", "4s")
-	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Regexp(t, `run 6 of 6: .* left`, got.err)
-	require.Regexp(t, `\nfailover +ms +\d{3,} +\d{3,} +\?`, got.out)
-	// Whether so short a run has enough calls for a p99 depends on the machine.
-	require.Regexp(t, `repeats to compare: throughput, median latency, (p99 latency, )?failover, catch-up, recovery\.`,
-		got.out)
-	require.Regexp(t, `too few (repeats|calls) to compare: .*p99 latency`, got.out)
-	requireEmpty(t, temporary)
-}
-
 func TestBenchBackendsOmitsBulkTransfersBetweenRegions(t *testing.T) {
 	regions := filepath.Join(t.TempDir(), "regions")
 	text := "replica 1 in a\nreplica 2 in a\nreplica 3 in b\nclients in a\na b 2ms\n"
 	require.NoError(t, os.WriteFile(regions, []byte(text), 0o600))
+	temporary := t.TempDir()
+	t.Setenv("TMPDIR", temporary)
 	got := execute(t, "", "bench", "backends", "--repeats", "1", "--duration", "4s", "--regions", regions)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
+	requireEmpty(t, temporary)
 	require.Contains(t, got.out, "\nfailover ")
 	require.NotContains(t, got.out, "catch-up")
 }
@@ -334,6 +323,12 @@ func TestBenchBackendsIsASweepInTurns(t *testing.T) {
 	command := []string{"bench", "backends", directory, "--budget", "1ms", "--duration", "4s"}
 	first := execute(t, "", command...)
 	require.Equal(t, cli.ExitOK, first.code, first.err)
+	require.Regexp(t, `run 6 of \d+: .* left`, first.err)
+	require.Regexp(t, `\nfailover +ms +\d{3,} +\d{3,} +\?`, first.out)
+	// Whether so short a run has enough calls for a p99 depends on the machine.
+	require.Regexp(t, `repeats to compare: throughput, median latency, (p99 latency, )?failover, catch-up, recovery\.`,
+		first.out)
+	require.Regexp(t, `too few (repeats|calls) to compare: .*p99 latency`, first.out)
 	_, runs, err := sweep.Read(directory)
 	require.NoError(t, err)
 	require.Len(t, runs, 6, "the budget allows only the first round")

@@ -211,7 +211,7 @@ func testShellLoopsLoseNoIncrement(t *testing.T, backend string) {
 	t.Setenv("PAUSE", pauseHolder)
 	const lock = `$V lock counter --ttl 3s -- sh -c "$INCREMENT" sh `
 	var loops []*proc.Process
-	for range 8 {
+	for range testutil.Size(3, 8) {
 		for _, increment := range []string{incrementByValue, lock + "true"} {
 			loops = append(loops, s.begin(`until [ -e stop ]; do `+increment+`; sleep 0.2; done`))
 		}

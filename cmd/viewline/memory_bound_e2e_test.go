@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -18,7 +19,8 @@ func TestAnExplicitMemoryBoundsTheNode(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	t.Setenv("GOGC", "")
 	for _, backend := range []string{"vr", "raft"} {
-		for _, size := range []struct{ mebibytes, nodes int }{{32, 3}, {128, 3}, {1024, 1}} {
+		sizes := []struct{ mebibytes, nodes int }{{32, 3}, {128, 3}, {1024, 1}}
+		for _, size := range sizes[:testutil.Size(2, len(sizes))] {
 			t.Run(fmt.Sprintf("%s/%dMiB", backend, size.mebibytes), func(t *testing.T) {
 				l := startWithMemory(t, backend, size.mebibytes, size.nodes)
 				for _, valueBytes := range []int{100, 10_000} {

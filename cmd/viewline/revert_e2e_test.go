@@ -20,12 +20,13 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/revert"
 	"github.com/viewline/viewline/internal/admin/backup/bulk"
 	"github.com/viewline/viewline/internal/base/sys/proc"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // A shard with ten times its memory loses half of its keys, and gets wrong values for the others. The revert is killed
 // once.
 func TestRevertOfASpilledShardInBoundedMemory(t *testing.T) {
-	for _, backend := range []string{"vr", "raft"} {
+	for _, backend := range []string{"vr", "raft"}[:testutil.Size(1, 2)] {
 		t.Run(backend, func(t *testing.T) { testRevertOfASpilledShard(t, backend) })
 	}
 }
