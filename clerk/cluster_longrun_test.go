@@ -96,7 +96,7 @@ func TestUndisturbedRunOutlastsTheHistory(t *testing.T) {
 
 func TestUndisturbedTransactionFromBeginOutlastsTheHistory(t *testing.T) {
 	for name, options := range map[string]clerk.Options{"gets": {}, "one scan": {ConsistentReads: true}} {
-		onLongRunStages(t, options, omit.Of(), func(s *longRunStage) {
+		onLongRunStages(t, options, "", func(s *longRunStage) {
 			tx := s.reader.Begin()
 			require.NoError(s, errors.Join(longReads()[name](s.Context(), tx), tx.Put("result", nil)), name)
 			_, err := tx.Commit(s.Context())

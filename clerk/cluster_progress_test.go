@@ -19,6 +19,7 @@ import (
 	"github.com/viewline/viewline/internal/base/timeouts"
 	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/testing/memnet"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -196,7 +197,7 @@ func TestReadersDoNotStarveASlowCommit(t *testing.T) {
 }
 
 func TestCommitThatCannotArriveInTimeEnds(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onStages(t, omit.Of("clerk.RuleTransitIsLimited"), func(t *testing.T, s *turnStage) {
 		value := make([]byte, 6*len(s.slowDown()))
 		call := s.start(s.own, 40*time.Second, put(s.a, value), put(s.b, value)).wait()
@@ -213,7 +214,7 @@ func TestCommitThatCannotArriveInTimeEnds(t *testing.T) {
 
 // The link becomes slower for a while, during the attempt that was announced.
 func TestOneStallDoesNotEndASlowCommit(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := s.slowDown()
 		network := s.cluster.Network().(*memnet.Network)
@@ -231,7 +232,7 @@ func TestOneStallDoesNotEndASlowCommit(t *testing.T) {
 
 // Together, the commits need longer than the shards grant.
 func TestSlowCommitsShareALink(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := s.slowDown()
 		for _, isShared := range []bool{false, true} {
@@ -267,7 +268,7 @@ func (s *turnStage) startEach(count int, timeout time.Duration, function func(ke
 
 // Each commit needs the link for a second, and the deadline leaves time for two attempts. A watch follows the keys.
 func TestRetriesQueueForASlowLink(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onStages(t, omit.Of("clerk.RuleLateRetriesQueue"), func(t *testing.T, s *turnStage) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -287,7 +288,7 @@ func TestRetriesQueueForASlowLink(t *testing.T) {
 
 // The deadline ends while one retry is in transit, and others are waiting for it.
 func TestCommitThatWaitsForTheLinkAbortsAtItsDeadline(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onStages(t, "", func(t *testing.T, s *turnStage) {
 		for name, function := range slowWrites(s, s.slowDown()) {
 			calls := s.startEach(30, 40500*ms, function)
@@ -302,7 +303,7 @@ func TestCommitThatWaitsForTheLinkAbortsAtItsDeadline(t *testing.T) {
 }
 
 func TestPanicOfAStampedRetryFreesTheLink(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := s.slowDown()
 		var panics atomic.Int64
@@ -332,7 +333,7 @@ func TestPanicOfAStampedRetryFreesTheLink(t *testing.T) {
 }
 
 func TestCommitBehindOneThatIsTooSlowSucceeds(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := make([]byte, 6*len(s.slowDown()))
 		large := s.start(s.own, 0, put(s.a, value), put(s.b, value))
@@ -343,7 +344,7 @@ func TestCommitBehindOneThatIsTooSlowSucceeds(t *testing.T) {
 }
 
 func TestRunsThatOutlastTheHistory(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onStages(t, omit.Of("clerk.RuleExpiriesAreLimited"), func(t *testing.T, s *turnStage) {
 		consistent := clustertest.ClerkWith(t, s.cluster, clerk.Options{ConsistentReads: true})
 		s.omitted.Apply(consistent)
@@ -393,7 +394,7 @@ func (s *turnStage) overtake(key string) {
 }
 
 func TestErrorNamesTheLongestTurn(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onStages(t, "", func(t *testing.T, s *turnStage) {
 		call := s.start(s.own, 25*time.Second, rewrite(s.a), work(11*time.Second))
 		s.rewriteUntil(call, s.other, s.a, time.Second)

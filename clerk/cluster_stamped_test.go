@@ -349,7 +349,7 @@ func TestSlowStampedCommitIsAnnounced(t *testing.T) {
 }
 
 func TestStampedCommitThatCannotArriveInTimeEnds(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	onStages(t, "", func(t *testing.T, s *turnStage) {
 		value := make([]byte, 10*len(s.slowDown()))
 		call := s.start(s.own, time.Minute, appendEntry(value)).wait()
@@ -416,7 +416,7 @@ func TestScannerMissesNoStampedKey(t *testing.T) {
 
 // docs/internals/TIMESTAMPS.md has these results.
 func TestWhenScansStarveAStampedCommit(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	cases := []struct {
 		roundTrip, pause time.Duration
 		otherWriters     int

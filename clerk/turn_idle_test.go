@@ -13,11 +13,12 @@ import (
 	"github.com/viewline/viewline/internal/parts/callopt"
 	"github.com/viewline/viewline/internal/parts/route"
 	"github.com/viewline/viewline/internal/testing/memnet"
+	"github.com/viewline/viewline/internal/testing/testutil"
 )
 
 // The harm is the time of a call, in milliseconds.
 func TestKeysAreNotKeptIdle(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	playTurnScenarios(t, []turnScenario{
 		{"slow reader", delayByASlowReader, 60, rules("turns.RuleReadsAreOptimistic")},
 		{"reader of a key that is often written", delayByAnUnexpectedReader, 170, rules("turns.RuleLearnWrites")},
@@ -200,7 +201,7 @@ func timeBehindASplitRead(s *turnStage) float64 {
 
 // The harm is the percentage of calls that fail, or need more runs than the scenario allows.
 func TestRunsAreNotWastedInVain(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	playTurnScenarios(t, []turnScenario{
 		{"reader of a busy key", lostByAReader(40, 4), 50, rules("turns.RuleOptimismEnds")},
 		{"reader with little time", lostByAReader(3, 1), 50, rules("turns.RuleWasteNeedsTime")},

@@ -264,7 +264,7 @@ func TestRetriesDoNotStarve(t *testing.T) {
 }
 
 func TestOldCallDoesNotStarve(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	playTurnScenarios(t, []turnScenario{{"slow function", runsOfAnOldCall, 3.5, rules("turns.RuleAgeIsBounded")}})
 }
 
@@ -421,7 +421,7 @@ func timeOfAHopelessRetry(s *turnStage) float64 {
 
 // The harm is the percentage of a key's time that serves no call that commits.
 func TestOverloadedKeysStayBusy(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	scenarios := []turnScenario{{"long function", wastedByALongFunction, 20, rules("turns.RuleLeaveTimeForWork")}}
 	for multiple := range testutil.Size[time.Duration](1, 4) {
 		timeout := (multiple + 1) * timeouts.Blocked
@@ -452,7 +452,7 @@ func wastedInOverload(s *turnStage, timeout, takes time.Duration) float64 {
 // A function follows a pointer, which changes during its first run. The retry does not need the old target. The harm is
 // the time of the retry, as a percentage of what the scenario allows, unless the scenario says otherwise.
 func TestRetryNeedsOnlyItsOwnKeys(t *testing.T) {
-	skipInQuickSuite(t)
+	testutil.SkipUnlessFullOrRace(t)
 	var scenarios []turnScenario
 	for i, name := range []string{"reads ahead", "waits for its turn"} {
 		waits := i == 1

@@ -35,14 +35,6 @@ type turnScenario struct {
 
 func rules(list ...omit.Rule) []omit.Rule { return list }
 
-// skipInQuickSuite skips slow scenarios, but not in `make mutants`, which must disable every rule.
-func skipInQuickSuite(t *testing.T) {
-	t.Helper()
-	if !omit.Enabled {
-		testutil.SkipUnlessFullOrRace(t)
-	}
-}
-
 // playTurnScenarios plays each scenario with drawn settings. The backends alternate, and a full run uses both for each.
 func playTurnScenarios(t *testing.T, scenarios []turnScenario) {
 	seeds := testutil.Size(1, 4)
