@@ -269,6 +269,7 @@ func TestBenchBackendsOmitsBulkTransfersBetweenRegions(t *testing.T) {
 	got := execute(t, "", "bench", "backends", "--repeats", "1", "--duration", "4s", "--regions", regions)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	requireEmpty(t, temporary)
+	require.Regexp(t, `run 6 of 6: .* left`, got.err)
 	require.Contains(t, got.out, "\nfailover ")
 	require.NotContains(t, got.out, "catch-up")
 }
@@ -323,7 +324,7 @@ func TestBenchBackendsIsASweepInTurns(t *testing.T) {
 	command := []string{"bench", "backends", directory, "--budget", "1ms", "--duration", "4s"}
 	first := execute(t, "", command...)
 	require.Equal(t, cli.ExitOK, first.code, first.err)
-	require.Regexp(t, `run 6 of \d+: .* left`, first.err)
+	require.Regexp(t, `run 6: .* left`, first.err)
 	require.Regexp(t, `\nfailover +ms +\d{3,} +\d{3,} +\?`, first.out)
 	// Whether so short a run has enough calls for a p99 depends on the machine.
 	require.Regexp(t, `repeats to compare: throughput, median latency, (p99 latency, )?failover, catch-up, recovery\.`,
