@@ -34,7 +34,7 @@ install_node() {
     echo "install Node.js $required or later, or micromamba" >&2
     return 1
   fi
-  micromamba create --yes --prefix "$PWD/bin/node" --override-channels --channel conda-forge "nodejs=$required" >/dev/null
+  micromamba create --yes --prefix "$PWD/bin/node" --override-channels --channel conda-forge "nodejs=$required"
 }
 
 # install_programs fails if an installation does, so that a machine which can run every test skips none.

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/base/omit"
 	"github.com/viewline/viewline/internal/testing/failcall"
 	"github.com/viewline/viewline/internal/testing/memnet"
+	"github.com/viewline/viewline/internal/testing/testutil"
 	"github.com/viewline/viewline/recipes/lease"
 )
 
@@ -58,7 +59,8 @@ func TestAHolderLearnsOfAChangedKeyBeforeItsRenewal(t *testing.T) {
 }
 
 func TestAFailedWatchDoesNotEndATerm(t *testing.T) {
-	failcall.Run(t, failcall.Options{}, func(t *testing.T, c *cluster.Cluster, in *failcall.Injector) {
+	options := failcall.Options{Runs: testutil.Size(12, 0)}
+	failcall.Run(t, options, func(t *testing.T, c *cluster.Cluster, in *failcall.Injector) {
 		term, err := open(t, in.Clerk(t, c), "l", lease.Options{Lasts: time.Hour}).Acquire(within(t))
 		require.NoError(t, err)
 		_ = in.Do(t, func(ctx context.Context) error { return env.Sleep(ctx, env.Machine(), time.Second) })
